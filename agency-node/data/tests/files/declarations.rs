@@ -85,7 +85,7 @@ fn the_range_of_a_table_suffices_locally_and_names_a_rule_at_a_node() {
     for (content, setting) in [
         (
             with_table(&format!("{table}|Both,,3"), "ref=\"A1:C4\" totalsRowCount=\"1\""),
-            "ward=Both",
+            "ward=Both&age=",
         ),
         (
             with_table(&format!("Some|like,to|{table}|write|,here"), "ref=\"A3:C5\""),

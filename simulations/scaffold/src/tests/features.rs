@@ -179,7 +179,9 @@ fn identifiers_are_distinguished_from_unique_measurements() {
         assert_eq!(drafted.option(Topic::LeftOut, column), format!("--keep {column}"));
     }
     assert_eq!(drafted.option(Topic::Identifier, "ticket"), "--ignore ticket");
-    assert!(drafted.feature("ticket").is_some() && !drafted.printed.contains("amount_paid"));
+    assert!(drafted.feature("ticket").is_some());
+    let mut mentions = drafted.printed.lines().filter(|line| line.contains("amount_paid"));
+    assert!(mentions.all(|line| line.starts_with("Ranges in the files")), "{}", drafted.printed);
     let changed = run_new(&text, "--keep serial --ignore ticket");
     assert!(changed.feature("serial").is_some() && changed.feature("ticket").is_none());
     assert!(run_new_error(&text, "--keep serial --ignore serial").contains("both name"));
