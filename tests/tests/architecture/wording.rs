@@ -40,6 +40,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("note: ", "the label of a line on standard error, which scripts read too"),
     (" (uid ", "part of an operator's name in signed records"),
     (" from ", "part of the format in which a published card describes an array"),
+    (" time", "part of the format in which a user types the bounds of timestamps"),
     ("epsilon ", "a model's total in stored statements, whose wording is fixed"),
     ("unknown field `", "an error of released aggregators, which have no code for it"),
     ("unknown field `passes`", "an error of released aggregators, which have no code for it"),
