@@ -179,6 +179,8 @@ fn stays([first_ward, second_ward]: [&str; 2]) -> String {
 fn outline(result: &Value) -> Vec<Value> {
     let names = |list: &str, keys: &[&str]| -> Value {
         let items = result[list].as_array().into_iter().flatten();
+        // Noise alone lifts the count of unlisted values above its threshold in a few runs of a thousand.
+        let items = items.filter(|item| item["level"] != "(other)");
         items.flat_map(|item| keys.iter().map(|key| item[*key].clone())).collect()
     };
     vec![
