@@ -152,8 +152,9 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
     let options = "--target y --ignore question --ignore answer --evaluate --epsilon 1 --set training.rounds=8";
     let trees = submit(root, options).last_line();
     aggregator.wait_until_done(&trees);
-    let result =
-        tributary(root, &format!("evaluate notes --model {trees} --epsilon 1 --json")).ok();
+    // The noise in a classifier's record count has a standard deviation of about 60, and could hide the held-out records.
+    let line = format!("evaluate notes --model {trees} --holdout 1 --epsilon 1 --json");
+    let result = tributary(root, &line).ok();
     let result: Value = serde_json::from_str(&result).unwrap();
     assert!(figure(&result, 0, "accuracy", "interval")["high"].as_f64().unwrap() > 0.7, "{result}");
     tributary(root, &format!("evaluate notes --model base --model {trees}"))

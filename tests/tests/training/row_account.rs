@@ -27,8 +27,9 @@ fn status_and_model_card_name_the_column_whose_values_were_clamped() {
     let read = &status["row_account"]["read"];
     let (count, sd) = (read["count"].as_f64().unwrap(), read["sd"].as_f64().unwrap());
     assert!(sd > 0.0 && (count - 900.0).abs() < 6.0 * sd, "{status}");
-    let warning = status["row_warnings"][0].as_str().unwrap();
-    expect_words("the warning", warning, &["x1", "bounds"]);
+    // Noise alone adds an entry to 0.2 % of the accounts, and its warning may come first.
+    let warnings = status["row_warnings"].to_string();
+    expect_words("the warnings", &warnings, &["x1 is outside its bounds"]);
     let shown = aggregator.call(&["job", "status", &job]).ok();
     expect_words("job status", &shown, &["Rows (noisy", "x1 clamped"]);
     let model = federation.root().join("model.safetensors");
