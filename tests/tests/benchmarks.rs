@@ -17,7 +17,7 @@ use tributary_tests::call::call_within;
 use tributary_tests::{root, tool};
 
 /// Allows for the installation of the compared systems.
-const TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The start of a command that reaches only the loopback interface. Flower's Ray would listen on all interfaces.
 const WITHOUT_NETWORK: [&str; 6] =
@@ -27,11 +27,13 @@ const WITHOUT_NETWORK: [&str; 6] =
 struct Scripts {
     python: PathBuf,
     folder: TempDir,
+    /// A folder of programs that the scripts find after those on the `PATH`.
+    tools: Option<PathBuf>,
 }
 
 impl Scripts {
     fn new(python: PathBuf) -> Self {
-        Self { python, folder: tempfile::tempdir().unwrap() }
+        Self { python, folder: tempfile::tempdir().unwrap(), tools: None }
     }
 
     /// Installs a file of requirements in `benchmarks/` into its own environment.
@@ -57,7 +59,7 @@ impl Scripts {
 
     /// Runs a script with its arguments, and checks that it prints `expected`.
     fn run(&self, line: &str, expected: &str) {
-        self.run_in(Command::new(&self.python), line, expected);
+        self.run_in(self.interpreter(), line, expected);
     }
 
     /// In `line`, PROGRAMS stands for this build's programs, and DATA for the folder of public data sets.
@@ -83,10 +85,18 @@ impl Scripts {
 
     /// Runs a module to its last line. Its exit code says whether it met a target, which a tiny run need not.
     fn run_to_target(&self, module: &str, arguments: &str) {
-        let mut command = Command::new(&self.python);
+        let mut command = self.interpreter();
         command.args(["-m", module]).args(binaries::path(Program::Tributary).parent());
         let outcome = call_within(command.args(arguments.split(' ')).current_dir(root()), TIMEOUT);
         assert!(outcome.stdout.contains("\nTarget:"), "{}{}", outcome.stdout, outcome.stderr);
+    }
+
+    fn interpreter(&self) -> Command {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let folders = std::env::split_paths(&path).chain(self.tools.clone());
+        let mut command = Command::new(&self.python);
+        command.env("PATH", std::env::join_paths(folders).unwrap());
+        command
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -160,8 +170,9 @@ fn regressions_are_compared_with_statsmodels() {
 #[test]
 #[ignore = "a benchmark"]
 fn a_study_is_compared_with_r() {
-    if tool::find("Rscript").is_some() {
-        let scripts = Scripts::for_statistics();
+    if let Some(rscript) = tool::find("Rscript") {
+        let tools = rscript.parent().map(Path::to_owned);
+        let scripts = Scripts { tools, ..Scripts::for_statistics() };
         scripts.run("../python/notebooks/nafld.py tables", "");
         scripts.run("study/__main__.py tables --repeats 1", "largest relative difference");
         scripts.run_to_target("benchmarks.hard_designs.features.speed", "--rows 20000");
