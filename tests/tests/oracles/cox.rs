@@ -3,8 +3,10 @@
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
-use tributary_tests::call::call;
+use tributary_tests::call::{call, call_within};
 use tributary_tests::{root, tool};
+
+use super::SCRIPT_TIMEOUT;
 
 #[test]
 #[ignore = "slow: it needs R, which `cargo xtask test --all` installs"]
@@ -16,8 +18,7 @@ fn stratified_cox_models_and_their_tests_equal_those_of_r() {
         return println!("skipped: {} lacks jsonlite or survival", rscript.display());
     }
     let script = root().join("tests/tests/oracles/cox.R");
-    print!(
-        "{}",
-        call(Command::new(rscript).arg(script).arg(binaries::path(Program::Tributary))).ok()
-    );
+    let mut command = Command::new(rscript);
+    command.arg(script).arg(binaries::path(Program::Tributary));
+    print!("{}", call_within(&mut command, SCRIPT_TIMEOUT).ok());
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tributary_federation::tables::data::DataDir;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_tests::binaries::{self, Program};
-use tributary_tests::call::{call, call_within};
+use tributary_tests::call::call_within;
 use tributary_tests::{python, root};
 
 /// Text replacements in the job of `states.toml`. They turn off the noise, remove the attribution (a job without noise
@@ -50,8 +50,11 @@ fn group_metrics_match_fairlearn() {
     let held_out = folder.path().join("held-out.csv");
     fs::write(&held_out, rows).unwrap();
     let mut compare = Command::new(python);
-    let stdout =
-        call(compare.arg(python::folder().join("fairness.py")).arg(out).arg(held_out)).ok();
+    let stdout = call_within(
+        compare.arg(python::folder().join("fairness.py")).arg(out).arg(held_out),
+        TIMEOUT,
+    )
+    .ok();
     // The script compares each metric of the five groups (two by sex and three by age), and each criterion of the
     // fairness gate.
     assert_eq!(stdout.trim_end(), "21 figures, 0 differ");

@@ -3,8 +3,10 @@
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
-use tributary_tests::call::call;
+use tributary_tests::call::call_within;
 use tributary_tests::python;
+
+use super::SCRIPT_TIMEOUT;
 
 /// The numbers of designs that have every trait and every family between them. Release 0.4.0 misses the targets on them.
 const SAMPLE: [&str; 7] = ["12", "16", "17", "25", "31", "54", "56"];
@@ -32,6 +34,7 @@ fn run_benchmark(module: &str, designs: &[&str]) {
     let mut command = Command::new(python);
     command.current_dir(tributary_tests::root()).env("OMP_NUM_THREADS", "1");
     command.args(["-m", module]).args(simulate.parent());
-    let outcome = call(command.args(["--epsilon", "4", "--only"]).args(designs));
+    let outcome =
+        call_within(command.args(["--epsilon", "4", "--only"]).args(designs), SCRIPT_TIMEOUT);
     assert_eq!(outcome.code, Some(0), "{}{}", outcome.stdout, outcome.stderr);
 }

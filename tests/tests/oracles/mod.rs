@@ -10,3 +10,8 @@ pub(crate) mod recompute_statement;
 mod release;
 mod splines;
 mod xgboost;
+
+use std::time::Duration;
+
+/// Time limit for a script that fits many models, on a busy machine.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(15 * 60);

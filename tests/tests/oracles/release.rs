@@ -93,6 +93,6 @@ fn reference_validators_accept_a_release() {
     call(simulate(&["verify"]).arg(&release).arg("--evidence").arg(&out)).ok();
     for release in [release, root().join("proto/model-files/tests/release")] {
         let mut check = Command::new(&python);
-        call(check.arg(python::folder().join("release.py")).arg(release)).ok();
+        call_within(check.arg(python::folder().join("release.py")).arg(release), TIMEOUT).ok();
     }
 }

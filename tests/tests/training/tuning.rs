@@ -157,7 +157,7 @@ fn nodes_tune_a_decoder_to_generate_text() {
     federation.aggregator.call(&["model", "export", &job, "--out", model.to_str().unwrap()]).ok();
     let mut generate = Command::new(path(Program::Simulate));
     generate.arg("generate").arg(&model).arg("--assets").arg(&folder).args(["--ask", "y=1"]);
-    let generated_text = call(&mut generate).ok();
+    let generated_text = call_within(&mut generate, Duration::from_secs(600)).ok();
     assert!(generated_text.contains("the base model without fine-tuning"), "{generated_text}");
 }
 
