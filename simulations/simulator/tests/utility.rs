@@ -321,17 +321,33 @@ fn cnn_beats_softmax_regression_on_a_digit_subset() {
     assert!(cnn < 0.75 * softmax && cnn < 0.10, "{cnn} against {softmax}");
 }
 
-/// Checks the benchmark's accuracy targets, as `tributary utility all --check` does. It takes minutes in a release
-/// build: `cargo test --release -p tributary-simulator --test all utility -- --ignored`.
+/// Checks the benchmark's accuracy targets, as `tributary utility PROBLEM --seeds N --check` does.
+///
+/// The gain over local noise on the digits varies by 0.37 points between seeds at epsilon 8, which is a quarter of its
+/// target. Thirty seeds give it a standard error of 0.07 points.
 #[test]
-#[ignore = "slow: it runs the whole benchmark"]
+#[ignore = "slow: it trains hundreds of federations"]
 fn benchmark_accuracy_targets_are_met() {
     let Some(dir) = public_data_dir() else { return };
-    let out = tempfile::tempdir().unwrap();
-    let options = Options { quick: false, ..quick_options(&dir, out.path()) };
-    let (_, targets) = utility::run(&options, TrainerKind::Reference, &|_| ()).unwrap();
-    assert_eq!(targets.len(), 9);
-    for target in &targets {
-        assert!(target.met(), "{target:?}");
+    for (problem, seeds, count) in [(Choice::Heart, 3, 3), (Choice::Digits, 30, 6)] {
+        let out = tempfile::tempdir().unwrap();
+        let options = Options { problem, seeds, quick: false, ..quick_options(&dir, out.path()) };
+        let (_, targets) = utility::run(&options, TrainerKind::Reference, &|_| ()).unwrap();
+        assert_eq!(targets.len(), count);
+        for target in &targets {
+            assert!(target.met(), "{target:?}");
+        }
     }
+}
+
+#[test]
+#[ignore = "slow: it reads the whole census sample"]
+fn benchmark_trains_on_the_public_income_files() {
+    let Some(dir) = public_data_dir() else { return };
+    let out = tempfile::tempdir().unwrap();
+    run(&Options { problem: Choice::Income, ..quick_options(&dir, out.path()) }).unwrap();
+    let results = json(&out.path().join(utility::JSON));
+    let runs = results["runs"].as_array().unwrap();
+    assert!(!runs.is_empty());
+    assert!(runs.iter().all(|run| run["auc"].as_f64().unwrap() > 0.7), "{results}");
 }
