@@ -66,15 +66,16 @@ pub fn folder() -> PathBuf {
     folder.to_owned()
 }
 
-/// Returns `target/debug` or `target/release`, which is two levels above the test executable.
+/// Returns `target/debug` or `target/release`, which holds benchmark programs directly and tests in `deps`.
 ///
 /// # Panics
 /// If the test was not started from a cargo target folder.
 pub fn target_folder() -> PathBuf {
-    let test_executable = std::env::current_exe().expect("the path of this test");
-    test_executable
+    let executable = std::env::current_exe().expect("the path of this test");
+    executable
         .ancestors()
-        .nth(2)
+        .skip(1)
+        .find(|folder| !folder.ends_with("deps"))
         .expect("this test runs from a cargo target folder")
         .to_owned()
 }
