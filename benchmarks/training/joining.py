@@ -20,6 +20,7 @@ from typing import Any
 
 import pandas
 import plain_peft
+import thinned_trainer
 import torch
 import transformers
 import tributary
@@ -76,10 +77,15 @@ class Comparison:
         """Runs the federation, in which only the agencies and the simulator's own test texts are set."""
         self.train.to_csv(self.folder / "train.csv", index=False)
         self.validation.head(32).to_csv(self.folder / "curve.csv", index=False)
-        tributary.tune(
-            self.folder / "train.csv", self.options.base, target="answer", prompt="{prompt}: ", site="site", epsilon=8,
+        tune = functools.partial(
+            tributary.tune, self.folder / "train.csv", self.options.base, target="answer", prompt="{prompt}: ", site="site", epsilon=8,
             context=self.options.context, seed=1, settings={"partition.test": str(self.folder / "curve.csv")}, out=self.folder / "shared",
         )
+        if self.options.screen:
+            with thinned_trainer.installed(self.options.screen):
+                tune(trainer="transformers")
+        else:
+            tune()
         return plain_peft.load(self.options.base, self.folder / "shared")
 
     def adapted(self, site: str) -> Any:
@@ -123,6 +129,7 @@ def main() -> None:
     parser.add_argument("--scored", type=int, default=900, help="the most test texts, in equal shares for the sites")
     parser.add_argument("--context", type=int, default=32, help="longer texts are left out")
     parser.add_argument("--cut", action="store_true", help="cut the answers to the context instead")
+    parser.add_argument("--screen", type=float, metavar="SHARE", help="estimate each round's sum from this share of its gradients")
     comparison = Comparison(parser.parse_args())
     torch.set_num_threads(1)
     shared = comparison.scores("shared", comparison.shared)

@@ -288,6 +288,13 @@ fn a_shared_model_is_compared_with_training_alone() {
     fs::write(scripts.path("corpus.csv"), corpus).unwrap();
     let line = "training/joining.py corpus.csv --sites natural --context 12 --scored 30 --out out";
     scripts.run(line, "adapted");
+
+    // Without its stored scores, only the shared model is trained again.
+    let scores = scripts.path("out/shared.json");
+    let exact = fs::read_to_string(&scores).unwrap();
+    fs::remove_file(&scores).unwrap();
+    scripts.run(&format!("{line} --screen 0.1"), "adapted");
+    assert_ne!(fs::read_to_string(&scores).unwrap(), exact);
 }
 
 #[test]
