@@ -112,10 +112,8 @@ pub fn run(
             options,
         )?;
         let text = detokenizer.decode(&tokens).map_err(|e| make_error(e.to_string()))?;
-        // The model is untrusted, so remove control characters before printing its output.
         let output = text.strip_prefix(' ').filter(|_| options.text.is_none()).unwrap_or(&text);
-        let printable = output.chars().filter(|c| *c == '\n' || is_printable(*c));
-        Ok::<String, InferenceError>(printable.collect())
+        Ok::<String, InferenceError>(without_control_characters(output))
     };
     let tuned = generate_text(&parameters)?;
     // Freshly initialised adapters output zero, so the initial parameters reproduce the base model.
@@ -123,6 +121,13 @@ pub fn run(
     let base =
         has_base.then(|| generate_text(&model.layout().initial_parameters(0))).transpose()?;
     Ok(GeneratedTexts { tuned, base })
+}
+
+/// Removes what an untrusted model could use to control a terminal. Line feeds and tabs belong to the text, and so do the
+/// zero-width joiners, with which Persian, Indic scripts and emoji are written.
+fn without_control_characters(text: &str) -> String {
+    let belongs_to_text = |c: char| matches!(c, '\n' | '\t' | '\u{200c}' | '\u{200d}');
+    text.chars().filter(|c| belongs_to_text(*c) || is_printable(*c)).collect()
 }
 
 /// The tokens that the model continues.
@@ -256,4 +261,16 @@ pub fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) ->
         }
     }
     best as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_text_keeps_tabs_and_joiners_but_cannot_control_a_terminal() {
+        let text = "dose\t5\n\u{645}\u{6cc}\u{200c}\u{631} \u{1f469}\u{200d}\u{1f52c}";
+        assert_eq!(without_control_characters(text), text);
+        assert_eq!(without_control_characters("a\u{1b}[2J\r\u{202e}b"), "a[2Jb");
+    }
 }

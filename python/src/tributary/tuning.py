@@ -50,7 +50,8 @@ class Tuned:
     def generate(self, prompt: Prompt, *, max_new_tokens: int = 100, temperature: float = 0.0, seed: int = 1) -> str:
         """Returns the model's answer, or the continuation of a text.
 
-        Each call reloads the model. For many prompts, ``save`` the adapters and load them with PEFT.
+        Each call reloads the model. For many prompts, ``save`` the adapters and load them with PEFT. Control and
+        invisible characters are removed, except line feeds, tabs and zero-width joiners.
 
         Args:
             prompt: A question or the beginning of a text; a list of messages for a chat model; or a

@@ -8,6 +8,7 @@ import csv
 import json
 import math
 import os
+import re
 import subprocess
 import tempfile
 import unittest
@@ -265,6 +266,8 @@ class Family(unittest.TestCase):
         written = self.merged.generate(torch.tensor([tokens]), max_new_tokens=6, do_sample=False)[0]
         written = written if self.merged.config.is_encoder_decoder else written[len(tokens) :]
         expected = self.tokenizer.decode(written, skip_special_tokens=True)
+        # A random model can write control characters, of which only tabs and line feeds are returned.
+        expected = re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", expected)
         self.assertEqual(tuned.generate(prompt, max_new_tokens=6).split(), expected.split())
 
 
