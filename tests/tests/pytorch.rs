@@ -48,6 +48,12 @@ fn the_transformers_trainer_agrees_with_peft() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn the_transformers_trainer_runs_the_example_of_the_guide() {
+    run(&["tuning/test_guide.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn gradients_agree_in_batches_and_with_64_bit_floats() {
     run(&["tuning/test_gradients.py"]);
 }

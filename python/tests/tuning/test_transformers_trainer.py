@@ -9,7 +9,6 @@ import os
 import random
 import struct
 import subprocess
-import sys
 import tempfile
 import unittest
 import zlib
@@ -202,13 +201,6 @@ class Simulations(unittest.TestCase):
         self.assertLess(after, before - 1)
         written = model.generate(**tokenizer("Which bird?", return_tensors="pt"), max_new_tokens=5, do_sample=False)[0]
         self.assertEqual(tuned.generate("Which bird?", max_new_tokens=5), tokenizer.decode(written, skip_special_tokens=True))
-
-    def test_the_first_example_of_the_guide_prints_the_summary_that_it_shows(self):
-        guide = (Path(__file__).resolve().parents[3] / "docs/train/tuning.md").read_text(encoding="utf-8")
-        code, shown = (guide.split(f"```{kind}\n")[1].split("```")[0] for kind in ("python", "text"))
-        subprocess.check_output([sys.executable, "-m", "tributary.example"], cwd=self.folder)
-        printed = subprocess.check_output([sys.executable, "-c", code], cwd=self.folder, text=True)
-        self.assertEqual(printed.splitlines()[-1], shown.splitlines()[-1])
 
     def test_esm_reads_proteins_as_its_own_tokenizer_does(self):
         base, names = self.folder / "esm", ["<cls>", "<pad>", "<eos>", "<unk>", *AMINO_ACIDS, "<mask>"]

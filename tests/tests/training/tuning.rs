@@ -200,8 +200,8 @@ fn conversations(seed: usize) -> String {
 }
 
 /// One node uses the libtorch trainer, one the transformers trainer, and the third runs two processes of the
-/// transformers trainer in bfloat16. A round takes longer than `train_seconds`, so the job completes only if the nodes'
-/// reports of progress renew the deadline.
+/// transformers trainer, in bfloat16 if the processor has it. A round takes longer than `train_seconds`, so the job
+/// completes only if the nodes' reports of progress renew the deadline.
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
@@ -214,7 +214,10 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     let mut federation = Federation::configured(&AGENCIES, |_, config| {
         Some(config.replace("train_seconds = 900", "train_seconds = 5"))
     });
-    let settings = ["", "", "precision = \"mixed\"\ntrainer_processes = 2\n"];
+    // Emulated bfloat16 would outlast the last renewal. The trainer's own tests cover it on small models.
+    let has_bfloat16 = fs::read_to_string("/proc/cpuinfo").unwrap().contains("bf16");
+    let precision = if has_bfloat16 { "mixed" } else { "full" };
+    let settings = ["", "", &format!("precision = {precision:?}\ntrainer_processes = 2\n")];
     for (node, settings) in federation.nodes.iter().zip(settings).skip(1) {
         let trainer_settings =
             format!("trainer = \"transformers\"\ntransformers_program = {trainer:?}\n{settings}");
