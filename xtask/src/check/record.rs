@@ -45,9 +45,9 @@ impl Record {
         self.passes.get(part)
     }
 
-    /// Stores a part's result. `None` is a failure, which removes any earlier pass.
+    /// Stores a part's result. `None` is a failure, which removes any earlier pass. So does a run that skipped every test.
     pub(super) fn store(&mut self, part: &str, pass: Option<Pass>) -> Result<()> {
-        match pass {
+        match pass.filter(|pass| !pass.totals.are_all_skipped()) {
             Some(pass) => self.passes.insert(part.to_owned(), pass),
             None => self.passes.remove(part),
         };
@@ -79,6 +79,18 @@ mod tests {
         load().store("web", None).unwrap();
         assert_eq!(load().pass("core").unwrap().commit, "abc");
         assert!(load().pass("web").is_none());
+    }
+
+    #[test]
+    fn a_part_whose_tests_were_all_skipped_has_not_passed() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut record = Record::load(folder.path()).unwrap();
+        for (passed, is_recorded) in [(1, true), (0, false)] {
+            let totals = serde_json::json!({ "passed": passed, "failed": 0, "skips": { "R": 2 } });
+            let totals = serde_json::from_value(totals).unwrap();
+            record.store("oracles", Some(Pass { commit: "abc".into(), totals })).unwrap();
+            assert_eq!(record.pass("oracles").is_some(), is_recorded);
+        }
     }
 
     #[test]

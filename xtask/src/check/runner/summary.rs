@@ -113,6 +113,11 @@ impl Totals {
         }
     }
 
+    /// Whether there were tests, and none of them ran.
+    pub fn are_all_skipped(&self) -> bool {
+        self.passed + self.failed == 0 && self.skipped() > 0
+    }
+
     /// Returns the number of skipped tests.
     pub fn skipped(&self) -> usize {
         self.skips.values().sum()
