@@ -94,10 +94,12 @@ class Export(unittest.TestCase):
         self.assertTrue(weight > county > noise, (weight, county, noise))
 
     def test_importances_are_those_of_xgboost(self):
-        booster = exported(self.model)
+        # With 2,000 rows, chance splits of the noise gain about as much as those of the county.
+        model, _ = train(patients(10_000))
+        booster = exported(model)
         gains = booster.get_score(importance_type="total_gain")
         shares = [gains.get(name, 0) / sum(gains.values()) for name in booster.feature_names]
-        ours = self.model.run.model.importances()
+        ours = model.run.model.importances()
         numpy.testing.assert_allclose(list(ours.values()), shares, atol=1e-4)
         self.assertGreater(ours["weight [kg]"], 0.5)
         self.assertGreater(ours["county"], ours["noise"])
