@@ -5,7 +5,8 @@
 The corpus has the columns site, prompt, answer and split (train, validation or test). With `--sites similar`, its texts are
 dealt out to ten agencies, of which the first is scored. With `--sites natural`, every site is an agency, and is scored on
 its own test texts and on those of the others. transformers scores all models on the same texts. FOLDER keeps each result, so
-a repeated command continues. The script needs the package with its extra `transformers`.
+a repeated command continues, and other options need another folder.
+The script needs the package with its extra `transformers`.
 """
 
 from __future__ import annotations
