@@ -180,7 +180,9 @@ fn outline(result: &Value) -> Vec<Value> {
     let names = |list: &str, keys: &[&str]| -> Value {
         let items = result[list].as_array().into_iter().flatten();
         // Noise alone lifts the count of unlisted values above its threshold in a few runs of a thousand.
-        let items = items.filter(|item| item["level"] != "(other)");
+        // A misread payer would put about half of the rows there, and must still show.
+        let is_large = |item: &Value| item["percent"].as_f64().is_some_and(|share| share > 20.0);
+        let items = items.filter(|item| item["level"] != "(other)" || is_large(item));
         items.flat_map(|item| keys.iter().map(|key| item[*key].clone())).collect()
     };
     vec![
