@@ -35,10 +35,7 @@ impl Record {
     pub(super) fn load(root: &Path) -> Result<Self> {
         files::make_folder(&root.join("target"))?;
         let path = root.join("target/passed-parts.json");
-        let text = if path.exists() { files::read_text(&path)? } else { "{}".to_owned() };
-        let passes = serde_json::from_str(&text)
-            .with_context(|| format!("{} is damaged: delete it", path.display()))?;
-        Ok(Self { path, passes })
+        Ok(Self { passes: read_passes(&path)?, path })
     }
 
     pub(super) fn pass(&self, part: &str) -> Option<&Pass> {
@@ -47,6 +44,8 @@ impl Record {
 
     /// Stores a part's result. `None` is a failure, which removes any earlier pass. So does a run that skipped every test.
     pub(super) fn store(&mut self, part: &str, pass: Option<Pass>) -> Result<()> {
+        // Another run may have finished a part since this one began.
+        self.passes = read_passes(&self.path)?;
         match pass.filter(|pass| !pass.totals.are_all_skipped()) {
             Some(pass) => self.passes.insert(part.to_owned(), pass),
             None => self.passes.remove(part),
@@ -63,6 +62,11 @@ pub(super) fn clean_commit(root: &Path) -> Option<String> {
     Some(git(&["rev-parse", "--short=12", "HEAD"])?.trim().to_owned())
 }
 
+fn read_passes(path: &Path) -> Result<BTreeMap<String, Pass>> {
+    let text = if path.exists() { files::read_text(path)? } else { "{}".to_owned() };
+    serde_json::from_str(&text).with_context(|| format!("{} is damaged: delete it", path.display()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -71,8 +75,9 @@ mod tests {
     fn a_pass_is_kept_until_the_part_fails() {
         let folder = tempfile::tempdir().unwrap();
         let load = || Record::load(folder.path()).unwrap();
-        for part in ["core", "web"] {
-            load()
+        // Both runs begin before either has stored its result.
+        for (part, mut record) in [("core", load()), ("web", load())] {
+            record
                 .store(part, Some(Pass { commit: "abc".into(), totals: Totals::default() }))
                 .unwrap();
         }
