@@ -103,7 +103,7 @@ impl Gathering {
                 .is_some_and(|all| Version::needs_headroom(&self.spec, &all, self.continues_job))
         };
         let is_old = |declaration: &AgencyDeclaration| {
-            declaration.max_version < Version::WITH_HEADROOM.number()
+            !Version::shared_with(declaration.max_version).has_headroom()
         };
         self.declared.values().any(is_old) && *self.needs_headroom.get_or_init(needs_headroom)
     }
@@ -116,7 +116,7 @@ impl Gathering {
         }
         // Report missing support for continuing a model only if that needs a newer manifest version than the job's own
         // settings do.
-        if self.continues_job && Version::minimum_for(&self.spec) < Version::WITH_CONTINUATION {
+        if self.continues_job && !Version::minimum_for(&self.spec).supports_continuation() {
             Version::LACKS_CONTINUATION
         } else {
             Version::outdated_message(&self.spec)

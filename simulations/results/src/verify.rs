@@ -145,9 +145,6 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
     }
 }
 
-/// The first manifest version in which a simulated model's metadata must mark it as simulated.
-const FIRST_MARKED_VERSION: u32 = 13;
-
 /// Returns the name of the first provenance field in a model's metadata that contradicts the evidence. Simulated models
 /// omit the provenance keys, so a missing key is accepted, except that `KEY_FROM_JOB` is required if the job continues
 /// another job.
@@ -171,9 +168,8 @@ fn mismatched_metadata_key(
         }
     }
     // Models of earlier manifest versions lack the metadata that marks them as simulated.
-    let manifest = replay.job.manifest();
-    if manifest.version >= FIRST_MARKED_VERSION
-        && manifest.is_simulated() != metadata.contains_key(KEY_SIMULATION)
+    if !replay.job.version().predates_release_0_4()
+        && replay.job.manifest().is_simulated() != metadata.contains_key(KEY_SIMULATION)
     {
         return Ok(Some(KEY_SIMULATION));
     }
