@@ -11,6 +11,7 @@ pub mod budget_ledger;
 #[warn(clippy::indexing_slicing)]
 pub mod consent;
 mod contribution;
+#[warn(clippy::indexing_slicing)]
 pub mod engine;
 #[cfg(test)]
 mod fixtures;

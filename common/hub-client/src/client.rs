@@ -364,7 +364,8 @@ pub(crate) fn earlier_download(store: &Path, name: &str, commit: &str) -> Option
 
 /// Returns whether all companion files have been downloaded into a commit's folder.
 fn has_companions(folder: &Path) -> bool {
-    read_json(&folder.join(DOWNLOAD_RECORD)).is_ok_and(|record| record[HAS_COMPANIONS] == true)
+    read_json(&folder.join(DOWNLOAD_RECORD))
+        .is_ok_and(|record| record.get(HAS_COMPANIONS).is_some_and(|flag| flag == true))
 }
 
 /// Reads the download record in `record_dir`, and returns the model that it names if its files under `model_dir` are

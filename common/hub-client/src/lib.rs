@@ -4,6 +4,8 @@
 //!
 //! The official Rust client, `hf-hub` 1.0, depends on tokio, which the simulator's library must not link.
 
+#![warn(clippy::indexing_slicing)]
+
 mod cache;
 mod client;
 mod http;

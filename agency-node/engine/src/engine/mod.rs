@@ -11,6 +11,7 @@ pub(crate) mod admission;
 pub mod audit;
 mod cache_fill;
 mod cards;
+#[expect(clippy::indexing_slicing, reason = "each index is drawn below the length of a local list")]
 mod constant_time;
 mod ending;
 mod error;

@@ -92,7 +92,7 @@ impl ClientState {
         let vector_bytes = parameters.checked_mul(4)?;
         let (value, rest) = bytes.strip_prefix(MAGIC)?.split_at_checked(vector_bytes)?;
         let read_floats = |bytes: &[u8]| -> Vec<f32> {
-            bytes.chunks_exact(4).map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]])).collect()
+            bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect()
         };
         let pending = if rest.is_empty() {
             None
