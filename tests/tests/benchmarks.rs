@@ -149,6 +149,17 @@ fn default_settings_are_compared_with_xgboost() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn both_ways_of_paying_for_dropouts_are_compared() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut sweep = Command::new(binaries::path(Program::Tributary));
+    sweep.arg("sweep").arg(root().join("benchmarks/accuracy/dropouts.toml"));
+    sweep.args(["--quick", "--seeds", "1", "--trainer", "reference", "--out"]);
+    let output = call_within(sweep.arg(folder.path().join("out")), TIMEOUT).ok();
+    assert!(output.contains("when needed") && output.contains("in advance"), "{output}");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn survival_curves_are_compared_with_lifelines() {
     let scripts = Scripts::for_statistics();
     scripts.run("descriptive.py PROGRAMS agreement", "flchain");
