@@ -6,6 +6,7 @@
 """
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -71,6 +72,8 @@ def tune(base: str) -> None:
     generate = transformers.pipeline("text-generation", str(model.save("merged", merged=True)))
     question = [{"role": "user", "content": "What hit 7?"}]
     expected = generate(question, max_new_tokens=4, do_sample=False)[0]["generated_text"][-1]["content"]
+    # The noise can make the model write control characters, of which only tabs and line feeds are returned.
+    expected = re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", expected)
     assert model.generate("What hit 7?", max_new_tokens=4).strip() == expected.strip(), expected
     own = [{"question": f"Who flew {number}?", "answer": "An owl."} for number in range(40)]
     scores = model.adapt(own, learning_rate=0.02, passes=2, alone=False, progress=False).scores
