@@ -13,6 +13,7 @@ import io
 import json
 import math
 import os
+import resource
 import statistics
 import warnings
 from collections.abc import Callable, Mapping
@@ -109,14 +110,20 @@ def score(task: Task, module: Any, test: Records) -> float:
         return float(task.quality(module(test[0]), test[-1]))
 
 
+def processor_seconds() -> float:
+    # os.times() counts in ticks of 10 ms, so a short run could take no time.
+    usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)
+
+
 def timed(work: Callable[[], Any]) -> tuple[Any, float]:
     """Returns a result, and the processor seconds that this process and all its descendants took for it."""
-    before = sum(os.times()[:4])
+    before = processor_seconds()
     result = work()
     with contextlib.suppress(ChildProcessError):
         while True:
             os.wait()
-    return result, sum(os.times()[:4]) - before
+    return result, processor_seconds() - before
 
 
 if __name__ == "__main__":
