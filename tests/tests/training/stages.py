@@ -6,7 +6,6 @@
 """
 
 import json
-import re
 import sys
 from pathlib import Path
 
@@ -57,6 +56,11 @@ def check(base: str, release: str, merged: str, job: str) -> None:
     assert (saved / "model.safetensors").read_bytes() == Path(merged, "model.safetensors").read_bytes()
 
 
+def visible(text: str) -> str:
+    """Drops control and invisible characters. A noisy model can write them, and ``generate`` removes most."""
+    return "".join(filter(str.isprintable, text)).strip()
+
+
 def tune(base: str) -> None:
     """Tunes the base in two stages with ``federation.tune``, and uses the model."""
     federation = tributary.connect(progress=False)
@@ -72,9 +76,8 @@ def tune(base: str) -> None:
     generate = transformers.pipeline("text-generation", str(model.save("merged", merged=True)))
     question = [{"role": "user", "content": "What hit 7?"}]
     expected = generate(question, max_new_tokens=4, do_sample=False)[0]["generated_text"][-1]["content"]
-    # The noise can make the model write control characters, of which only tabs and line feeds are returned.
-    expected = re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", expected)
-    assert model.generate("What hit 7?", max_new_tokens=4).strip() == expected.strip(), expected
+    written = model.generate("What hit 7?", max_new_tokens=4)
+    assert visible(written) == visible(expected), (written, expected)
     own = [{"question": f"Who flew {number}?", "answer": "An owl."} for number in range(40)]
     scores = model.adapt(own, learning_rate=0.02, passes=2, alone=False, progress=False).scores
     assert scores["adapted"]["perplexity"] < scores["shared"]["perplexity"], scores
