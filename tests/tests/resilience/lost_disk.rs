@@ -152,16 +152,17 @@ fn new_database_from_a_complete_export_connects_without_a_halt() {
 
 /// Starts a mock S3 server that keeps objects in memory, and returns its address.
 fn mock_bucket() -> String {
-    fn answer(stream: TcpStream, objects: &mut BTreeMap<String, Vec<u8>>) {
+    /// Returns `None` if the client has gone, as a node does that is killed during a request.
+    fn answer(stream: TcpStream, objects: &mut BTreeMap<String, Vec<u8>>) -> Option<()> {
         let mut stream = BufReader::new(stream);
-        let lines = (&mut stream).lines().map(Result::unwrap);
+        let lines = (&mut stream).lines().map_while(Result::ok);
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
         let length = head
             .iter()
             .find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
         let mut body = vec![0; length.unwrap_or(0)];
-        stream.read_exact(&mut body).unwrap();
-        let [method, path, _] = head[0].split(' ').collect::<Vec<_>>()[..] else {
+        stream.read_exact(&mut body).ok()?;
+        let [method, path, _] = head.first()?.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{head:?}")
         };
         let (status, body) = match (method, objects.get(path)) {
@@ -177,20 +178,25 @@ fn mock_bucket() -> String {
              Content-Length: {}\r\n\r\n",
             body.len()
         );
-        stream.get_mut().write_all(&[head.into_bytes(), body].concat()).unwrap();
+        stream.get_mut().write_all(&[head.into_bytes(), body].concat()).ok()
     }
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         let mut objects = BTreeMap::new();
-        listener.incoming().flatten().for_each(|stream| answer(stream, &mut objects));
+        for stream in listener.incoming().flatten() {
+            answer(stream, &mut objects);
+        }
     });
     address
 }
 
 #[test]
 fn copy_in_a_bucket_starts_beside_a_running_daemon_and_restores_every_charge() {
-    assert_bucket_restores_every_charge(&mock_bucket());
+    let endpoint = mock_bucket();
+    // The server must outlast a connection without a request.
+    drop(TcpStream::connect(endpoint.trim_start_matches("http://")).unwrap());
+    assert_bucket_restores_every_charge(&endpoint);
 }
 
 #[test]
