@@ -6,6 +6,7 @@
 """
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -14,6 +15,9 @@ import tokenizers
 import torch
 import transformers
 import tributary
+
+#: The control and invisible characters that ``generate`` removes. A noisy model can write them.
+REMOVED = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\xad\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff]")
 
 TEMPLATE = (
     "{{ bos_token }}{% for m in messages %}[{{ m.role }}]\n{{ m.content }}{{ eos_token }}\n{% endfor %}"
@@ -56,11 +60,6 @@ def check(base: str, release: str, merged: str, job: str) -> None:
     assert (saved / "model.safetensors").read_bytes() == Path(merged, "model.safetensors").read_bytes()
 
 
-def visible(text: str) -> str:
-    """Drops control and invisible characters. A noisy model can write them, and ``generate`` removes most."""
-    return "".join(filter(str.isprintable, text)).strip()
-
-
 def tune(base: str) -> None:
     """Tunes the base in two stages with ``federation.tune``, and uses the model."""
     federation = tributary.connect(progress=False)
@@ -77,7 +76,7 @@ def tune(base: str) -> None:
     question = [{"role": "user", "content": "What hit 7?"}]
     expected = generate(question, max_new_tokens=4, do_sample=False)[0]["generated_text"][-1]["content"]
     written = model.generate("What hit 7?", max_new_tokens=4)
-    assert visible(written) == visible(expected), (written, expected)
+    assert written.strip() == REMOVED.sub("", expected).strip(), (written, expected)
     own = [{"question": f"Who flew {number}?", "answer": "An owl."} for number in range(40)]
     scores = model.adapt(own, learning_rate=0.02, passes=2, alone=False, progress=False).scores
     assert scores["adapted"]["perplexity"] < scores["shared"]["perplexity"], scores
