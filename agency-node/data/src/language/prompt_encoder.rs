@@ -82,3 +82,20 @@ impl PromptEncoder {
         self.answers.end_tokens()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_pretrained_model_continues_a_text_without_the_separator() {
+        let text =
+            serde_json::json!({ "column": "a", "context": 8, "tokenizer": { "kind": "bytes" } });
+        let text = serde_json::from_value(text).unwrap();
+        let encoder = PromptEncoder::open(&text, &Assets::default()).unwrap();
+        let [separator, a] = [b'\n', b'a'].map(u32::from);
+        assert_eq!(encoder.encode_prefix("a", true), [a]);
+        assert_eq!(encoder.encode_prefix("a", false), [separator, a]);
+        assert_eq!(encoder.encode_prefix("", true), [separator]);
+    }
+}
