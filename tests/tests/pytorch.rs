@@ -72,6 +72,12 @@ fn tuned_models_generate_alike_when_merged() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn tuned_models_depend_on_the_seed_and_not_on_the_folder_of_the_base() {
+    run(&["tuning/test_seeds.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn tuned_models_pool_as_their_encoders_were_published() {
     run(&["tuning/test_encoders.py"]);
 }

@@ -216,6 +216,23 @@ impl Manifest {
             .is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
+    /// Returns the key that seeds rotations and rounds without noise in place of the job's hash, if the job is a
+    /// simulation of version 15 or later with a base model. Such a job's hash covers the path of the base, which must
+    /// not affect the model.
+    ///
+    /// The key depends only on the simulation's seed, from which the simulated aggregator's key is derived. It binds
+    /// neither the job nor the model's state, which is safe only because real nodes refuse simulated manifests.
+    #[must_use]
+    pub fn simulation_key(&self) -> Option<Digest> {
+        let model = &self.spec.model;
+        let has_base = model.base_files().is_some() || model.base_sha256().is_some();
+        let applies = self.is_simulated()
+            && has_base
+            && self.version().is_ok_and(Version::simulates_alike_in_any_folder);
+        let seeded = self.aggregator_key.as_bytes();
+        applies.then(|| tributary_secagg::hash("tributary/simulation-key/v1", &[seeded]))
+    }
+
     /// Returns the identifier by which people name the job, such as `visits-a8432d27`. It is the nonce that the
     /// aggregator chose, so the job's hash covers it, but only the hash is certain to be unique. For a nonce of any other
     /// form, returns the job's name.
@@ -279,7 +296,19 @@ impl fmt::Debug for JobHash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::tests::{JOB, job};
+    use crate::plan::tests::{JOB, job, manifest};
+
+    #[test]
+    fn only_new_simulations_with_a_base_have_a_simulation_key() {
+        let simulate = |real| Manifest { nonce: simulated_nonce(&[7; 32]), ..real };
+        let real = manifest(include_str!("family/transformers/llama-8b.toml"));
+        let simulated = simulate(real.clone());
+        let other_seed = Manifest { aggregator_key: "ab".repeat(32), ..simulated.clone() };
+        assert_ne!(simulated.simulation_key().unwrap(), other_seed.simulation_key().unwrap());
+        assert_eq!(real.simulation_key(), None);
+        assert_eq!(Manifest { version: 14, ..simulated }.simulation_key(), None);
+        assert_eq!(simulate(manifest(JOB)).simulation_key(), None);
+    }
 
     #[test]
     fn only_a_nonce_of_the_aggregators_form_is_an_identifier() {

@@ -5,17 +5,21 @@
 //! whose difference reveals information about that agency's data, with no noise to hide it. All randomness of such a
 //! round is therefore derived from this node's signing key, the job's hash and the hash of the model state at the start
 //! of the round. The vector's digest is stored in the budget ledger, which rejects a different digest in the same
-//! round.
+//! round. A [simulation key](tributary_job::Manifest::simulation_key) replaces both hashes.
 
 use tributary_dp::SecretRng;
-use tributary_job::JobHash;
+use tributary_job::{Job, JobHash};
 use tributary_secagg::{Digest, Identity, hash};
 
 /// Derives the round's seed from an Ed25519 signature, which is deterministic and requires the private key. The
-/// signature is never sent.
-pub(super) fn round_seed(identity: &Identity, job: &JobHash, state: &Digest) -> [u8; 32] {
-    let round = hash("tributary/exact-round/v1", &[&job.0, &state.0]);
-    hash("tributary/exact-round-seed/v1", &[&identity.sign(&round.0)]).0
+/// signature is never sent. `state` is the hash of the model state at the start of `round`.
+pub(super) fn round_seed(identity: &Identity, job: &Job, round: u32, state: &Digest) -> [u8; 32] {
+    let message = match job.manifest().simulation_key() {
+        // The state's hash covers the job's hash, so the round's number replaces it.
+        Some(key) => hash("tributary/simulated-round/v1", &[&key.0, &round.to_le_bytes()]),
+        None => hash("tributary/exact-round/v1", &[&job.hash().0, &state.0]),
+    };
+    hash("tributary/exact-round-seed/v1", &[&identity.sign(&message.0)]).0
 }
 
 /// Returns the generator for sampling, record order and rounding. A deterministic generator is safe here, because no

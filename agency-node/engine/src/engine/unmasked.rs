@@ -89,7 +89,8 @@ impl UnmaskedJob {
         let plan = self.job.plan();
         let (mut rng, noise) = randomness;
         if operation.release().is_none() && operation.version.repeats_exact_rounds() {
-            rng = exact::randomness(exact::round_seed(agency.identity, &self.job.hash(), hash));
+            let seed = exact::round_seed(agency.identity, &self.job, state.completed, hash);
+            rng = exact::randomness(seed);
         }
         let sampler = operation.release().map(Release::sampler).transpose();
         let sampler = sampler?.zip(noise);

@@ -60,7 +60,8 @@ impl Job {
         manifest.spec.query = manifest.spec.query.map(|query| query.with_person_weights(version));
         let declared: Vec<u64> = manifest.roster.iter().map(|r| r.declared_records).collect();
         let is_continuation = manifest.start.is_some();
-        let plan = Plan::derive(&manifest.spec, &declared, version, is_continuation, hash.0)?;
+        let rotation_key = manifest.simulation_key().map_or(hash.0, |key| key.0);
+        let plan = Plan::derive(&manifest.spec, &declared, version, is_continuation, rotation_key)?;
         let roster = Arc::new(roster(&manifest, hash, plan.thresholds)?);
         Ok(Self { manifest, text, hash, roster, plan })
     }

@@ -70,8 +70,8 @@ pub struct OperationPlan {
     /// do not pull the clip norm to zero. It is derived from values that the job's hash covers.
     #[serde(skip)]
     pub ignores_zero_gradients: bool,
-    /// The job's hash, which seeds the rotations in compact encoding. It is not serialised, because the secure
-    /// aggregation context (the hash that identifies an attempt) already covers it.
+    /// The job's hash or simulation key, which seeds the rotations in compact encoding. It is not serialised, because
+    /// the secure aggregation context (the hash that identifies an attempt) already covers it.
     #[serde(skip)]
     pub rotation_key: Option<[u8; 32]>,
     /// The manifest version, which the job's hash covers.

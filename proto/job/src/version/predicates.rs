@@ -29,6 +29,12 @@ impl Version {
         self >= Self::FIFTEEN
     }
 
+    /// Whether a simulation's randomness is the same wherever its base model is stored.
+    #[must_use]
+    pub fn simulates_alike_in_any_folder(self) -> bool {
+        self >= Self::FIFTEEN
+    }
+
     /// Whether evaluations compare a custom network without a label with constants. Earlier ones sum only its loss.
     #[must_use]
     pub fn compares_networks_with_constants(self) -> bool {

@@ -263,6 +263,11 @@ impl ActiveJob {
         certified_hash.unwrap_or_else(|| self.state.hash(&self.job.hash()))
     }
 
+    /// Returns this node's secret seed for the current round.
+    fn round_seed(&self, setup: &EngineSetup) -> [u8; 32] {
+        exact::round_seed(&setup.identity, &self.job, self.state.completed, &self.state_hash())
+    }
+
     /// Checks the rules for rounds without noise (privacy mode `none`), where an agency's vector is hidden only by the
     /// other vectors in the sum. Exact sums over different cohorts would differ by an agency's vector, so the cohort
     /// must be the whole roster and each agency may send only one distinct vector per round. The same vector may be
@@ -370,7 +375,7 @@ impl ActiveJob {
         seeds: &mut SampleSeeds,
         out: &mut Vec<Output>,
     ) -> Result<Lanes, AttemptFailure> {
-        let seed = exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash());
+        let seed = self.round_seed(setup);
         if let (Some(running), Some(charged)) = (&mut self.running, &self.charged_vector)
             && let Some(lanes) = charged.lanes_of_round(running.round, &running.operation)
         {
@@ -404,8 +409,7 @@ impl ActiveJob {
         }
         let is_repeatable = running.operation.release().is_none()
             && running.operation.version.repeats_exact_rounds();
-        let round_seed = is_repeatable
-            .then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
+        let round_seed = is_repeatable.then(|| self.round_seed(setup));
         // In a repeatable round without noise, `round_seed` makes the vector deterministic.
         let mut rng = match round_seed {
             Some(seed) => exact::randomness(seed),
