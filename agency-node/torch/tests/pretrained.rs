@@ -127,6 +127,7 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
             pair: None,
             conversation: None,
             tokenization: None,
+            omit_first_separator: false,
             prefers_answer: false,
             prefix: None,
             pair_prefix: None,

@@ -199,6 +199,7 @@ fn data(task: Task) -> DataSpec {
         pair: None,
         conversation: None,
         tokenization: None,
+        omit_first_separator: false,
         prefers_answer: false,
         prefix: None,
         pair_prefix: None,

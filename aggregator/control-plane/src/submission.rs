@@ -120,10 +120,12 @@ pub async fn preview(
     };
     if let Some(parent) = &parent
         && parent.spec().model.tunes_language_model()
-        && parent.spec().data.text != spec.data.text
     {
-        // Agencies accept other text settings only from a job that names its base in this way.
-        resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
+        resolved_spec.data.inherit_first_separator(&parent.spec().data);
+        if parent.spec().data.text != resolved_spec.data.text {
+            // Agencies accept other text settings only from a job that names its base in this way.
+            resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
+        }
     }
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut resolved_spec).await?;

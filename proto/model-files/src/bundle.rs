@@ -16,6 +16,10 @@ use crate::{card, hugging_face};
 /// The documents that lie beside a model file.
 pub const DOCUMENTS: [&str; 3] = [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT];
 
+/// The warning for a model whose plain texts began with the separator, which no tokenizer puts before a prompt.
+const SEPARATOR_WARNING: &str = "this model was trained on texts that begin with their end token, and may write much \
+    worse without it: in transformers and PEFT, begin each prompt with that token and pass `add_special_tokens=False`";
+
 /// The form of an export.
 #[derive(Debug, Clone, Copy)]
 pub enum Form<'a> {
@@ -31,7 +35,7 @@ pub enum Form<'a> {
 /// Exports the model file `model` and the [`DOCUMENTS`] beside it. For [`Form::Files`], `out` is the new model file, and
 /// may be `model` itself. For [`Form::Merged`], it is an empty or new folder. Weights get the permissions of `model`.
 ///
-/// Returns a warning for each file that the export lacks. The caller must show them.
+/// Returns warnings, such as one for each file that the export lacks. The caller must show them.
 ///
 /// # Errors
 /// If a file cannot be read or written, the documents belong to another job, or the model cannot be merged into `base`.
@@ -51,6 +55,14 @@ pub fn export(model: &Path, form: Form<'_>, out: &Path) -> Result<Vec<String>, M
             (Vec::new(), out.to_owned())
         }
     };
+    let data = &description.data;
+    let lacks_start_tokens = data.text.as_ref().is_some_and(|text| text.tokenization.is_none());
+    if description.model.tunes_language_model()
+        && data.keeps_first_separator()
+        && lacks_start_tokens
+    {
+        warnings.push(SEPARATOR_WARNING.to_owned());
+    }
     for name in DOCUMENTS {
         let (from, to) = (model.with_file_name(name), beside.with_file_name(name));
         if !from.is_file() {

@@ -106,6 +106,7 @@ pub(crate) mod tests {
             pair: None,
             conversation: None,
             tokenization: None,
+            omit_first_separator: false,
             prefers_answer: false,
             prefix: None,
             pair_prefix: None,

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Union
 
+from ._messages import warn
 from ._program import Output, SimulationError, call
 from ._progress import without_progress
 from .model import check_holds_no_pretrained_model
@@ -55,5 +56,6 @@ def save_adapters(folder: Path, target: Path) -> Path:
 
 def save_merged(folder: Path, target: Path) -> Path:
     """Merges the model in ``folder`` into its base, and writes the result into the folder ``target``."""
-    call("model export", folder, target, {"merged": True, "progress": None}, without_progress(notes=False))
+    output = call("model export", folder, target, {"merged": True, "progress": None}, without_progress(notes=False))
+    warn(output.warnings)
     return target

@@ -147,9 +147,9 @@ def messages(*exchanges):
 
 
 class Merged(unittest.TestCase):
-    def tune(self, rows, context=CONTEXT):
+    def tune(self, rows):
         out = Path(tempfile.mkdtemp(dir=self.folder))
-        options = {"epsilon": None, "context": context, "rounds": 80, "learning_rate": 0.005, "seed": 1, "progress": False}
+        options = {"epsilon": None, "context": CONTEXT, "rounds": 80, "learning_rate": 0.005, "seed": 1, "progress": False}
         tuned = tributary.tune(rows * (36 // len(rows)), self.folder / "base", out=out, **options)
         merged = tuned.save(out / "merged", merged=True)
         self.tokenizer = transformers.AutoTokenizer.from_pretrained(merged)
@@ -185,10 +185,9 @@ class Merged(unittest.TestCase):
             self.assertTrue(self.assert_same_text(tuned, QUESTION, tokens))
         if not is_t5:
             with self.subTest("plain texts"):
-                # In training, a text may begin with the end token, which a prompt lacks. Most of these texts continue in a
-                # second window, so that so small a model learns the words, and not that token or the positions.
-                texts = [f"{'what ' * count}hit the {part} {bird}" for count in range(1, 13) for part, bird in ANSWERS.items()]
-                tuned = self.tune(texts, context=8)
+                # Different beginnings keep so small a model from learning positions instead of words.
+                beginnings = ["", "a ", "one hit ", "two owls a "]
+                tuned = self.tune([f"{start}what hit the {part} {bird}" for start in beginnings for part, bird in ANSWERS.items()])
                 self.assertTrue(self.assert_same_text(tuned, QUESTION, self.tokenizer(QUESTION)["input_ids"]))
         if traits.template:
             with self.subTest("conversations"):

@@ -272,8 +272,8 @@ class Family(unittest.TestCase):
 
 
 class Llama(Family):
-    def publish_llama(self, kind, template=None):
-        tokenizer = make_tokenizer(kind, "<s> $A", template)
+    def publish_llama(self, kind, template=None, frame="<s> $A"):
+        tokenizer = make_tokenizer(kind, frame, template)
         config = transformers.LlamaConfig(**DECODER, **token_settings(tokenizer))
         self.publish(transformers.LlamaForCausalLM(config), tokenizer, max_shard_size="20KB")
 
@@ -341,6 +341,21 @@ class Llama(Family):
         earlier = tributary.Tuned(tributary.simulate(current.job.with_name("scenario.toml"), self.folder / "old", **options))
         self.merged = self.auto_class.from_pretrained(earlier.save(self.folder / "merged", merged=True))
         self.assert_generates(earlier, "A gull", self.tokenizer("</s>A gull", add_special_tokens=False)["input_ids"])
+
+    def test_without_a_start_token_a_text_begins_with_its_own_first_token(self):
+        self.publish_llama("bytes", frame="$A")
+        tuned = self.compare(TEXTS, windows(CONTEXT))
+        self.assert_generates(tuned, "A gull", self.tokenizer("A gull")["input_ids"])
+
+    def test_a_model_that_was_trained_after_the_separator_keeps_it(self):
+        self.publish_llama("bytes", frame="$A")
+        options = {"epsilon": None, "context": CONTEXT, "rounds": 2, "progress": False}
+        earlier = tributary.tune(TEXTS, self.base, settings={"data.text.omit_first_separator": False}, **options)
+        self.tokenizer = transformers.AutoTokenizer.from_pretrained(self.base)
+        for name, tuned in (("earlier", earlier), ("later", tributary.tune(TEXTS, earlier, **options))):
+            with self.assertWarnsRegex(tributary.TributaryWarning, "begin each prompt with that token"):
+                self.merged = self.auto_class.from_pretrained(tuned.save(self.folder / name, merged=True))
+            self.assert_generates(tuned, "A gull", self.tokenizer("</s>A gull")["input_ids"])
 
     def test_sentencepiece_puts_no_space_before_an_answer(self):
         self.publish_llama("sentencepiece")

@@ -20,6 +20,8 @@ pub struct PromptEncoder {
     conversations: Option<ConversationEncoder>,
     columns: Vec<String>,
     start_tokens: Vec<u32>,
+    has_answers: bool,
+    omits_first_separator: bool,
 }
 
 impl PromptEncoder {
@@ -34,7 +36,15 @@ impl PromptEncoder {
         let answers = AnswerEncoder::new(text, &tokenizer, &columns);
         let conversations = ConversationEncoder::from_spec(text, &tokenizer);
         let start_tokens = tokenizer.start_tokens(text).to_vec();
-        Ok(Self { tokenizer, answers, conversations, columns, start_tokens })
+        Ok(Self {
+            tokenizer,
+            answers,
+            conversations,
+            columns,
+            start_tokens,
+            has_answers: text.has_answers(),
+            omits_first_separator: text.omit_first_separator,
+        })
     }
 
     /// Returns the columns that the prompt template refers to.
@@ -59,12 +69,16 @@ impl PromptEncoder {
         Some(self.conversations.as_ref()?.encode_prompt(messages, &self.tokenizer))
     }
 
-    /// Tokenizes a text for the model to continue. If the model `is_pretrained` and its tokenizer has no start tokens,
-    /// it reads the text alone, as in transformers. Otherwise a text without start tokens follows the separator.
+    /// Tokenizes a text for the model to continue. It begins as the model's training records did, because a tuned
+    /// model may be many times worse after another first token.
     pub fn encode_prefix(&self, text: &str, is_pretrained: bool) -> Vec<u32> {
         let mut tokens = self.start_tokens.clone();
         self.tokenizer.encode(text, &mut tokens);
-        let reads_text_alone = is_pretrained && self.tokenizer.leading_special_tokens().is_empty();
+        let reads_text_alone = if self.has_answers {
+            is_pretrained && self.tokenizer.leading_special_tokens().is_empty()
+        } else {
+            self.omits_first_separator
+        };
         if tokens.is_empty() || (self.start_tokens.is_empty() && !reads_text_alone) {
             tokens.insert(0, self.tokenizer.separator());
         }
@@ -88,14 +102,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_pretrained_model_continues_a_text_without_the_separator() {
-        let text =
-            serde_json::json!({ "column": "a", "context": 8, "tokenizer": { "kind": "bytes" } });
-        let text = serde_json::from_value(text).unwrap();
-        let encoder = PromptEncoder::open(&text, &Assets::default()).unwrap();
-        let [separator, a] = [b'\n', b'a'].map(u32::from);
-        assert_eq!(encoder.encode_prefix("a", true), [a]);
-        assert_eq!(encoder.encode_prefix("a", false), [separator, a]);
-        assert_eq!(encoder.encode_prefix("", true), [separator]);
+    fn a_text_to_continue_begins_as_the_training_texts_did() {
+        let encode = |omits: bool, prefix| {
+            let text = serde_json::json!({
+                "column": "a", "context": 8, "tokenizer": { "kind": "bytes" }, "omit_first_separator": omits
+            });
+            let text = serde_json::from_value(text).unwrap();
+            PromptEncoder::open(&text, &Assets::default()).unwrap().encode_prefix(prefix, true)
+        };
+        let (separator, a) = (u32::from(b'\n'), u32::from(b'a'));
+        assert_eq!(encode(true, "a"), [a]);
+        assert_eq!(encode(false, "a"), [separator, a]);
+        assert_eq!(encode(true, ""), [separator]);
     }
 }

@@ -259,6 +259,7 @@ pub(super) mod tests {
                 pair: None,
                 conversation: None,
                 tokenization: None,
+                omit_first_separator: false,
                 prefers_answer,
             }),
             ..DataSpec::new(LabelSpec::next_token(), Vec::new())

@@ -81,7 +81,7 @@ impl Tokenizer {
     }
 
     /// The special tokens that begin each plain text and each of its windows. Empty for a job without
-    /// [`TextSpec::tokenization`], whose texts begin with the separator.
+    /// [`TextSpec::tokenization`], whose texts may begin with the separator.
     pub(crate) fn start_tokens(&self, text: &TextSpec) -> &[u32] {
         if text.tokenization.is_some() { self.leading_special_tokens() } else { &[] }
     }
@@ -302,6 +302,7 @@ mod tests {
             pair: None,
             conversation: None,
             tokenization: None,
+            omit_first_separator: false,
             prefers_answer: false,
             prefix: None,
             pair_prefix: None,

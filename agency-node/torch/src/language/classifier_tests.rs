@@ -285,6 +285,7 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
         pair: None,
         conversation: None,
         tokenization: None,
+        omit_first_separator: false,
         prefers_answer: false,
         prefix: None,
         pair_prefix: None,

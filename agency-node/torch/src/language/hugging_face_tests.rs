@@ -72,6 +72,7 @@ fn export_model(folder: &Path, model: &Encoder) -> Vec<f32> {
         pair: None,
         conversation: None,
         tokenization: None,
+        omit_first_separator: false,
         prefers_answer: false,
         prefix: None,
         pair_prefix: None,

@@ -249,6 +249,7 @@ fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
         pair: None,
         conversation: None,
         tokenization: None,
+        omit_first_separator: false,
         prefers_answer: false,
         prefix: None,
         pair_prefix: None,

@@ -95,6 +95,15 @@ impl Evaluation {
                     job.candidate.name, first.candidate.name
                 )
             }));
+            let omits = |job: &PlannedJob| job.data.omits_first_separator();
+            self.warnings.extend(others.iter().filter(|job| omits(job) != omits(first)).map(|job| {
+                let (without, with) = if omits(job) { (job, first) } else { (first, job) };
+                format!(
+                    "{} is scored on the first token of each text, but {} is not, because it reads no token before a \
+                     text. That can favour the latter, especially on short texts",
+                    with.candidate.name, without.candidate.name
+                )
+            }));
             return Ok(());
         };
         let remedy = if first.data.is_language_model() && other.data.is_language_model() {

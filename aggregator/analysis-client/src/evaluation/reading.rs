@@ -95,12 +95,20 @@ fn read_model(
         (Some(own), None) => read_texts(args, &own.data, dataset, draft)?,
         (Some(own), Some(lead)) => lead.pass_to(args, own, dataset, draft)?,
         (None, _) => {
-            let data = draft(&lead.map_or_else(|| args.clone(), |lead| lead.options(args)))?;
+            let mut data = draft(&lead.map_or_else(|| args.clone(), |lead| lead.options(args)))?;
             let problem = "it has no trained head, so it predicts no label: tune it, and name that job instead";
             ensure!(data.is_language_model(), problem);
+            if let Some(lead) = lead {
+                data.inherit_first_separator(&lead.data);
+            }
             data
         }
     };
+    // Whichever plain texts a model reads, they begin as those of its training did.
+    let own = trained.filter(|own| own.data.has_documents() && data.has_documents());
+    if let Some((text, own)) = data.text.as_mut().zip(own) {
+        text.omit_first_separator = own.data.omits_first_separator();
+    }
     if let Some(person) = &args.person {
         data.person_column = Some(person.clone()).filter(|person| person != "none");
     }

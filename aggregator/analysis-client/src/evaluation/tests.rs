@@ -255,3 +255,30 @@ fn the_jobs_together_cost_no_more_than_one_job_with_the_whole_epsilon() {
         );
     }
 }
+
+#[test]
+fn each_model_begins_plain_texts_as_in_its_training_and_a_base_follows() {
+    let plain = |omits: bool| {
+        let setting = format!("omit_first_separator = {omits}");
+        secret().replace(r#"prompt = "{question}""#, &setting).replace(r#"end = ".","#, "")
+    };
+    let model = |name, omits| earlier(name, &plain(omits), Some(0.2));
+    let cli = Cli::parse_from(["evaluate", "d", "--model", "m"]);
+    let columns = ["answer".to_owned()];
+    let dataset = EvaluatedDataset { name: "d", columns: &columns, is_simulated: false };
+    for (models, expected) in [
+        ([public("a"), model("b", true)], [true, true]),
+        ([public("a"), model("b", false)], [false, false]),
+        ([model("a", false), model("b", true)], [false, true]),
+    ] {
+        let Evaluation { jobs, warnings, .. } =
+            Evaluation::plan(&cli.args, &models, dataset, &mut |_, _| {
+                Ok(JobSpec::from_toml(&plain(true))?)
+            })
+            .unwrap();
+        let omits: Vec<bool> = jobs.iter().map(|job| job.data.omits_first_separator()).collect();
+        assert_eq!(omits, expected);
+        let warns = warnings.iter().any(|text| text.starts_with("a is scored on the first token"));
+        assert_eq!(warns, expected[0] != expected[1], "{warnings:?}");
+    }
+}

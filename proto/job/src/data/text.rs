@@ -77,9 +77,14 @@ pub struct TextSpec {
     pub conversation: Option<ChatFormat>,
     /// The call of transformers' tokenizer that the job reproduces. Pinning sets it for the base models whose tokens
     /// would otherwise differ, such as those that need a start token. It needs version 0.5.0 at every agency. Without
-    /// it, a plain text begins with the separator, and the parts of a prompt are tokenized separately.
+    /// it, a plain text gets no start token, and the parts of a prompt are tokenized separately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokenization: Option<Tokenization>,
+    /// Whether a decoder's plain text without start tokens begins with its own first token, as in transformers, instead
+    /// of the separator. That token is then not predicted. Pinning sets this for a base model without start tokens. It
+    /// needs version 0.6.0 at every agency.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub omit_first_separator: bool,
     /// Whether truncation may drop the whole prompt to keep a long answer, as before manifest version 13. Job files
     /// cannot set it: [`Job::data_spec`](crate::Job::data_spec) sets it from the version.
     #[serde(skip)]
@@ -153,6 +158,11 @@ impl TextSpec {
         self.check_prefixes(data)?;
         self.check_prompt(data)?;
         self.check_tokenization()?;
+        require(
+            !self.omit_first_separator || (data.has_documents() && !self.masked),
+            "data.text.omit_first_separator",
+            "applies only to a decoder's plain texts: remove it",
+        )?;
         self.tokenizer.validate()
     }
 

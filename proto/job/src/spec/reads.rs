@@ -157,6 +157,7 @@ impl DataSpec {
                 end: _,
                 conversation: _,
                 tokenization: _,
+                omit_first_separator: _,
                 prefers_answer: _,
             } = text;
             [Some(column), pair.as_ref()].into_iter().flatten()

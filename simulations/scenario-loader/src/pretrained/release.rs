@@ -15,6 +15,7 @@ use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use super::network;
+use super::tokenization::OMIT_FIRST_SEPARATOR;
 
 const RESUBMIT: &str =
     "To continue that model, submit its job file again with `tributary job submit --from-job JOB`";
@@ -50,6 +51,9 @@ pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelea
     job.insert("model".into(), model.into());
     let text = job.get_mut("data").and_then(|data| data.get_mut("text")?.as_table_mut());
     if let Some((text, earlier)) = text.zip(description.data.text.as_ref()) {
+        if description.model.tunes_language_model() && description.data.keeps_first_separator() {
+            text.insert(OMIT_FIRST_SEPARATOR.into(), false.into());
+        }
         for (key, prefix) in [("prefix", &earlier.prefix), ("pair_prefix", &earlier.pair_prefix)] {
             if let Some(prefix) = prefix {
                 text.entry(key).or_insert(prefix.as_str().into());

@@ -347,7 +347,25 @@ fn tokenization_is_written_only_where_it_changes_the_tokens() {
     ] {
         let job = JobSpec::from_toml(&pin_with_tokenizer(has_start, added, text).1).unwrap();
         let found = job.data.text.unwrap();
+        assert_eq!(
+            found.omit_first_separator,
+            !has_start && text == "column",
+            "{has_start} {text}"
+        );
         assert_eq!((found.tokenization, found.vocabulary()), (expected, 5), "{has_start} {text}");
+    }
+}
+
+#[test]
+fn plain_texts_keep_their_first_separator_for_older_software_and_its_models() {
+    let current = JobSpec::from_toml(&pin_with_tokenizer(false, &[], "column").1).unwrap();
+    let mut older = current.clone();
+    assert!(older.unpin_version_15().unwrap().contains("must begin with the end token"));
+    assert!(older.data.keeps_first_separator());
+    for earlier in [&current, &older] {
+        let mut later = current.data.clone();
+        later.inherit_first_separator(&earlier.data);
+        assert_eq!(later, earlier.data);
     }
 }
 

@@ -12,6 +12,9 @@ use tributary_job::spec::Tokenization;
 /// The key in `data.text`.
 const KEY: &str = "tokenization";
 
+/// The key in `data.text` that begins a plain text with its own first token.
+pub(super) const OMIT_FIRST_SEPARATOR: &str = "omit_first_separator";
+
 /// How a base model reads its texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reader {
@@ -25,8 +28,8 @@ pub(super) enum Reader {
     EncoderDecoder,
 }
 
-/// Adds `tokenizer` and, if necessary, `tokenization` to the section `data.text`. `path` is the file of `vocabulary`,
-/// and `embeddings` is the number of tokens that the base model knows.
+/// Adds `tokenizer` and, if necessary, `tokenization` and `omit_first_separator` to the section `data.text`. `path` is
+/// the file of `vocabulary`, and `embeddings` is the number of tokens that the base model knows.
 pub(super) fn complete(
     text: &mut Table,
     reader: Reader,
@@ -48,6 +51,9 @@ pub(super) fn complete(
         };
         text.entry(KEY).or_insert(Value::try_from(tokenization).map_err(|e| e.to_string())?);
     }
+    if has_texts_without_start(text, reader, vocabulary) {
+        text.entry(OMIT_FIRST_SEPARATOR).or_insert(true.into());
+    }
     let sha256 = file_sha256(path).map_err(|error| error.to_string())?;
     let tokenizer = Table::from_iter([
         ("kind".to_owned(), "file".into()),
@@ -58,13 +64,20 @@ pub(super) fn complete(
     Ok(())
 }
 
-/// Returns a warning if a pinned job lacks the `tokenization` that its base model needs. The job is not changed, because
+/// Returns a warning if a pinned job lacks a setting that its base model needs. The job is not changed, because
 /// it must be simulated exactly as it would be submitted.
 pub(super) fn warning(
     text: &Table,
     reader: Reader,
     vocabulary: &Vocabulary,
 ) -> Option<&'static str> {
+    if has_texts_without_start(text, reader, vocabulary) && !text.contains_key(OMIT_FIRST_SEPARATOR)
+    {
+        return Some(
+            "this job begins each text with the end token, which transformers does not: add omit_first_separator = true \
+             to [data.text]",
+        );
+    }
     // A pinned job no longer says whether its prompt came from a chat template.
     let is_chat = reader == Reader::Decoder
         && prompt(text).is_some_and(|prompt| vocabulary.begins_with_special_token(prompt));
@@ -73,6 +86,12 @@ pub(super) fn warning(
         "this job gives the base model other tokens than transformers does, because it lacks \
          data.text.tokenization: pin the unpinned job file again with `tributary model pin`",
     )
+}
+
+/// Whether the job reads plain texts, before which transformers puts no token.
+fn has_texts_without_start(text: &Table, reader: Reader, vocabulary: &Vocabulary) -> bool {
+    let is_plain = prompt(text).is_none() && !text.contains_key("conversation");
+    reader == Reader::Decoder && is_plain && vocabulary.start_tokens().is_empty()
 }
 
 fn prompt(text: &Table) -> Option<&str> {

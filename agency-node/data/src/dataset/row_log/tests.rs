@@ -29,6 +29,7 @@ fn text_spec(label: LabelSpec, prompt: Option<&str>) -> DataSpec {
         pair: None,
         conversation: None,
         tokenization: None,
+        omit_first_separator: false,
         prefers_answer: false,
         prefix: None,
         pair_prefix: None,

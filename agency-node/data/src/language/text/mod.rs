@@ -292,7 +292,11 @@ impl<'a> Reader<'a> {
         match (&self.masked, &self.started) {
             (Some(masked), _) => masked.split_into_windows(tokens, on_window),
             (None, Some(started)) => started.split_into_windows(tokens, on_window),
-            (None, None) => windows(tokens, self.text.context as usize, on_window),
+            (None, None) => {
+                // A text without tokens keeps both separators, so that every text has a window.
+                let start = usize::from(self.text.omit_first_separator && tokens.len() > 2);
+                windows(&tokens[start..], self.text.context as usize, on_window);
+            }
         }
     }
 }

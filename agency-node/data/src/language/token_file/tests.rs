@@ -79,6 +79,7 @@ fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<
         pair: None,
         conversation: None,
         tokenization: None,
+        omit_first_separator: false,
         prefers_answer: false,
         prefix: None,
         pair_prefix: None,
@@ -205,6 +206,22 @@ fn every_text_and_window_begins_with_the_start_token() {
     // The end token does not get a window of its own.
     assert_eq!(plain("says\naaaabbb\n"), ["^|_aaaabbb"]);
     assert_eq!(plain("who,says\nx,a\nx,b\nx,ab\n"), ["^|_a$^|_b$", "^|_ab$"]);
+}
+
+#[test]
+fn only_the_first_separator_of_a_text_or_person_is_omitted() {
+    let tokens = |omits, table: &str| {
+        let spec = |data: &mut DataSpec| {
+            data.person_column = table.starts_with("who").then(|| "who".into());
+            let text = data.text.as_mut().unwrap();
+            (text.context, text.omit_first_separator) = (8, omits);
+        };
+        let window = read(&llama_style_tokenizer(None), spec, table).unwrap();
+        window.iter().filter_map(|value| Some(crate::read_token(*value, 7)?.0)).collect::<Vec<_>>()
+    };
+    assert_eq!(tokens(false, "says\nab\n"), [2, 4, 5, 6, 2]);
+    assert_eq!(tokens(true, "says\nab\n"), [4, 5, 6, 2]);
+    assert_eq!(tokens(true, "who,says\nx,a\nx,b\n"), [4, 5, 2, 4, 6, 2]);
 }
 
 #[test]

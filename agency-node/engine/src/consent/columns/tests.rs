@@ -76,6 +76,7 @@ fn jobs() -> Vec<JobSpec> {
             pair: Some("reply".into()),
             conversation: None,
             tokenization: None,
+            omit_first_separator: false,
             prefers_answer: false,
             prefix: None,
             pair_prefix: None,

@@ -29,6 +29,13 @@ impl JobSpec {
             Some(
                 "ignores the pooling, normalisation and prompts that its encoder was published with",
             )
+        } else if self.data.omits_first_separator() && self.only_evaluates() {
+            Some("begins each text with the end token, which changes the scores")
+        } else if self.data.omits_first_separator() {
+            Some(
+                "trains a model whose prompts must begin with the end token in transformers and PEFT, and does not \
+                 list the base's licence and tokenizer settings, if it has any",
+            )
         } else {
             (self.model.tunes_language_model() && !self.model.companions().is_empty()).then_some(
                 "does not list the base's licence and tokenizer settings, and nodes do not fetch them",
@@ -38,6 +45,7 @@ impl JobSpec {
         self.model.reset_pooling();
         if let Some(text) = &mut self.data.text {
             (text.prefix, text.pair_prefix) = (None, None);
+            text.omit_first_separator = false;
         }
         loss
     }
@@ -93,6 +101,28 @@ impl JobSpec {
         // The split depends on whether a record's missing cells are imputed.
         self.data.skip_missing_targets |= earlier.is_some_and(|data| data.skip_missing_targets);
         self.open.inherits_split = Some(earlier.is_some());
+    }
+}
+
+impl DataSpec {
+    /// Whether the job sets `data.text.omit_first_separator`.
+    #[must_use]
+    pub fn omits_first_separator(&self) -> bool {
+        self.text.as_ref().is_some_and(|text| text.omit_first_separator)
+    }
+
+    /// Whether the job reads plain texts without `data.text.omit_first_separator`. Its model comes to rely on the token
+    /// before each text, and its held-out records may depend on it, so later stages and evaluations keep that token.
+    #[must_use]
+    pub fn keeps_first_separator(&self) -> bool {
+        self.has_documents() && !self.omits_first_separator()
+    }
+
+    /// Keeps the separator before each plain text if `earlier` does.
+    pub fn inherit_first_separator(&mut self, earlier: &Self) {
+        if let Some(text) = self.text.as_mut().filter(|_| earlier.keeps_first_separator()) {
+            text.omit_first_separator = false;
+        }
     }
 }
 

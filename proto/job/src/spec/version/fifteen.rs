@@ -100,6 +100,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot put a prefix before an encoder's texts",
     },
     Feature {
+        is_used_by: |spec| spec.data.omits_first_separator(),
+        field: "data.text.omit_first_separator",
+        name: "plain texts without a separator before them",
+        outdated_message: "the installed version cannot begin a plain text without the separator",
+    },
+    Feature {
         is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.methods.is_15()),
         field: "query.methods",
         name: "the statistical methods of release 0.6.0",
