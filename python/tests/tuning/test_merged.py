@@ -188,7 +188,7 @@ class Merged(unittest.TestCase):
                 # Different beginnings keep so small a model from learning positions instead of words.
                 beginnings = ["", "a ", "one hit ", "two owls a "]
                 tuned = self.tune([f"{start}what hit the {part} {bird}" for start in beginnings for part, bird in ANSWERS.items()])
-                self.assertTrue(self.assert_same_text(tuned, QUESTION, self.tokenizer(QUESTION)["input_ids"]))
+                self.assertEqual(self.assert_same_text(tuned, QUESTION, self.tokenizer(QUESTION)["input_ids"]), ANSWERS["nose"])
         if traits.template:
             with self.subTest("conversations"):
                 tuned = self.tune([{"messages": messages(EXCHANGES[n - 1], EXCHANGES[n])} for n in range(3)])
