@@ -98,7 +98,7 @@ fn read_model(
             let mut data = draft(&lead.map_or_else(|| args.clone(), |lead| lead.options(args)))?;
             let problem = "it has no trained head, so it predicts no label: tune it, and name that job instead";
             ensure!(data.is_language_model(), problem);
-            if let Some(lead) = lead {
+            if let Some(lead) = lead.filter(|lead| have_same_tokenizer(&lead.data, &data)) {
                 data.inherit_first_separator(&lead.data);
             }
             data

@@ -262,6 +262,8 @@ fn each_model_begins_plain_texts_as_in_its_training_and_a_base_follows() {
         let setting = format!("omit_first_separator = {omits}");
         secret().replace(r#"prompt = "{question}""#, &setting).replace(r#"end = ".","#, "")
     };
+    let other_tokenizer =
+        plain(false).replace(r#""bytes""#, r#""characters", characters = "\nab""#);
     let model = |name, omits| earlier(name, &plain(omits), Some(0.2));
     let cli = Cli::parse_from(["evaluate", "d", "--model", "m"]);
     let columns = ["answer".to_owned()];
@@ -270,6 +272,7 @@ fn each_model_begins_plain_texts_as_in_its_training_and_a_base_follows() {
         ([public("a"), model("b", true)], [true, true]),
         ([public("a"), model("b", false)], [false, false]),
         ([model("a", false), model("b", true)], [false, true]),
+        ([earlier("a", &other_tokenizer, Some(0.2)), public("b")], [false, true]),
     ] {
         let Evaluation { jobs, warnings, .. } =
             Evaluation::plan(&cli.args, &models, dataset, &mut |_, _| {
