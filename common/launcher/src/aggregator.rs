@@ -1,15 +1,14 @@
 //! Controls the aggregator through its command line: setup, serving, tokens and jobs.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::ops::Deref;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde_json::Value;
 
-use crate::{Daemon, Process};
+use crate::{Daemon, Process, free_address};
 
 /// Time limit for the aggregator to start accepting connections.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,21 +88,4 @@ impl Aggregator {
     pub fn export(&self, job: &str, out: &Path) -> Result<()> {
         self.call(&["job", "export", job, "--out", &out.to_string_lossy()]).map(drop)
     }
-}
-
-/// Finds a currently free loopback port outside the ephemeral range, so that outgoing connections cannot take it while
-/// a killed aggregator restarts.
-///
-/// # Errors
-/// If none is free.
-pub fn free_address() -> Result<SocketAddr> {
-    // Start at a different port for each process and call, because a port that another caller chose may not be bound
-    // yet. The process ID selects one of 600 blocks of 16 ports.
-    static CALLS: AtomicU32 = AtomicU32::new(0);
-    let first = std::process::id() % 600 * 16 + CALLS.fetch_add(1, Ordering::Relaxed);
-    let ports = (first..first + 10_000).map(|port| 20_000 + (port % 10_000) as u16);
-    let mut addresses = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-    addresses
-        .find(|address| TcpListener::bind(address).is_ok())
-        .context("no free port between 20000 and 30000 on the loopback")
 }

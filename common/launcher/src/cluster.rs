@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use nix::sys::signal::Signal;
 
-use crate::aggregator::free_address;
+use crate::ports::free_address;
 use crate::{Aggregator, Postgres};
 
 /// Time limit for a process to start or stop.

@@ -1,7 +1,6 @@
 //! A disposable S3 server (SeaweedFS) on the loopback interface, with the bucket `tributary`. Callers must allow for a
 //! slow start: during its first 15 seconds, the server accepts one object and delays the next upload.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
@@ -13,7 +12,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::Process;
-use crate::aggregator::free_address;
+use crate::ports::free_address;
 
 /// The SeaweedFS components, each with an HTTP port and a gRPC port.
 const COMPONENTS: [&str; 4] = ["s3", "filer", "master", "volume"];
@@ -59,16 +58,12 @@ impl S3 {
     }
 
     fn launch(program: &Path) -> Result<Self> {
-        let mut free_ports = BTreeSet::new();
-        while free_ports.len() < 2 * COMPONENTS.len() {
-            free_ports.insert(free_address()?.port());
-        }
-        let free_ports = Vec::from_iter(free_ports);
-        let ports: Vec<[u16; 2]> = free_ports.as_chunks().0.to_vec();
+        let ports = COMPONENTS.iter().map(|_| Ok([free_address()?.port(), free_address()?.port()]));
+        let ports: Vec<[u16; 2]> = ports.collect::<Result<_>>()?;
         let folder = std::env::temp_dir().join(format!(
             "tributary-s3-{}-{}",
             std::process::id(),
-            free_ports[0]
+            ports[0][0]
         ));
         fs::create_dir(&folder)?;
         let mut server = Self { process: None, folder, ports };

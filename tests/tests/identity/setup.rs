@@ -35,7 +35,7 @@ pub(crate) fn shell(line: &str, folder: &Path) -> Command {
 }
 
 pub(crate) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    tributary_launcher::free_address().unwrap().port()
 }
 
 /// A folder with an aggregator that has invited the agencies a, b and c, and with the table, dataset card and answers

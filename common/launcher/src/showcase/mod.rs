@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::aggregator::free_address;
+use crate::ports::free_address;
 use crate::{Federation, Node, Person, Process, interrupt};
 
 pub use interactive::visit;
