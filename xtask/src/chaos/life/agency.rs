@@ -12,7 +12,7 @@ use serde_json::Value;
 use tributary_flights::files;
 use tributary_launcher::{Process, call, edit_config, run};
 
-use super::ledger::LedgerTotals;
+use super::ledger::{LedgerTotals, keep_confirmed_entries};
 use super::model::{AgencyState, Decisions, Machine, Verdict};
 use crate::chaos::draw::ChaosRng;
 
@@ -80,6 +80,8 @@ pub(super) struct Agency {
     pub(super) contributed: f64,
     /// The totals of the latest ledger that was read.
     pub(super) ledger: LedgerTotals,
+    /// The ledger's entries that a restore must bring back after the latest loss of the disk.
+    entries_to_restore: String,
     /// The running daemon.
     pub(super) process: Option<Process>,
     /// The node's program, which an upgrade replaces.
@@ -127,6 +129,7 @@ impl Agency {
             state: AgencyState { key, machine: Machine::Killed, rows: 0, decisions, verdict },
             contributed: 0.0,
             ledger: LedgerTotals::default(),
+            entries_to_restore: String::new(),
             process: None,
             program: program.to_owned(),
             approves_whole_study: false,
@@ -305,13 +308,21 @@ impl Agency {
     /// Kills the daemon and deletes the data directory.
     pub(super) fn lose_disk(&mut self) -> Result<()> {
         self.kill()?;
+        let head = files::read_text(&self.home.join("node/book.head"))?;
+        self.entries_to_restore = keep_confirmed_entries(&self.call("budget export")?, &head)?;
+        self.ledger = LedgerTotals::parse(&self.entries_to_restore)?;
         self.state.machine = Machine::DiskLost;
         files::remove_folder(&self.home.join("node"))
     }
 
-    /// Restores the data directory from the backup and the ledger's copy, and starts the daemon.
+    /// Restores the data directory from the backup and the ledger's copy, checks the ledger, and starts the daemon.
     pub(super) fn restore(&mut self) -> Result<()> {
         self.call("backup restore backup.tar --ledger-copy copy")?;
+        ensure!(
+            self.call("budget export")?.starts_with(&self.entries_to_restore),
+            "the restore has lost or changed entries in the ledger of {}",
+            self.name
+        );
         self.state.decisions = self.backed_up.clone();
         self.start()
     }

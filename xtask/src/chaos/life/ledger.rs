@@ -52,6 +52,22 @@ impl LedgerTotals {
     }
 }
 
+/// Returns the lines of a stopped node's ledger that its head file confirms.
+///
+/// A node commits to its database, updates the ledger's copy, advances the head file, and only then sends. After a kill
+/// between these steps, the database is one transaction ahead. Nothing was sent for that transaction, so the copy need
+/// not have it. Fails if the head file is behind by more than one charge.
+pub(super) fn keep_confirmed_entries(export: &str, head_file: &str) -> Result<String> {
+    let head = head_file.lines().nth(1).and_then(|line| line.split_once(':'));
+    let length: usize = head.context("the head file has no length")?.0.parse()?;
+    let lines: Vec<&str> = export.lines().collect();
+    let (confirmed, pending) =
+        lines.split_at_checked(length).context("the ledger is shorter than its head file says")?;
+    let charges = pending.iter().filter(|line| line.contains(r#""kind":"budget-charged""#)).count();
+    ensure!(charges <= 1, "the head file lacks {charges} charges");
+    Ok(confirmed.join("\n"))
+}
+
 /// Checks that the charges in a ledger with one job stay within that job's first reservation, and that this was made for
 /// at most `epsilon`. A record is in only one part of a split, so the costlier part counts.
 pub(super) fn check_within_plan(export: &str, epsilon: f64) -> Result<()> {
@@ -92,6 +108,16 @@ mod tests {
         let expected = LedgerTotals { charged: release_cost(20.0), limit: 0.25, open_jobs: 1 };
         assert_eq!(LedgerTotals::parse(&export).unwrap(), expected);
         assert!(LedgerTotals::parse(r#"{"kind":"budget-written-off"}"#).is_err());
+    }
+
+    #[test]
+    fn only_the_charge_that_a_kill_interrupted_may_be_unconfirmed() {
+        let charges = |count: usize| vec![r#"{"kind":"budget-charged"}"#; count].join("\n");
+        let keep =
+            |length: usize| keep_confirmed_entries(&charges(3), &format!("title\n{length}:ab\n"));
+        assert_eq!(keep(3).unwrap(), charges(3));
+        assert_eq!(keep(2).unwrap(), charges(2));
+        assert!(keep(1).is_err() && keep(4).is_err());
     }
 
     #[test]

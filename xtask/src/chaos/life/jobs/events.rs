@@ -102,12 +102,8 @@ impl Event {
             }
             Self::RestoreNode => {
                 let agency = training.federation.agency(name)?;
-                agency.kill()?;
-                let before = agency.read_ledger()?.charged;
                 agency.lose_disk()?;
                 agency.restore()?;
-                let after = agency.read_ledger()?.charged;
-                ensure!(after >= before, "the ledger of {name} fell from {before} to {after}");
                 training.may_need_approval.insert(name);
                 Ok(())
             }
