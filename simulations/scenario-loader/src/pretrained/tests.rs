@@ -370,6 +370,26 @@ fn plain_texts_keep_their_first_separator_for_older_software_and_its_models() {
 }
 
 #[test]
+fn pinned_job_gets_a_note_only_if_it_does_not_say_how_texts_begin() {
+    let (folder, current) = pin_with_tokenizer(false, &[], "column");
+    for setting in ["omit_first_separator = true", "omit_first_separator = false", ""] {
+        let job = current.replace("omit_first_separator = true", setting);
+        let (path, mut notes) = (folder.path().join("pinned.toml"), String::new());
+        std::fs::write(&path, &job).unwrap();
+        assert_eq!(find(&path, &mut |note| notes += note).unwrap().unwrap().text, job);
+        assert_eq!(notes.contains("add omit_first_separator"), setting.is_empty(), "{notes}");
+    }
+}
+
+#[test]
+fn first_separator_cannot_be_omitted_before_a_prompt() {
+    let job = pin_with_tokenizer(false, &[], "prompt = '{kind}'\nanswer").1;
+    let job = job.replace("[data.text]\n", "[data.text]\nomit_first_separator = true\n");
+    let error = JobSpec::from_toml(&job).unwrap_err().to_string();
+    assert!(error.contains("applies only to a decoder's plain texts"), "{error}");
+}
+
+#[test]
 fn job_that_was_pinned_without_the_start_token_stays_unchanged_with_a_note() {
     let (folder, current) = pin_with_tokenizer(true, &[], "column");
     let earlier = current.replace("tokenization = \"text\"\n", "");
