@@ -8,7 +8,6 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -173,7 +172,7 @@ fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
     assert_eq!(has_aggregator_code, [false, true]);
 
     let work_dir = tempfile::tempdir().unwrap();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = tributary_launcher::free_address().unwrap().port();
     let mut guides = Command::new(tributary_tests::root().join("tests/guides/unpacked.sh"));
     guides.args(&roots).arg(port.to_string()).current_dir(work_dir.path());
     let stdout = call_within(&mut guides, TIMEOUT).ok();

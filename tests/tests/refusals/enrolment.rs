@@ -1,7 +1,6 @@
 //! Tests of invalid enrolment tokens and of repeated set-up.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 
 use tributary_tests::lossy::{LossyRelay, ProxyRule};
@@ -45,7 +44,7 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
 fn enrolment_detects_the_portal_port_and_protects_the_proxy_password() {
     let root = tempfile::tempdir().unwrap();
     let mut aggregator = Aggregator::init(root.path());
-    let portal_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let portal_address = tributary_launcher::free_address().unwrap();
     let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let file = |name: &str| aggregator.dir().join(name);
     fs::write(file("pages.pem"), self_signed.cert.pem()).unwrap();

@@ -2,7 +2,6 @@
 //! a superuser.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
@@ -14,7 +13,7 @@ use crate::{FailureCause, Store};
 
 /// Starts a server that also listens on the loopback interface, and returns it with its port.
 fn start_tcp_server() -> Option<(Postgres, u16)> {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = tributary_launcher::free_address().unwrap().port();
     // The Unix socket's name contains the port, so `Postgres::sql` cannot reach this server. Use `run_sql` instead.
     let settings = format!("listen_addresses = '127.0.0.1'\nport = {port}");
     Some((Postgres::start_with(&settings).unwrap()?, port))
