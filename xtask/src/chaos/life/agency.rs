@@ -309,7 +309,11 @@ impl Agency {
     pub(super) fn lose_disk(&mut self) -> Result<()> {
         self.kill()?;
         let head = files::read_text(&self.home.join("node/book.head"))?;
-        self.entries_to_restore = keep_confirmed_entries(&self.call("budget export")?, &head)?;
+        let copied = self.call("budget export --ledger-copy")?.lines().count();
+        let export = self.call("budget export")?;
+        let (before, after) = (self.ledger.charged, LedgerTotals::parse(&export)?.charged);
+        ensure!(after >= before, "the ledger of {} fell from {before} to {after}", self.name);
+        self.entries_to_restore = keep_confirmed_entries(&export, &head, copied)?;
         self.ledger = LedgerTotals::parse(&self.entries_to_restore)?;
         self.state.machine = Machine::DiskLost;
         files::remove_folder(&self.home.join("node"))

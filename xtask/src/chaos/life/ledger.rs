@@ -52,19 +52,24 @@ impl LedgerTotals {
     }
 }
 
-/// Returns the lines of a stopped node's ledger that its head file confirms.
+/// Returns the lines of a stopped node's ledger that its head file confirms, or that are among the `copied` first.
 ///
 /// A node commits to its database, updates the ledger's copy, advances the head file, and only then sends. After a kill
-/// between these steps, the database is one transaction ahead. Nothing was sent for that transaction, so the copy need
-/// not have it. Fails if the head file is behind by more than one charge.
-pub(super) fn keep_confirmed_entries(export: &str, head_file: &str) -> Result<String> {
+/// before the second step, the copy lacks one transaction, for which nothing was sent. Fails if more than one charge is
+/// unconfirmed.
+pub(super) fn keep_confirmed_entries(
+    export: &str,
+    head_file: &str,
+    copied: usize,
+) -> Result<String> {
     let head = head_file.lines().nth(1).and_then(|line| line.split_once(':'));
     let length: usize = head.context("the head file has no length")?.0.parse()?;
     let lines: Vec<&str> = export.lines().collect();
-    let (confirmed, pending) =
-        lines.split_at_checked(length).context("the ledger is shorter than its head file says")?;
+    let (confirmed, pending) = lines
+        .split_at_checked(length.max(copied))
+        .context("the ledger is shorter than its head file or its copy")?;
     let charges = pending.iter().filter(|line| line.contains(r#""kind":"budget-charged""#)).count();
-    ensure!(charges <= 1, "the head file lacks {charges} charges");
+    ensure!(charges <= 1, "the head file and the copy lack {charges} charges");
     Ok(confirmed.join("\n"))
 }
 
@@ -113,11 +118,13 @@ mod tests {
     #[test]
     fn only_the_charge_that_a_kill_interrupted_may_be_unconfirmed() {
         let charges = |count: usize| vec![r#"{"kind":"budget-charged"}"#; count].join("\n");
-        let keep =
-            |length: usize| keep_confirmed_entries(&charges(3), &format!("title\n{length}:ab\n"));
-        assert_eq!(keep(3).unwrap(), charges(3));
-        assert_eq!(keep(2).unwrap(), charges(2));
-        assert!(keep(1).is_err() && keep(4).is_err());
+        let keep = |length: usize, copied: usize| {
+            keep_confirmed_entries(&charges(3), &format!("title\n{length}:ab\n"), copied)
+        };
+        assert_eq!(keep(3, 2).unwrap(), charges(3));
+        assert_eq!(keep(1, 3).unwrap(), charges(3));
+        assert_eq!(keep(2, 2).unwrap(), charges(2));
+        assert!(keep(1, 1).is_err() && keep(4, 3).is_err());
     }
 
     #[test]
