@@ -177,6 +177,13 @@ pub async fn preview(
     }
     notes.extend(predecessor::warnings(store, from_job, base_job, spec).await?);
     let mut refusals = Vec::new();
+    if let Some(parent) = &parent {
+        refusals.extend(older_software::refuse_unreadable_parent(
+            spec,
+            parent.version(),
+            &versions,
+        ));
+    }
     let project_check = projects::check_job(view, spec).await;
     for check_result in
         [project_check, studies::check_job(store, spec, &plan.kinds_to_permit(), submitter).await]

@@ -208,6 +208,25 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
     }
 }
 
+#[tokio::test]
+async fn model_is_not_offered_to_an_agency_that_cannot_read_its_manifest() {
+    let mut aggregator = Aggregator::new().await;
+    let next = job_with_defaults(NETWORK, PRIVATE);
+    let mut earlier = next.with_resolved_defaults(&[100; 5]);
+    aggregator.store_finished_job("readable", &earlier).await;
+    // This setting needs version 15, and the next job does not inherit it.
+    earlier.training.weight_decay = 0.001;
+    aggregator.store_finished_job("newer", &earlier).await;
+
+    aggregator.store.put_manifest_version("north", 14).await.unwrap();
+    aggregator.submit(&next, Some("readable")).await;
+    let error = aggregator.client.submit(&next, Some("newer")).await.unwrap_err().to_string();
+    assert!(error.contains("north is too old") && error.contains("upgrade"), "{error}");
+
+    aggregator.store.put_manifest_version("north", 15).await.unwrap();
+    aggregator.submit(&next, Some("newer")).await;
+}
+
 #[test]
 fn default_trees_per_round_of_a_wide_table_fits_an_explicit_tree_count() {
     let column = |i| {

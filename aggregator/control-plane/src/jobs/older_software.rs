@@ -1,8 +1,8 @@
 //! Defaults for jobs that involve older software: an agency's node, the aggregator, or the job that is continued.
 //!
 //! Unless its file has a setting that requires newer software, a job runs with the defaults that all the software
-//! involved supports. Each function changes only settings that the file omits, and returns a note for the submitter if
-//! the job loses a newer default.
+//! involved supports. The submitter gets a note if the job loses a newer default, and a refusal if no choice of defaults
+//! lets it run.
 
 use std::collections::BTreeMap;
 
@@ -69,9 +69,25 @@ fn warn_of_loss(party: &str, loss: &str) -> String {
     format!("warning: {party} is older than release 0.6.0, so {loss}")
 }
 
+/// Returns a refusal if agencies could run the job, but cannot read the manifest of the job that it starts from, which has
+/// `parent_version`. An agency that cannot run the job itself is not listed, because the job waits for its upgrade.
+pub fn refuse_unreadable_parent(
+    spec: &JobSpec,
+    parent_version: Version,
+    versions: &BTreeMap<String, u32>,
+) -> Option<String> {
+    let affected = Version::minimum_for(spec)..parent_version;
+    let is_affected = |own: Version| own.supports_continuation() && affected.contains(&own);
+    let older = list_agencies(is_affected, spec, versions)?;
+    Some(format!(
+        "the software of {older} is too old to read the earlier job's model: choose other agencies, or try again after \
+         an upgrade"
+    ))
+}
+
 /// Lists the job's agencies that are known to have older software, if there are any.
 fn list_agencies(
-    is_older: fn(Version) -> bool,
+    is_older: impl Fn(Version) -> bool,
     spec: &JobSpec,
     versions: &BTreeMap<String, u32>,
 ) -> Option<String> {
