@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 
 use super::Settings;
 use super::output::{captured_output, parse_result_line, skip_reason};
+use super::process_tree::kill_with_descendants;
 use super::summary::{Status, TestResult};
 use crate::check::programs::Program;
 use crate::support::{interrupt, ui};
@@ -103,7 +104,7 @@ impl<'a> Batch<'a> {
         drop(command);
         let mut transcript = self.read(&lines_in_background(reader), settings.timeout);
         if transcript.abnormal_end.is_some() {
-            child.kill().context("cannot stop a test that timed out")?;
+            kill_with_descendants(child.id()).context("cannot stop a test that timed out")?;
         }
         let status = child.wait().context("waiting for tests")?;
         let has_failure =

@@ -5,6 +5,7 @@
 
 mod batch;
 mod output;
+mod process_tree;
 mod summary;
 #[cfg(test)]
 mod tests;
