@@ -25,6 +25,7 @@ jobs:
           - packages
           - installation
           - systemd
+          - fips
           - deployment
           - training
           - references

@@ -1,6 +1,6 @@
 //! Tests the FIPS build and its interoperability with the ordinary build. The FIPS programs are slow to build, so the
-//! tests use prebuilt ones from the folder in `TRIBUTARY_FIPS_BINARIES`. `cargo xtask package --fips` writes them to
-//! `target/fips/release`.
+//! tests use prebuilt ones from the folder in `TRIBUTARY_FIPS_BINARIES`. `cargo xtask test --part fips` builds them and
+//! sets that variable.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 

@@ -6,6 +6,7 @@ use anyhow::Result;
 use serde::Deserialize;
 use tributary_launcher::python;
 
+use crate::package;
 use crate::setup::{apt, pytorch};
 use crate::support::command::capture;
 use crate::support::repo::Repo;
@@ -18,12 +19,13 @@ const DOWNLOAD_ENCODER: &str = "from huggingface_hub import snapshot_download\n\
     print(snapshot_download('sentence-transformers/all-MiniLM-L6-v2', \
     allow_patterns=['config.json', 'tokenizer*.json', 'vocab.txt', 'model.safetensors']))";
 
-/// A group of third-party programs.
+/// A group of programs that the ordinary build does not produce.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Tool {
     Browser,
     Databases,
+    Fips,
     Infrastructure,
     Node,
     Pytorch,
@@ -43,6 +45,7 @@ pub(super) fn install(repo: &Repo, tools: &[Tool]) -> Result<Variables> {
                 variables
                     .extend(apt::install_databases().then(|| flag("TRIBUTARY_REQUIRE_POSTGRES")));
             }
+            Tool::Fips => variables.push(build_fips_programs(repo)?),
             Tool::Infrastructure => apt::install_infrastructure(repo.root()),
             Tool::Node => apt::install_node(),
             Tool::Pytorch => variables.extend(install_pytorch(repo)?),
@@ -60,6 +63,12 @@ pub(super) fn install(repo: &Repo, tools: &[Tool]) -> Result<Variables> {
 /// Returns a variable that is set to 1.
 pub(super) fn flag(name: &'static str) -> (&'static str, String) {
     (name, "1".to_owned())
+}
+
+/// Builds the daemons with the FIPS module, and returns the variable that names their folder.
+fn build_fips_programs(repo: &Repo) -> Result<(&'static str, String)> {
+    apt::install_fips_build_tools();
+    Ok(("TRIBUTARY_FIPS_BINARIES", package::build_fips_programs(repo)?.display().to_string()))
 }
 
 /// Installs the environment with PyTorch, and downloads a sentence encoder.

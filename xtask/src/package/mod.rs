@@ -80,6 +80,13 @@ pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
     Ok(())
 }
 
+/// Builds the programs of the FIPS packages with the dev profile, and returns their folder.
+pub fn build_fips_programs(repo: &Repo) -> Result<PathBuf> {
+    let mut path = programs::Programs::build(repo, Profile::Dev, true, None)?.path("aggregator")?;
+    path.pop();
+    Ok(path)
+}
+
 /// Returns the toolchain for portable programs, or `None` for a build with this machine's libraries.
 fn choose_toolchain(repo: &Repo, args: &PackageArgs) -> Result<Option<Toolchain>> {
     match args.libc {

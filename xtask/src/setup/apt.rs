@@ -28,6 +28,13 @@ pub fn install_faketime() {
     }
 }
 
+/// Installs the programs that compile the FIPS module of AWS-LC.
+pub fn install_fips_build_tools() {
+    if !(runs("cmake", &["--version"]) && runs("go", &["version"])) {
+        install_if_possible("CMake and Go, for the FIPS build", &["cmake", "golang-go", "perl"]);
+    }
+}
+
 /// Installs Node.js for the identity provider in the sign-in tests.
 pub fn install_node() {
     if !runs("npm", &["--version"]) {
