@@ -372,8 +372,8 @@ fn plain_texts_keep_their_first_separator_for_older_software_and_its_models() {
 #[test]
 fn pinned_job_gets_a_note_only_if_it_does_not_say_how_texts_begin() {
     let (folder, current) = pin_with_tokenizer(false, &[], "column");
-    for setting in ["omit_first_separator = true", "omit_first_separator = false", ""] {
-        let job = current.replace("omit_first_separator = true", setting);
+    for setting in ["omit_first_separator = true\n", "omit_first_separator = false\n", ""] {
+        let job = current.replace("omit_first_separator = true\n", setting);
         let (path, mut notes) = (folder.path().join("pinned.toml"), String::new());
         std::fs::write(&path, &job).unwrap();
         assert_eq!(find(&path, &mut |note| notes += note).unwrap().unwrap().text, job);
