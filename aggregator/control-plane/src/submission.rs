@@ -177,12 +177,8 @@ pub async fn preview(
     }
     notes.extend(predecessor::warnings(store, from_job, base_job, spec).await?);
     let mut refusals = Vec::new();
-    if let Some(parent) = &parent {
-        refusals.extend(older_software::refuse_unreadable_parent(
-            spec,
-            parent.version(),
-            &versions,
-        ));
+    if let Some((id, version)) = from_job.zip(parent.map(|parent| parent.version())) {
+        refusals.extend(older_software::refuse_unreadable_parent(spec, id, version, &versions));
     }
     let project_check = projects::check_job(view, spec).await;
     for check_result in

@@ -221,7 +221,7 @@ async fn model_is_not_offered_to_an_agency_that_cannot_read_its_manifest() {
     aggregator.store.put_manifest_version("north", 14).await.unwrap();
     aggregator.submit(&next, Some("readable")).await;
     let error = aggregator.client.submit(&next, Some("newer")).await.unwrap_err().to_string();
-    assert!(error.contains("north is too old") && error.contains("upgrade"), "{error}");
+    assert!(error.contains("north is too old to read the model of job newer"), "{error}");
 
     aggregator.store.put_manifest_version("north", 15).await.unwrap();
     aggregator.submit(&next, Some("newer")).await;

@@ -69,10 +69,11 @@ fn warn_of_loss(party: &str, loss: &str) -> String {
     format!("warning: {party} is older than release 0.6.0, so {loss}")
 }
 
-/// Returns a refusal if agencies could run the job, but cannot read the manifest of the job that it starts from, which has
-/// `parent_version`. An agency that cannot run the job itself is not listed, because the job waits for its upgrade.
+/// Returns a refusal if agencies could run the job, but cannot read the manifest of the job `parent`, from whose model it
+/// starts. An agency that cannot run the job itself is not listed, because the job waits for its upgrade.
 pub fn refuse_unreadable_parent(
     spec: &JobSpec,
+    parent: &str,
     parent_version: Version,
     versions: &BTreeMap<String, u32>,
 ) -> Option<String> {
@@ -80,8 +81,8 @@ pub fn refuse_unreadable_parent(
     let is_affected = |own: Version| own.supports_continuation() && affected.contains(&own);
     let older = list_agencies(is_affected, spec, versions)?;
     Some(format!(
-        "the software of {older} is too old to read the earlier job's model: choose other agencies, or try again after \
-         an upgrade"
+        "the software of {older} is too old to read the model of job {parent}: choose other agencies, or try again \
+         after an upgrade"
     ))
 }
 
