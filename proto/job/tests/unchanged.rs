@@ -40,6 +40,9 @@ const ACCOUNTANT_VERSIONS: [u32; 2] = [10, 11];
 /// composes them in parallel.
 const COMPOSITION_VERSIONS: [u32; 2] = [11, 12];
 
+/// The newest versions of releases 0.4.0, 0.5.0 and 0.6.0.
+const RELEASE_VERSIONS: [u32; 3] = [13, 14, 15];
+
 /// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;
 
@@ -400,6 +403,20 @@ fn noise_of_jobs_with_held_out_records_is_unchanged() {
         }
     }
     insta::assert_snapshot!("parts", out);
+}
+
+/// The toy job's variants have the same keys as under earlier versions, so any difference is due to the version alone.
+#[test]
+fn plans_under_the_versions_of_recent_releases_are_unchanged() {
+    let text = include_str!("../../../simulations/scenarios/toy-job.toml");
+    let toy = parse_with_legacy_noise_defaults(text, &toml::from_str(text).unwrap());
+    let mut out = String::new();
+    for version in RELEASE_VERSIONS {
+        for (name, spec) in [("no change", toy.clone())].into_iter().chain(variants(&toy)) {
+            describe(&mut out, &format!("toy-job with {name}"), &spec, RECORDS, &[version]);
+        }
+    }
+    insta::assert_snapshot!("releases", out);
 }
 
 /// Uses a job that was run with the first software release (commit `dd5d274`). Its five agencies signed round contexts
