@@ -36,7 +36,7 @@ pub(super) fn run(
         check.run(compiler, timings)?;
     }
     let Some(packages) = part.packages() else { return Ok(Totals::default()) };
-    // An installation is mostly waiting, and the build does not need it.
+    // Most installations mainly wait for downloads, and the build does not need them.
     let (programs, mut variables) = std::thread::scope(|scope| -> Result<_> {
         let installation = scope.spawn(|| tools::install(compiler.repo, &part.tools));
         timings.measure("programs", || compiler.build_programs())?;

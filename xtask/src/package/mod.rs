@@ -16,6 +16,7 @@ use clap::{Args, ValueEnum};
 use tributary_flights::files;
 
 use self::portable::{GLIBC, Toolchain};
+pub use self::programs::build_fips_programs;
 use crate::demo::Profile;
 use crate::setup;
 use crate::support::repo::Repo;
@@ -78,13 +79,6 @@ pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
         println!("{} ({:.1} MB)", path.display(), path.metadata()?.len() as f64 / 1e6);
     }
     Ok(())
-}
-
-/// Builds the programs of the FIPS packages with the dev profile, and returns their folder.
-pub fn build_fips_programs(repo: &Repo) -> Result<PathBuf> {
-    let mut path = programs::Programs::build(repo, Profile::Dev, true, None)?.path("aggregator")?;
-    path.pop();
-    Ok(path)
 }
 
 /// Returns the toolchain for portable programs, or `None` for a build with this machine's libraries.

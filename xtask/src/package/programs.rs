@@ -79,6 +79,16 @@ impl Programs {
     }
 }
 
+/// Builds the programs of the FIPS packages for tests, with the dev profile and without the trainer. Returns their folder.
+pub fn build_fips_programs(repo: &Repo) -> Result<PathBuf> {
+    fips::check_tools()?;
+    let mut command = command(repo, Profile::Dev, false);
+    fips::with_module(&mut command);
+    let mut path = executable(&build(&mut command)?, "aggregator")?;
+    path.pop();
+    Ok(path)
+}
+
 /// Returns the build command. It selects the same Cargo packages as `python/build`, so that the wheel's build reuses
 /// the artefacts.
 fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {

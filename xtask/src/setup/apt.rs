@@ -30,8 +30,12 @@ pub fn install_faketime() {
 
 /// Installs the programs that compile the FIPS module of AWS-LC.
 pub fn install_fips_build_tools() {
-    if !(runs("cmake", &["--version"]) && runs("go", &["version"])) {
-        install_if_possible("CMake and Go, for the FIPS build", &["cmake", "golang-go", "perl"]);
+    if !(runs("cmake", &["--version"]) && runs("go", &["version"]) && runs("perl", &["--version"]))
+    {
+        install_if_possible(
+            "CMake, Go and Perl, for the FIPS build",
+            &["cmake", "golang-go", "perl"],
+        );
     }
 }
 

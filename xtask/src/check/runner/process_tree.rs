@@ -8,7 +8,7 @@ use anyhow::Result;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Kills a process and all of its descendants.
+/// Kills a process and its descendants, except for those that have detached themselves, as PostgreSQL does.
 ///
 /// # Errors
 /// If the process itself cannot be killed.
