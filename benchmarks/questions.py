@@ -178,8 +178,8 @@ def number(pattern: str, text: str) -> int:
 
 
 def free_ports() -> Iterator[int]:
-    """Loopback ports outside of the range from which the system takes them for outgoing connections."""
-    for port in range(20_000 + os.getpid() % 600 * 16, 32_000):
+    """Loopback ports above those that tests reserve, and below those that the system takes for outgoing connections."""
+    for port in range(30_000 + os.getpid() % 100 * 16, 32_000):
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))

@@ -6,7 +6,6 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -278,12 +277,9 @@ fn run_page(page: &str, dir: &Path) -> String {
     let docs = format!("source '{}'/docs/", tributary_tests::root().display());
     let script = script(page).replace("source ../docs/", &docs);
     assert!(script.contains("aggregator init") && !script.contains("cargo build"));
-    // Bind all ports before releasing any, so that they are distinct.
-    let listeners = PORTS.map(|port| (port, TcpListener::bind("127.0.0.1:0").unwrap()));
-    let script = listeners.iter().fold(script, |script, (port, listener)| {
-        script.replace(port, &format!(":{}", listener.local_addr().unwrap().port()))
+    let script = PORTS.iter().fold(script, |script, port| {
+        script.replace(port, &format!(":{}", tributary_launcher::free_address().unwrap().port()))
     });
-    drop(listeners);
     run_script(&script, dir)
 }
 
