@@ -8,11 +8,11 @@
 mod agency;
 mod interactive;
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::ports::free_address;
 use crate::{Federation, Node, Person, Process, interrupt};
@@ -49,6 +49,8 @@ pub struct Showcase {
     /// The one-time sign-in link for the desk of [`UNDECIDED_AGENCY`].
     pub desk_link: String,
     _desk: Process,
+    /// Keeps another demo from emptying the folder.
+    _lock: File,
 }
 
 impl Showcase {
@@ -56,9 +58,9 @@ impl Showcase {
     /// contains `AGENCY/train.csv` for each agency.
     ///
     /// # Errors
-    /// If a process cannot be started. The error includes the end of its log.
+    /// If another demo is using `root`, or a process cannot be started. The error then includes the end of its log.
     pub fn launch(programs: &Path, data: &Path, root: &Path) -> Result<Self> {
-        let root = recreate_dir(root)?;
+        let (root, lock) = lock_empty_dir(root)?;
         // Insert a `[portal]` section before the `[capacity]` section of the aggregator's configuration.
         let portal_settings = format!("[portal]\nlisten = \"{}\"\n\n[capacity]", free_address()?);
         let (logs, changes) = (root.join("logs"), [("[capacity]", portal_settings.as_str())]);
@@ -87,7 +89,7 @@ impl Showcase {
         let undecided = undecided.context("the agency whose desk is open has not enrolled")?;
         wait_for_request(undecided, &study)?;
         let (process, desk) = undecided.open_desk()?;
-        Ok(Self { federation, ada, job, study, desk_link: desk, _desk: process })
+        Ok(Self { federation, ada, job, study, desk_link: desk, _desk: process, _lock: lock })
     }
 
     /// Creates a one-time portal sign-in link that is valid for an hour. `member` is a role and a name, as in
@@ -100,13 +102,24 @@ impl Showcase {
     }
 }
 
-/// Recreates `root` as an empty directory and returns its absolute path.
-fn recreate_dir(root: &Path) -> Result<PathBuf> {
+/// Recreates `root` as an empty directory, unless it is locked. Returns its absolute path, and a lock on it.
+fn lock_empty_dir(root: &Path) -> Result<(PathBuf, File)> {
     let error_context = || format!("cannot empty {}", root.display());
     if root.exists() {
+        let _lock = lock_dir(root)?;
         fs::remove_dir_all(root).with_context(error_context)?;
     }
-    fs::create_dir_all(root).and_then(|()| root.canonicalize()).with_context(error_context)
+    fs::create_dir_all(root).with_context(error_context)?;
+    Ok((root.canonicalize().with_context(error_context)?, lock_dir(root)?))
+}
+
+fn lock_dir(root: &Path) -> Result<File> {
+    let dir = File::open(root).with_context(|| format!("cannot open {}", root.display()))?;
+    // A file system without locks does not prevent the demo.
+    if let Err(TryLockError::WouldBlock) = dir.try_lock() {
+        bail!("another demo is running in {}: stop it, or name another --out", root.display());
+    }
+    Ok(dir)
 }
 
 fn write_file(root: &Path, name: &str, text: &str) -> Result<String> {
@@ -188,7 +201,16 @@ mod tests {
         fs::create_dir_all(&root).unwrap();
         fs::write(root.join("old"), "").unwrap();
         fs::write(dir.path().join("a/kept"), "").unwrap();
-        assert!(fs::read_dir(recreate_dir(&root).unwrap()).unwrap().next().is_none());
+        assert!(fs::read_dir(lock_empty_dir(&root).unwrap().0).unwrap().next().is_none());
         assert!(dir.path().join("a/kept").is_file());
+    }
+
+    #[test]
+    fn folder_of_a_running_demo_is_not_emptied() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, _lock) = lock_empty_dir(&dir.path().join("portal")).unwrap();
+        fs::write(root.join("state"), "").unwrap();
+        assert!(lock_empty_dir(&root).unwrap_err().to_string().contains("another demo"));
+        assert!(root.join("state").is_file());
     }
 }
