@@ -171,6 +171,40 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
 }
 
 #[test]
+fn results_warn_of_a_table_that_has_changed_between_jobs() {
+    let federation = federation(false);
+    let root = federation.root();
+    let [first, second, third] = [2, 3, 4].map(|rounds| {
+        let options =
+            "--target y --ignore question --ignore answer --family mlp --evaluate --epsilon 1";
+        let job = submit(root, &format!("{options} --set training.rounds={rounds}")).last_line();
+        federation.aggregator.wait_until_done(&job);
+        job
+    });
+    let compare = |other: &str| {
+        let line = format!("evaluate notes --model {first} --model {other} --epsilon 1 --json");
+        let result: Value = serde_json::from_str(&tributary(root, &line).ok()).unwrap();
+        result["warnings"].to_string()
+    };
+    let warnings = compare(&second);
+    assert!(!warnings.contains("has changed") && !warnings.contains("versions"), "{warnings}");
+
+    // One agency corrects a value, which draws that row's side of the split again.
+    let table = federation.nodes[0].dir().join("notes.csv");
+    let rows = fs::read_to_string(&table).unwrap();
+    fs::write(&table, rows.replacen(",So.,10,", ",So.,11.5,", 1)).unwrap();
+    // The result of the first model is reused.
+    let warnings = compare(&third);
+    let changed = "The table has changed at 1 of 3 agencies";
+    assert!(warnings.contains(&format!("{third}: {changed}")), "{warnings}");
+    assert!(!warnings.contains(&format!("{first}: {changed}")), "{warnings}");
+    assert!(warnings.contains("different versions of the agencies' tables"), "{warnings}");
+
+    let continued = tributary(root, &format!("job submit job.toml --from-job {third} --wait"));
+    assert!(continued.stderr.contains(changed), "{}", continued.stderr);
+}
+
+#[test]
 fn researcher_and_steward_are_warned_of_a_job_that_cannot_learn() {
     if !trainer_is_built() {
         return;

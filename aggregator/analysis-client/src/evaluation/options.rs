@@ -37,7 +37,7 @@ pub struct EvaluateArgs {
     /// dataset, or 1].
     #[arg(long, value_name = "SHARE", value_parser = parse_share)]
     pub holdout: Option<f64>,
-    /// The privacy cost of evaluating all models, or `none` for exact results without differential privacy.
+    /// The privacy cost of evaluating all models, or `none` for results without differential privacy.
     #[arg(epsilon_option(), default_value = "1", value_parser = |text: &str| parse_epsilon(text).map(EpsilonTarget))]
     pub epsilon: EpsilonTarget,
     /// Show the jobs and their cost, without running them.

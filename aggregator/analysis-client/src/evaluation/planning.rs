@@ -4,13 +4,17 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tributary_job::have_same_tokenizer;
 use tributary_job::spec::DataSpec;
+use tributary_job::{LabelRange, have_same_tokenizer};
 
 use super::dataset::text_column_keys;
 use super::reading::{find_lead, read_alike};
 use super::records::Records;
 use super::{Candidate, DraftTuning, EvaluateArgs, EvaluatedDataset, Evaluation, PlannedJob, Row};
+
+/// The warning for a target that is a number or a count. A model card states the limits beside each metric.
+const CLIPPED_ERRORS: &str = "each record's error is clipped at about 4 standard deviations of the target, also without \
+    noise, so the mean errors are too low if the target has a long tail";
 
 impl Evaluation {
     /// Plans the jobs.
@@ -49,6 +53,9 @@ impl Evaluation {
             warnings: records.warnings(),
         };
         evaluation.check_same_task()?;
+        if evaluation.jobs.iter().any(|job| LabelRange::from_label(&job.data.label).is_some()) {
+            evaluation.warnings.push(CLIPPED_ERRORS.to_owned());
+        }
         Ok(evaluation)
     }
 

@@ -285,3 +285,18 @@ fn each_model_begins_plain_texts_as_in_its_training_and_a_base_follows() {
         assert_eq!(warns, expected[0] != expected[1], "{warnings:?}");
     }
 }
+
+#[test]
+fn clipping_is_stated_for_the_errors_of_numbers_and_counts() {
+    let (common, _) = JOB.split_once("model = ").unwrap();
+    for (values, is_clipped) in
+        [("min = 0, max = 9", true), ("counts = true, max = 9", true), ("positive = 'yes'", false)]
+    {
+        let job = format!(
+            "{common}model.family = 'trees'\nprivacy.mode = 'none'\ndata.label = {{ column = 'answer', {values} }}\n\
+             data.features = [{{ kind = 'numeric', column = 'question', min = 0, max = 1 }}]\n"
+        );
+        let warnings = plan("", &[earlier("a", &job, Some(0.2))]).unwrap().warnings;
+        assert_eq!(warnings.iter().any(|text| text.contains("is clipped")), is_clipped, "{values}");
+    }
+}

@@ -1,5 +1,6 @@
 //! `tributary evaluate` at real agencies: submits one job for each model, waits for them, and compares their cards.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -32,6 +33,10 @@ const NAME_DIGITS: usize = 12;
 
 /// The time for which the command waits by default, which is longer than any job takes.
 const DEFAULT_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// The warning for a comparison in which a table has changed between two jobs, as it may have since a reused one.
+const DIFFERENT_TABLES: &str = "the models were scored on different versions of the agencies' tables, so their results are \
+    not comparable: --again scores all of them on the current tables";
 
 // The options of `evaluate`. The command's description is in the command tree.
 #[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
@@ -88,7 +93,7 @@ impl Evaluate {
 
         let columns = drafting::offered_columns(&entries, dataset).map_err(anyhow::Error::msg)?;
         let dataset = EvaluatedDataset { name: dataset, columns: &columns, is_simulated: false };
-        let evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
+        let mut evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
             let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
             pin(&draft.map_err(anyhow::Error::msg)?.0)
         })?;
@@ -132,12 +137,23 @@ impl Evaluate {
         let ids = self.submit(&mut client, &specs).await?;
 
         let wait = Wait::at_most(self.wait.timeout().unwrap_or(DEFAULT_WAIT));
-        let mut finished = Vec::new();
-        for (id, Submission { spec, .. }) in ids.iter().zip(specs) {
+        let (mut finished, mut tables) = (Vec::new(), BTreeSet::new());
+        for ((id, Submission { spec, .. }), job) in ids.iter().zip(specs).zip(&evaluation.jobs) {
             waiting::for_job(&mut client, id, wait).await?;
             let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
             client.fetch_model(id).await?.save_model(&folder.path().join(MODEL)).await?;
-            finished.push(FinishedJob { spec, card: read_card(folder.path())? });
+            let (card, status) = (read_card(folder.path())?, client.status(id).await?);
+            // The status also has the warnings that rest on other jobs, which a card cannot have.
+            let further =
+                status.row_warnings.iter().filter(|text| !card.row_warnings.contains(text));
+            evaluation
+                .warnings
+                .extend(further.map(|text| format!("{}: {text}", job.candidate.name)));
+            tables.extend(status.tables_hash);
+            finished.push(FinishedJob { spec, card });
+        }
+        if tables.len() > 1 {
+            evaluation.warnings.push(DIFFERENT_TABLES.to_owned());
         }
         evaluation.print(args, &finished)
     }

@@ -141,6 +141,10 @@ pub struct JobStatus {
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
+    /// A hash that is equal for finished jobs that have read the same versions of the same agencies' tables. It is never
+    /// present when the status is part of a job list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tables_hash: Option<String>,
     /// The job file. Present only together with `fairness`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub specification: Option<String>,
@@ -206,6 +210,7 @@ impl JobStatus {
             row_account: None,
             row_note: None,
             row_warnings: Vec::new(),
+            tables_hash: None,
             specification: None,
         };
         status.with_reason_of_state()

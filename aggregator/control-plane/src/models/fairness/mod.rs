@@ -20,6 +20,7 @@ use crate::error::OperationError;
 use crate::jobs::recovery::Recovery;
 use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, job_names, older_software, queue};
+use crate::models::lineage::table_versions::{TableVersions, changed_split_warning};
 use crate::models::{lineage, published_sums};
 use crate::studies;
 use crate::view::View;
@@ -138,6 +139,9 @@ pub async fn status(
         // The status must remain readable if the job's records are archived.
         let withheld = lineage::sources::withheld_warnings(store, &job).await;
         status.row_warnings.extend(withheld.unwrap_or_default());
+        status.row_warnings.extend(changed_split_warning(store, &job).await.ok().flatten());
+        let versions = TableVersions::load(store, &job.id).await;
+        status.tables_hash = versions.ok().and_then(|versions| versions.digest());
     }
     Ok(status)
 }

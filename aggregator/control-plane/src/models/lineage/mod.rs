@@ -8,6 +8,7 @@ mod dataset;
 mod participation;
 mod rounds;
 pub mod sources;
+pub mod table_versions;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod text;
