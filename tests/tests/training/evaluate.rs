@@ -202,6 +202,8 @@ fn results_warn_of_a_table_that_has_changed_between_jobs() {
 
     let continued = tributary(root, &format!("job submit job.toml --from-job {third} --wait"));
     assert!(continued.stderr.contains(changed), "{}", continued.stderr);
+    let status = tributary(root, &format!("job status {}", continued.last_line())).ok();
+    assert!(status.contains(changed), "{status}");
 }
 
 #[test]

@@ -142,15 +142,12 @@ impl Evaluate {
             waiting::for_job(&mut client, id, wait).await?;
             let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
             client.fetch_model(id).await?.save_model(&folder.path().join(MODEL)).await?;
-            let (card, status) = (read_card(folder.path())?, client.status(id).await?);
-            // The status also has the warnings that rest on other jobs, which a card cannot have.
-            let further =
-                status.row_warnings.iter().filter(|text| !card.row_warnings.contains(text));
-            evaluation
-                .warnings
-                .extend(further.map(|text| format!("{}: {text}", job.candidate.name)));
+            finished.push(FinishedJob { spec, card: read_card(folder.path())? });
+            let status = client.status(id).await?;
+            if let Some(warning) = status.holdout_warning {
+                evaluation.warnings.push(format!("{}: {warning}", job.candidate.name));
+            }
             tables.extend(status.tables_hash);
-            finished.push(FinishedJob { spec, card });
         }
         if tables.len() > 1 {
             evaluation.warnings.push(DIFFERENT_TABLES.to_owned());

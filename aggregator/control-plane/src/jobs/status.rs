@@ -141,7 +141,10 @@ pub struct JobStatus {
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
-    /// A hash that is equal for finished jobs that have read the same versions of the same agencies' tables. It is never
+    /// The warning that a completed job may have held out training records of its starting model, because a table has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holdout_warning: Option<String>,
+    /// A hash that is equal for completed jobs that have read the same versions of the same agencies' tables. It is never
     /// present when the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables_hash: Option<String>,
@@ -210,6 +213,7 @@ impl JobStatus {
             row_account: None,
             row_note: None,
             row_warnings: Vec::new(),
+            holdout_warning: None,
             tables_hash: None,
             specification: None,
         };
@@ -423,7 +427,8 @@ impl JobStatus {
         facts.push(("survivors", self.survivors_last.join(", ")));
         let rows = self.row_account.as_ref().map(RowAccount::summary);
         facts.extend(rows.or_else(|| self.row_note.clone()).map(|line| ("data", line)));
-        facts.extend(self.row_warnings.iter().map(|warning| ("warning", warning.clone())));
+        let warnings = self.row_warnings.iter().chain(&self.holdout_warning);
+        facts.extend(warnings.map(|warning| ("warning", warning.clone())));
         facts.push(("fairness", self.describe_fairness()));
         Section::new("Status").with_subject(&self.to_line()).facts(facts)
     }

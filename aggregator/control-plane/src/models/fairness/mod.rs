@@ -139,7 +139,9 @@ pub async fn status(
         // The status must remain readable if the job's records are archived.
         let withheld = lineage::sources::withheld_warnings(store, &job).await;
         status.row_warnings.extend(withheld.unwrap_or_default());
-        status.row_warnings.extend(changed_split_warning(store, &job).await.ok().flatten());
+    }
+    if status.state == JobState::Done {
+        status.holdout_warning = changed_split_warning(store, &job).await.ok().flatten();
         let versions = TableVersions::load(store, &job.id).await;
         status.tables_hash = versions.ok().and_then(|versions| versions.digest());
     }

@@ -2,7 +2,7 @@
 //!
 //! Without a person column, a row's own values decide whether it is held out. A refresh or a new mapping that edits a row
 //! can therefore move it from one job's training records to a later job's held-out records. A model card cannot warn of
-//! this, because it is verified from the evidence of its own job alone.
+//! this, because it is verified from the evidence of its own job alone. A database has one version whatever its rows are.
 
 use std::collections::{BTreeMap, BTreeSet};
 
