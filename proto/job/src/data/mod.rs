@@ -84,6 +84,15 @@ pub struct DataSpec {
     /// are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person_column: Option<String>,
+    /// The column whose value identifies a record, or its person, and never changes. It alone decides which records are
+    /// held out, so that each is charged either for training or for the evaluation. By default it is the key that every
+    /// agency has confirmed. Needs version 0.7.0 at every agency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_column: Option<String>,
+    /// Whether tables may change while a job with an evaluation runs. Without `key_column`, each record is then charged
+    /// both for training and for the evaluation. It is always on if all parties have version 0.7.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub refreshable: bool,
     /// Maximum number of rows used per person, up to 256. If a person has more, a random sample is used. By default, all
     /// rows are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]

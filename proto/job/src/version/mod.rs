@@ -20,6 +20,7 @@
 //!   those happen; also the features in `spec/version/thirteen.rs`.
 //! - 14: the features in `spec/version/fourteen.rs`. Some are defaults if all agencies support the version.
 //! - 15: the features in `spec/version/fifteen.rs`, which are defaults in the same way.
+//! - 16: the features in `spec/version/sixteen.rs`. The tables of such a job may change while it runs.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].
@@ -28,7 +29,7 @@ pub(crate) mod legacy;
 mod predicates;
 
 /// The newest supported manifest version.
-pub const MANIFEST_VERSION: u32 = 15;
+pub const MANIFEST_VERSION: u32 = 16;
 
 /// The version number that [`Version::FRESH`] has in manifests.
 pub const FRESH_VERSION: u32 = 3;
@@ -107,6 +108,9 @@ impl Version {
 
     /// The version for jobs that use a feature in `spec/version/fifteen.rs`.
     pub const FIFTEEN: Self = Self(15);
+
+    /// The version for jobs that use a feature in `spec/version/sixteen.rs`.
+    pub const SIXTEEN: Self = Self(16);
 
     /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
     pub const LACKS_CONTINUATION: &'static str =

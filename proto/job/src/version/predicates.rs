@@ -5,6 +5,19 @@ use tributary_dp::Accountant;
 use super::Version;
 
 impl Version {
+    /// Whether software whose newest version is this one is older than release 0.7.0.
+    #[must_use]
+    pub fn predates_release_0_7(self) -> bool {
+        self < Self::SIXTEEN
+    }
+
+    /// Whether a job's privacy cost holds even if its tables change between rounds. In earlier versions, an edited record
+    /// could move between the training set and the held-out set, although it was charged for only one of them.
+    #[must_use]
+    pub fn allows_changing_tables(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether this is the newest version of software before release 0.6.0, or older.
     #[must_use]
     pub fn predates_release_0_6(self) -> bool {

@@ -10,6 +10,7 @@ mod fourteen;
 pub(super) mod heads;
 mod measurements;
 mod networks;
+mod sixteen;
 mod tree_sizes;
 mod trees;
 
@@ -87,6 +88,8 @@ pub struct OmittedSettings {
     before_fourteen: bool,
     /// Whether the defaults must avoid features that manifest version 15 introduced.
     before_fifteen: bool,
+    /// Whether the job avoids the defaults of manifest version 16.
+    before_sixteen: bool,
     /// Whether an earlier job has decided how records are held out. By default, the job in `from_job` has.
     inherits_split: Option<bool>,
 }
@@ -125,6 +128,7 @@ impl OmittedSettings {
             before_thirteen: false,
             before_fourteen: false,
             before_fifteen: false,
+            before_sixteen: false,
             inherits_split: None,
         }
     }
@@ -283,6 +287,7 @@ impl JobSpec {
         self.open.before_thirteen = version.predates_release_0_4();
         self.open.before_fourteen |= version.predates_release_0_5();
         self.open.before_fifteen |= version.predates_release_0_6();
+        self.open.before_sixteen |= version.predates_release_0_7();
         self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 

@@ -4,6 +4,7 @@
 mod feature;
 mod fifteen;
 mod fourteen;
+mod sixteen;
 mod thirteen;
 mod twelve;
 
@@ -21,6 +22,7 @@ impl Version {
     #[must_use]
     pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
         match (&spec.query, is_continuation) {
+            _ if needs(spec, Self::SIXTEEN) => Self::SIXTEEN,
             _ if needs(spec, Self::FIFTEEN) => Self::FIFTEEN,
             _ if needs(spec, Self::FOURTEEN) => Self::FOURTEEN,
             _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
@@ -82,8 +84,14 @@ pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'stati
     let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
     let fourteen = fourteen::ALL.iter().map(|feature| (Version::FOURTEEN, feature));
     let fifteen = fifteen::ALL.iter().map(|feature| (Version::FIFTEEN, feature));
-    let all =
-        FEATURES_BEFORE_12.into_iter().chain(twelve).chain(thirteen).chain(fourteen).chain(fifteen);
+    let sixteen = sixteen::ALL.iter().map(|feature| (Version::SIXTEEN, feature));
+    let all = FEATURES_BEFORE_12
+        .into_iter()
+        .chain(twelve)
+        .chain(thirteen)
+        .chain(fourteen)
+        .chain(fifteen)
+        .chain(sixteen);
     all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 

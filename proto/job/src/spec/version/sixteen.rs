@@ -1,0 +1,20 @@
+//! The job features that need manifest version 16. Jobs that use none of them keep the version that release 0.6.0 gives
+//! them.
+
+use super::feature::Feature;
+
+/// Every feature that version 16 introduced.
+pub(super) static ALL: &[Feature] = &[
+    Feature {
+        is_used_by: |spec| spec.data.key_column.is_some(),
+        field: "data.key_column",
+        name: "a key that identifies records",
+        outdated_message: "the installed version cannot hold out records by their key",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.refreshable,
+        field: "data.refreshable",
+        name: "tables that change during a job with an evaluation",
+        outdated_message: "the installed version cannot evaluate a model if its table changes during the job",
+    },
+];
