@@ -203,7 +203,7 @@ impl<'a> AnalysisQuery<'a> {
     /// rows changes the quantity that is estimated, so there is no limit by default wherever that is possible.
     pub fn privacy_unit(&self, schema: &Schema) -> Option<Person> {
         let needs_limit = self.options.epsilon().is_some()
-            && (self.request.needs_row_limit() || !schema.methods.is_14());
+            && (self.request.needs_row_limit() || !schema.methods.clips_person_totals());
         let records =
             self.options.records_per_person.unwrap_or(if needs_limit { 1 } else { u32::MAX });
         schema.person_column.clone().map(|column| Person { column, records })

@@ -17,7 +17,7 @@ impl WeightFloor {
     /// Returns the floor of a weight column with this upper bound. Only noisy analyses of manifest version 14 and later
     /// have one.
     pub fn new(upper_bound: f64, context: &Context) -> Self {
-        let applies = context.methods.is_14() && !context.is_exact;
+        let applies = context.methods.floors_weights() && !context.is_exact;
         Self(if applies { MIN_RELATIVE_WEIGHT * upper_bound } else { 0.0 })
     }
 

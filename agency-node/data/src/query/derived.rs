@@ -69,7 +69,7 @@ impl DerivedCells {
         let input = |(name, column): (&String, &Column)| InputColumn {
             position: column_index(name, spec),
             column: column.clone(),
-            whole_day: column.units_per_day().filter(|_| !spec.methods.is_15()),
+            whole_day: column.units_per_day().filter(|_| !spec.methods.keeps_time_of_day()),
             divisor: spec.cell_divisor(column),
         };
         let inputs =

@@ -13,7 +13,7 @@ pub(crate) fn query_column(column: &ColumnInfo, methods: Methods) -> Column {
     match &column.kind {
         ColumnKind::Number { min, max, .. } => Column::Number { min: *min, max: *max },
         ColumnKind::Date { min, max } => {
-            let (unit, min, max) = if column.is_timestamp() && methods.is_15() {
+            let (unit, min, max) = if column.is_timestamp() && methods.keeps_time_of_day() {
                 (TimeUnit::Second, min * DAY, (max + 1.0) * DAY - 1.0)
             } else {
                 (TimeUnit::Day, *min, *max)
@@ -32,7 +32,7 @@ pub(super) fn input_type(column: &ColumnInfo, methods: Methods) -> Type {
         ColumnKind::Number { min, max, is_whole, .. } => {
             Type::Number(Domain::from_bounds(*min, *max, *is_whole == Some(true)))
         }
-        ColumnKind::Date { min, max } if column.is_timestamp() && methods.is_15() => {
+        ColumnKind::Date { min, max } if column.is_timestamp() && methods.keeps_time_of_day() => {
             Type::Timestamp(Domain::from_bounds(*min, max + 1.0 - 1.0 / DAY, false))
         }
         ColumnKind::Date { min, max } => Type::Date(Domain::from_bounds(*min, *max, true)),

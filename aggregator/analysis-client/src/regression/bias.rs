@@ -34,7 +34,7 @@ pub(super) fn warnings(
         format!("Possibly biased: {}. {}", names.join(", "), explain(kind, model, context))
     };
     // From manifest version 14 on, the row account says whether the limit removed any rows.
-    let sampling = describe_row_limit(context).filter(|_| !context.methods.is_14()).map(|limit| {
+    let sampling = describe_row_limit(context).filter(|_| !context.methods.has_row_account()).map(|limit| {
         format!(
             "The fit used only some rows of each person ({limit}). All terms may be biased if the number of a \
              person's rows is related to the outcome, as with one row for each year until death. Set \

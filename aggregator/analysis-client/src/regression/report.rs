@@ -76,7 +76,7 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
     let averages_rows =
         !context.is_exact && context.records_per_person > Some(1) && !model.cox.is_stratified();
     let shows_events = family == Family::Cox && !averages_rows;
-    let events = if family == Family::Cox && averages_rows && context.methods.is_14() {
+    let events = if family == Family::Cox && averages_rows && context.methods.has_rates() {
         "not counted, because this model averages each person's rows; `rates` counts them"
             .to_owned()
     } else {
@@ -204,7 +204,7 @@ fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) ->
             "The hazard ratios may be biased, because the rows at risk change much within a bin of time. {remedy}"
         ));
     } else if fit.has_coarse_times {
-        let remedy = if outcome.context.methods.is_14() {
+        let remedy = if outcome.context.methods.has_adaptive_time_bins() {
             "Unless these times are tied, use a larger epsilon, or bounds of the time column that are closer to its values."
         } else {
             "Repeat the fit when all agencies run release 0.5.0 or later, whose bins follow the events."
@@ -213,7 +213,9 @@ fn warnings(family: Family, terms: &[Estimate], fit: &Fit, outcome: &Outcome) ->
             "The hazard ratios may be biased by more than their intervals allow for, because the bins of follow-up time \
              are too coarse: many records leave observation within one bin. {remedy}"
         ));
-    } else if family == Family::Cox && !outcome.context.is_exact && !outcome.context.methods.is_14()
+    } else if family == Family::Cox
+        && !outcome.context.is_exact
+        && !outcome.context.methods.has_adaptive_time_bins()
     {
         warnings.push(
             "This fit used the fixed time bins of release 0.4.0, which can bias hazard ratios if follow-up differs \

@@ -229,7 +229,7 @@ fn timestamps_keep_their_time_of_day_unless_a_party_is_older_and_then_the_result
             assert_eq!(query.methods, methods);
             let is_warned =
                 columns().warnings(&query).concat().contains("time of day in came, went");
-            assert_eq!(is_warned, !methods.is_15());
+            assert_eq!(is_warned, !methods.keeps_time_of_day());
         }
     }
     // Older clients can read a query that the newer methods do not change.

@@ -99,7 +99,7 @@ impl Columns {
         let mut names = query.computed_columns();
         names.retain(|name| self.find(name).is_some_and(|column| has_time_of_day(column.card())));
         let is_synthetic = matches!(query.analysis, Some(Analysis::Marginals(_)));
-        (!names.is_empty() && !query.methods.is_15() && !is_synthetic).then(|| {
+        (!names.is_empty() && !query.methods.keeps_time_of_day() && !is_synthetic).then(|| {
             printable(&format!(
                 "The time of day in {} is ignored, so durations are whole days. It is kept once the aggregator and all \
                  agencies in the result run release 0.6.0.",

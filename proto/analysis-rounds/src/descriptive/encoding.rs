@@ -101,7 +101,7 @@ impl Encoding {
         squared_norm: f64,
         context: &Context,
     ) -> Result<Self, AnalysisError> {
-        if self.weight_position.is_none() || !context.methods.is_14() {
+        if self.weight_position.is_none() || !context.methods.has_balance_tables() {
             let problem = "a balance table needs weights, and release 0.5.0 at the aggregator and all agencies";
             return Err(AnalysisError(problem.to_owned()));
         }

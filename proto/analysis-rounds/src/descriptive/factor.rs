@@ -80,7 +80,7 @@ pub(super) fn expression_reader(
     if quantity.operations.is_empty() {
         return Ok(None);
     }
-    if !context.methods.is_14() {
+    if !context.methods.has_derived_variables() {
         return Err(AnalysisError(format!(
             "{} needs release 0.5.0 at the aggregator and all agencies; use a plain column until they have upgraded",
             quantity.label()

@@ -182,7 +182,7 @@ impl Summary {
         readers: &[Reader<'_>],
         context: &Context,
     ) -> Result<Vec<Column>, AnalysisError> {
-        if !self.quartiles.is_empty() && !context.methods.is_14() {
+        if !self.quartiles.is_empty() && !context.methods.has_table_medians() {
             return Err(AnalysisError(
                 "medians in Table 1 need release 0.5.0 at the aggregator and all agencies; until they have upgraded, \
                  use an SQL query"

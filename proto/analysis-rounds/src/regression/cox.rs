@@ -42,7 +42,7 @@ impl CoxDesign {
                  Surv(time, event) to the left of ~",
             );
         };
-        if !context.methods.is_14() {
+        if !context.methods.has_cox_options() {
             return fail(
                 "strata, entry times and the test of proportional hazards need release 0.5.0 or later at all \
                  agencies; remove them, or ask the agencies to upgrade",

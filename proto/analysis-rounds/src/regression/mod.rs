@@ -99,7 +99,7 @@ impl Regression {
     pub(crate) fn has_ended(&self, context: &Context, earlier: &[PublishedSum]) -> bool {
         let last = earlier.get(self.knot_rounds(context)..).and_then(<[PublishedSum]>::last);
         context.is_exact
-            && context.methods.is_14()
+            && context.methods.ends_exact_fits_early()
             && last.is_some_and(|sum| sum.values.iter().all(|value| *value == 0.0))
     }
 
@@ -243,30 +243,32 @@ impl Method for Regression {
             "One round counts the records by how strongly they influence the model, to limit that influence.",
         );
         add(
-            !context.is_exact && context.methods.is_14() && self.weight.is_some(),
+            !context.is_exact && context.methods.measures_weights() && self.weight.is_some(),
             "One round counts the records in 32 intervals of their weight, so that large weights are not capped.",
         );
         add(
             !context.is_exact
-                && context.methods.is_15()
+                && context.methods.stabilises_stratified_cox()
                 && self.weight.is_some()
                 && self.cox.is_stratified(),
             "That round counts the records with and without an event separately.",
         );
         add(
-            is_plain_cox && !context.is_exact && !context.methods.is_14(),
+            is_plain_cox && !context.is_exact && !context.methods.has_adaptive_time_bins(),
             "One round counts events and censored records in 60 intervals of time.",
         );
         add(
-            !context.is_exact && context.methods.is_14(),
+            !context.is_exact && context.methods.checks_extremes(),
             "Other rounds count the records with an extreme value of each term, and those with an extreme influence.",
         );
         add(
-            !context.is_exact && context.methods.is_14() && context.records_per_person.is_some(),
+            !context.is_exact
+                && context.methods.counts_person_rows()
+                && context.records_per_person.is_some(),
             "The first round counts persons by their number of rows, in seven classes.",
         );
         add(
-            is_plain_cox && !context.is_exact && context.methods.is_14(),
+            is_plain_cox && !context.is_exact && context.methods.has_adaptive_time_bins(),
             "Two rounds count events and censored records, and sum their times, in up to 128 intervals of time.",
         );
         add(

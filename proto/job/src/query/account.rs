@@ -96,7 +96,7 @@ impl QuerySpec {
 
     /// Returns the counts that follow the sums. There are none before version 14.
     pub fn account_layout(&self) -> AccountLayout {
-        if !self.methods.is_14() {
+        if !self.methods.has_row_account() {
             return AccountLayout::default();
         }
         let left_out = |reason, column| Item::new(Fate::LeftOut(reason), column);
@@ -151,7 +151,7 @@ impl QuerySpec {
     pub fn with_complete_lists(mut self, columns: BTreeSet<String>) -> Self {
         self.complete_lists = columns;
         let is_tested = |name: &&String| {
-            self.methods.is_14()
+            self.methods.has_row_account()
                 && self.conditions().any(|test| self.may_misread(test, name, Change::Unlisted))
         };
         self.complete_lists = self.complete_lists.iter().filter(is_tested).cloned().collect();
@@ -181,7 +181,7 @@ impl QuerySpec {
     /// that the account fits into the vector whenever a count of all rows does.
     pub fn account_weight(&self) -> f64 {
         match &self.analysis {
-            _ if !self.methods.is_14() => 0.0,
+            _ if !self.methods.has_row_account() => 0.0,
             Some(_) if self.is_exact_analysis() => 1.0,
             Some(_) => WEIGHT,
             None => {

@@ -52,7 +52,7 @@ impl QuerySpec {
     /// Returns the number by which a column's cells are divided before an analysis sees them, so that a timestamp is
     /// a number of days with a fraction.
     pub fn cell_divisor(&self, column: &Column) -> f64 {
-        column.units_per_day().filter(|_| self.methods.is_15()).unwrap_or(1.0)
+        column.units_per_day().filter(|_| self.methods.keeps_time_of_day()).unwrap_or(1.0)
     }
 
     /// Whether this is an analysis without noise.
@@ -64,7 +64,7 @@ impl QuerySpec {
     /// marginal counts are scaled by the limit.
     pub(super) fn can_use_all_rows_of_a_person(&self) -> bool {
         let clips_totals = !matches!(self.analysis, None | Some(Analysis::Marginals(_)));
-        self.is_exact_analysis() || (clips_totals && self.methods.is_14())
+        self.is_exact_analysis() || (clips_totals && self.methods.clips_person_totals())
     }
 
     /// Returns the analysis with its public context (column bounds and categories, the given agencies, and privacy

@@ -9,7 +9,7 @@ use super::QuerySpec;
 impl QuerySpec {
     /// Whether the vector ends in the amount that was capped.
     pub(crate) fn reports_capping(&self) -> bool {
-        self.methods.is_14() && !self.is_exact_analysis()
+        self.methods.reports_capping() && !self.is_exact_analysis()
     }
 
     /// Writes into an SQL query's vector the largest amount by which a sum exceeds `cap`. Clamp the vector afterwards.

@@ -68,7 +68,7 @@ impl QuerySpec {
         errors.require(
             self.complete_lists
                 .iter()
-                .all(|name| self.methods.is_14() && self.columns.contains_key(name)),
+                .all(|name| self.methods.has_row_account() && self.columns.contains_key(name)),
             "complete_lists",
             "needs the methods of version 14, and may name only the query's columns",
         );

@@ -69,7 +69,7 @@ impl QuerySpec {
                 let units =
                     column.units_per_day().ok_or("a date must be read in days or seconds")?;
                 let (min, max) = (min / units, max / units);
-                Ok(if column.is_timestamp() && self.methods.is_15() {
+                Ok(if column.is_timestamp() && self.methods.keeps_time_of_day() {
                     Type::Timestamp(Domain::from_bounds(min, max, false))
                 } else {
                     Type::Date(Domain::from_bounds(min.floor(), max.floor(), true))
@@ -120,7 +120,7 @@ impl QuerySpec {
         }
         let problem = "derived variables and overlap weights need release 0.5.0 at the aggregator and all agencies; \
             leave out the agencies that have not upgraded";
-        require(self.methods.is_14(), FIELD, problem)?;
+        require(self.methods.has_derived_variables(), FIELD, problem)?;
         let is_listed = |name: &String| self.columns.contains_key(name);
         let are_valid =
             derived.codes.iter().all(|(name, codes)| is_listed(name) && codes.len() <= MAX_VALUES);
@@ -165,7 +165,7 @@ impl QuerySpec {
     /// Applies [`MAX_SLOW_CALLS`] to the derived variables, the propensity model and the analysis together. An
     /// analysis without noise makes no promise about its running time.
     fn check_slow_calls(&self, program: &Program) -> Result<(), SpecError> {
-        if !self.methods.is_14() || self.is_exact_analysis() {
+        if !self.methods.limits_slow_calls() || self.is_exact_analysis() {
             return Ok(());
         }
         let propensity =

@@ -77,7 +77,7 @@ impl QuerySpec {
     /// Says that the row account is released, if it is.
     pub(super) fn describe_account(&self) -> Option<String> {
         let text = "Rows that are used, left out or changed are counted, by reason and column.";
-        self.methods.is_14().then(|| text.to_owned())
+        self.methods.has_row_account().then(|| text.to_owned())
     }
 
     fn describe_tally(&self, tally: &Tally, wording: Wording) -> String {

@@ -118,7 +118,7 @@ impl Plan {
     #[must_use]
     pub fn query_sums(&self, spec: &JobSpec) -> u32 {
         match &spec.query {
-            Some(query) if query.is_exact_analysis() && query.methods.is_14() => {
+            Some(query) if query.is_exact_analysis() && query.methods.counts_exact_sums_once() => {
                 self.main.vector_len / LIMBS as u32
             }
             Some(_) => self.main.vector_len,

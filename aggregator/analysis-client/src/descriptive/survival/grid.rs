@@ -106,7 +106,7 @@ impl GridArgs {
         if self.every.is_none()
             && self.intervals.is_none()
             && !schema.is_exact
-            && schema.methods.is_14()
+            && schema.methods.has_uneven_survival_grid()
         {
             return Ok(default_ends(width, count, end, is_whole));
         }

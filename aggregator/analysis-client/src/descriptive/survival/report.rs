@@ -134,7 +134,7 @@ impl<'a> Estimates<'a> {
         // 0 if records are censored only at the ends of intervals.
         let is_on_grid = groups.iter().flatten().all(|interval| interval.unobserved.sum == 0.0);
         let is_step = is_exact && (is_on_grid || ends.len() > MAX_NOISY_INTERVALS);
-        let withholds_coarse = methods.is_14() && !is_step;
+        let withholds_coarse = methods.withholds_unresolved() && !is_step;
         let curve = |(name, intervals): (GroupName, Vec<Interval>)| {
             let mut points = estimate_curve(&intervals, ends, noise);
             let has_points = !points.is_empty();
@@ -212,7 +212,7 @@ impl<'a> Estimates<'a> {
                 .filter(|end| *end > 0.0 && round_float_error(*end) <= last_time);
             let stride = later_ends.clone().count().div_ceil(LABELLED_TIMES).max(1);
             let times = std::iter::once(0.0).chain(later_ends);
-            if stride > 1 && methods.is_14() {
+            if stride > 1 && methods.has_uneven_survival_grid() {
                 // The default grid's first intervals are shorter, so space the labels by time.
                 let mut times: Vec<f64> = times.collect();
                 times.dedup_by(|time, kept| {

@@ -82,7 +82,7 @@ impl Rates {
 
     fn prepare(&self, context: &Context) -> Result<Program<'_>, AnalysisError> {
         let fail = |message: &str| Err(AnalysisError(message.to_owned()));
-        if !context.methods.is_14() {
+        if !context.methods.has_rates() {
             return fail(
                 "rates need release 0.5.0 at the aggregator and all agencies; until they have upgraded, fit a Poisson \
                  regression",

@@ -44,12 +44,12 @@ const MAX_SELECTION_EXPONENT: f64 = 1.0;
 
 /// Returns the number of rounds that measure a histogram of the times.
 pub(super) fn histogram_rounds(design: &Design) -> usize {
-    if design.methods.is_14() { 2 } else { 1 }
+    if design.methods.has_adaptive_time_bins() { 2 } else { 1 }
 }
 
 /// Returns the largest length of such a round's vector.
 pub(super) fn histogram_length(design: &Design) -> usize {
-    if design.methods.is_14() {
+    if design.methods.has_adaptive_time_bins() {
         histogram::MAX_LENGTH
     } else {
         time_grid::VALUES_PER_BIN * fixed::grid(design).bin_count()
@@ -71,7 +71,7 @@ impl TimeRound {
     /// Creates the round that follows the `earlier` histograms. `rows_per_unit` is the units' mean number of rows.
     pub fn new(design: Design, earlier: &[PublishedSum], rows_per_unit: f64) -> Self {
         let grid = match earlier.first() {
-            _ if !design.methods.is_14() => fixed::grid(&design),
+            _ if !design.methods.has_adaptive_time_bins() => fixed::grid(&design),
             None => histogram::first_grid(&design),
             Some(first) => histogram::second_grid(&design, first),
         };
@@ -87,13 +87,13 @@ impl RoundProgram for TimeRound {
         let rows = unit.rows().filter(|row| read(row, out).is_some()).count() as f64;
         for row in unit.rows() {
             let Some(observation) = read(row, out) else { continue };
-            if self.design.methods.is_14() {
+            if self.design.methods.has_adaptive_time_bins() {
                 histogram::count(&self.grid, observation, 1.0 / self.rows_per_unit, out);
             } else {
                 self.grid.count(observation, 1.0 / rows, 0, out);
             }
         }
-        if self.design.methods.is_14() && rows > self.rows_per_unit {
+        if self.design.methods.has_adaptive_time_bins() && rows > self.rows_per_unit {
             let values = out.dense(histogram::length(&self.grid), 0).0;
             let norm = dot(values, values).sqrt().max(1.0);
             values.iter_mut().for_each(|value| *value /= norm);
@@ -154,7 +154,7 @@ impl Baseline {
     /// Builds the baseline from the published `histograms`, or returns `None` if one is still missing.
     pub fn new(design: &Design, histograms: &[PublishedSum]) -> Option<Self> {
         let first = histograms.first()?;
-        if !design.methods.is_14() {
+        if !design.methods.has_adaptive_time_bins() {
             return Some(fixed::baseline(design, first));
         }
         let grid = histogram::second_grid(design, first);

@@ -158,7 +158,7 @@ impl Scaling {
 /// get fewer bins, to limit the length of a round's vector.
 fn target_bins(design: &Design) -> usize {
     let target = (20_000 / (design.terms.len() + 2)).clamp(200, 600);
-    if !design.methods.is_14() {
+    if !design.methods.limits_exact_time_bins() {
         return target;
     }
     let affordable = sums_for_bins(design) / risk_sets::values_per_bin(design.terms.len());

@@ -110,7 +110,8 @@ fn unstratified_shape(design: &Design) -> Shape {
         Family::Cox => (baseline::MAX_INTERVALS, baseline::histogram_length(design)),
         _ => (usize::from(design.has_baseline), scores::NORM_BINS),
     };
-    let counts = if design.methods.is_14() { extremes::length(design.terms.len()) } else { 0 };
+    let counts =
+        if design.methods.checks_extremes() { extremes::length(design.terms.len()) } else { 0 };
     let length = (scores::length(design.terms.len() + baseline) + counts)
         .max(Layout::new(design).length)
         .max(histogram);
@@ -161,7 +162,7 @@ impl Progress {
             Phase::Moments | Phase::Times => {}
             Phase::Approach => {
                 let values = scores();
-                if design.methods.is_14() {
+                if design.methods.checks_extremes() {
                     newton.note_extremes(&values, sum.noise);
                 }
                 newton.step(shares, &values, sum.noise, 1.0);
@@ -172,7 +173,7 @@ impl Progress {
                 let measurement =
                     newton.step(shares, &scores(), sum.noise, pooled.len() as f64 + 1.0);
                 // The errors of a stratified model's means are known only for the whitening that measured them.
-                let may_whiten = design.methods.is_15()
+                let may_whiten = design.methods.whitens_collinear_terms()
                     && !design.cox.is_stratified
                     && *extra_steps < MAX_EXTRA_WHITENINGS;
                 if pooled.is_empty()
@@ -207,7 +208,7 @@ fn replay(design: &Design, sums: &[PublishedSum]) -> Option<State> {
     for (phase, sum) in schedule(design).into_iter().zip(sums) {
         progress.advance(design, phase, sum);
         if let (Phase::Approach, Some(baseline)) = (phase, &mut baseline)
-            && design.methods.is_14()
+            && design.methods.has_adaptive_time_bins()
         {
             let Newton { point, information, .. } = &progress.newton;
             baseline.allow_for_selection(&point.parameters, information);
@@ -261,7 +262,7 @@ pub(super) fn fit(design: &mut Design, sums: &[PublishedSum]) -> Option<Fit> {
     let counts = moments.counts(design, events);
     let mut fit = sandwich::estimate(design, &newton, &pooled, counts);
     fit.largest_levels = moments.largest_levels();
-    if !design.methods.is_14() {
+    if !design.methods.checks_extremes() {
         let estimates = fit.terms.iter_mut().skip(usize::from(design.has_intercept()));
         for (estimate, factors) in estimates.zip(&design.terms) {
             let is_lopsided =

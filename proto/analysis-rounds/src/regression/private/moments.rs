@@ -84,7 +84,7 @@ impl Layout {
             (design.family == Family::Poisson && design.duration.is_some()).then(|| block(2, 2.0));
         let weight = design.weight.as_ref().map(|_| block(2, 2.0));
         let rows = design.records_per_person.map(|_| {
-            if design.methods.is_14() {
+            if design.methods.counts_person_rows() {
                 block(person_rows::LENGTH, person_rows::SQUARED_NORM)
             } else {
                 block(2, 2.0)
@@ -168,7 +168,7 @@ impl RoundProgram for MomentRound {
         }
         // The row count is added once per unit, so multiply its encoding by `rows` to cancel the averaging below.
         match layout.rows {
-            Some(start) if design.methods.is_14() => {
+            Some(start) if design.methods.counts_person_rows() => {
                 add(start, &person_rows::encode(rows).map(|value| rows * value));
             }
             Some(start) => {
@@ -223,7 +223,7 @@ impl Moments {
             start.map_or(1.0, |start| positive_mean(start, bound))
         };
         let rows = match layout.rows.zip(design.records_per_person) {
-            Some((start, limit)) if design.methods.is_14() => {
+            Some((start, limit)) if design.methods.counts_person_rows() => {
                 person_rows::decode(&values[start..], noise, f64::from(limit))
             }
             _ => PersonRows {
@@ -340,7 +340,7 @@ impl Moments {
     /// Whether a factor is a level or, from manifest version 14 on, a rare indicator that is coded as a number.
     fn needs_ridge(&self, design: &Design, factor: &Factor) -> bool {
         factor.level.is_some()
-            || (design.methods.is_14()
+            || (design.methods.ridges_numeric_indicators()
                 && self.is_categorical(design, factor.input)
                 && self.is_lopsided(design, factor.input))
     }
@@ -396,7 +396,7 @@ impl Moments {
 /// Returns the entry of the ridge for two indicators. From manifest version 15 on, it is negative for two levels of one
 /// input, so that the reference level gets the same ridge as any other, and not that of all others together.
 fn level_overlap(design: &Design, a: &Factor, b: &Factor) -> f64 {
-    if a != b && a.input == b.input && design.methods.is_15() {
+    if a != b && a.input == b.input && design.methods.balances_level_ridge() {
         return -1.0 / (design.inputs[a.input].codes.len() - 1) as f64;
     }
     f64::from(a == b)

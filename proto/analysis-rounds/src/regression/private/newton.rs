@@ -216,7 +216,7 @@ impl Newton {
         let affordable_trace =
             MAX_INFORMATION_NOISE_FOR_PERSONS * moments.units / information_noise;
         let mut max_rows = f64::from(design.records_per_person.unwrap_or(1));
-        if design.methods.is_14() {
+        if design.methods.counts_person_rows() {
             max_rows =
                 max_rows.min(TAIL_ROWS_FACTOR * moments.rows_per_unit * moments.row_inequality);
         }
@@ -311,7 +311,7 @@ impl Newton {
         // Its strength is the larger of the values that these two bounds require.
         let ratio = typical_norm / self.clip_norm;
         let strength = self.variance * (2.0 / self.trace_clip).max(ratio * ratio / size);
-        let level_ridge = if self.methods.is_15() { LEVEL_RIDGE } else { 1.0 };
+        let level_ridge = if self.methods.balances_level_ridge() { LEVEL_RIDGE } else { 1.0 };
         let mut target = self.information.plus(level_ridge * strength, &self.ridge);
         for index in 0..target.size() {
             target[(index, index)] *= 1.0 + 1e-12;
@@ -323,7 +323,7 @@ impl Newton {
         for (term, distance) in self.extreme_distances.iter_mut().enumerate() {
             let share = root[(term, term)] * root[(term, term)] / target[(term, term)];
             let previous = std::mem::replace(&mut self.unexplained_shares[term], share);
-            if self.methods.is_15() && previous > MAX_UNEXPLAINED_FALL * share {
+            if self.methods.whitens_collinear_terms() && previous > MAX_UNEXPLAINED_FALL * share {
                 *distance = distance.map(|_| 0.0);
             }
             let whitened = distance.unwrap_or(0.0) / root[(term, term)];
@@ -332,7 +332,8 @@ impl Newton {
             if excess > 0.0 {
                 let column = Matrix::from_fn(root.size(), |a, b| root[(a, term)] * root[(b, term)]);
                 self.extremes_ridge = self.extremes_ridge.plus(EXTREMES_RIDGE * excess, &column);
-                let is_collinear = self.methods.is_15() && share < COLLINEAR_SHARE;
+                let is_collinear =
+                    self.methods.whitens_collinear_terms() && share < COLLINEAR_SHARE;
                 let ridge = if is_collinear { SPLINE_RIDGE } else { self.ridge_factors[term] };
                 let factor = (1.0 + ridge * strength * excess).sqrt();
                 (term..root.size()).for_each(|row| root[(row, term)] *= factor);
@@ -417,7 +418,7 @@ impl Newton {
         let intervals = self.point.parameters.len() - self.term_count;
         let factor = |distance: &Option<f64>| distance.map_or(0.0, |_| self.deviation_factor());
         let ordinary_norm = RESIDUAL_DEVIATIONS * (self.dispersion * self.size()).sqrt();
-        self.methods.is_14().then(|| LeverageLimit {
+        self.methods.checks_extremes().then(|| LeverageLimit {
             clip_ratio_per_weight: self
                 .weight_bound
                 .map_or(0.0, |_| ordinary_norm / self.clip_norm),
@@ -459,7 +460,7 @@ impl Newton {
         let bins = &histogram[..scores::NORM_BINS];
         let tail = Tail::fit(bins, noise, self.clip_norm, self.largest_norm());
         let is_visible = |bin: &usize| {
-            let is_isolated = self.methods.is_14() && bins[bin - 1] <= 2.0 * noise;
+            let is_isolated = self.methods.checks_extremes() && bins[bin - 1] <= 2.0 * noise;
             bins[*bin] > noise * if is_isolated { VISIBLE_ISOLATED_COUNT } else { VISIBLE_COUNT }
         };
         let mut last = (1..bins.len()).rfind(is_visible).unwrap_or(0);
@@ -518,7 +519,11 @@ impl Newton {
             }
             self.clip_norm *= 1.05;
         }
-        let factor = if self.methods.is_14() { CHECKED_LONG_TAIL_FACTOR } else { LONG_TAIL_FACTOR };
+        let factor = if self.methods.checks_extremes() {
+            CHECKED_LONG_TAIL_FACTOR
+        } else {
+            LONG_TAIL_FACTOR
+        };
         self.has_long_tail = self.clip_norm > factor * initial;
     }
 
@@ -533,7 +538,7 @@ impl Newton {
             score: self.clip_norm,
             trace: self.trace_clip,
             dispersion: self.dispersion,
-            extremes: self.methods.is_14().then_some(extremes),
+            extremes: self.methods.checks_extremes().then_some(extremes),
         }
     }
 
@@ -582,7 +587,7 @@ impl Newton {
         let mut information_noise = noise * self.trace_clip / (shares.matrix.sqrt() * self.units);
         if shares.kind == MatrixKind::Information {
             information_noise = measurement.matrix_noise;
-            let prior = if self.methods.is_15() {
+            let prior = if self.methods.whitens_collinear_terms() {
                 with_clear_falls(&measurement.matrix, &information, information_noise)
             } else {
                 information.clone()
@@ -598,7 +603,7 @@ impl Newton {
             length = length.min(MAX_PREDICTOR_STEP * (self.variance / dot(&step, &step)).sqrt());
         }
         let mut step = self.point.whitening.transpose().apply(&step);
-        if self.methods.is_14() {
+        if self.methods.limits_term_steps() {
             let scales = self.curvature_scales();
             for (change, scale) in step.iter_mut().zip(scales).take(self.term_count) {
                 *change *= (MAX_TERM_STEP / (length * scale * change.abs())).min(1.0);

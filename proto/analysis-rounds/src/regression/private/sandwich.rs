@@ -83,7 +83,7 @@ pub(super) fn estimate(
     let mut covariance =
         bread.sandwich(&noise.plus(1.0 / newton.units, &meat).plus(1.0, &squared_bias));
     let mut biases = vec![None; size];
-    if design.methods.is_14() {
+    if design.methods.checks_extremes() {
         let outliers = Outliers::estimate(design, newton, pooled, &information);
         let [for_outliers, for_tails] =
             [&outliers.squared_loss, &outliers.squared_tail_loss].map(|loss| bread.sandwich(loss));
@@ -105,7 +105,8 @@ pub(super) fn estimate(
         let product = |round: &Measurement| {
             (round.parameters[a] - parameters[a]) * (round.parameters[b] - parameters[b])
         };
-        f64::from(design.methods.is_14()) * pooled.iter().map(product).sum::<f64>() / rounds
+        f64::from(design.methods.measures_round_scatter()) * pooled.iter().map(product).sum::<f64>()
+            / rounds
     });
     let reliability = Reliability {
         inverse_information: whitening.sandwich(&inverse),

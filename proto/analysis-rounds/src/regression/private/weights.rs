@@ -45,7 +45,7 @@ impl RoundProgram for WeightRound {
 }
 
 fn separates_events(design: &Design) -> bool {
-    design.methods.is_15() && design.cox.is_stratified
+    design.methods.stabilises_stratified_cox() && design.cox.is_stratified
 }
 
 /// Returns the length that the round's vector needs.
@@ -55,7 +55,7 @@ pub(super) fn length(design: &Design) -> usize {
 
 /// Returns the number of rounds that measure the weights. There is none before manifest version 14.
 pub(super) fn rounds(design: &Design) -> usize {
-    usize::from(design.weight.is_some() && design.methods.is_14())
+    usize::from(design.weight.is_some() && design.methods.measures_weights())
 }
 
 /// Sets [`Design::kept_weight`] and [`Design::event_weight`] from the leading sums, and returns the others; `None` if the

@@ -39,7 +39,7 @@ impl AnswerRows<'_> {
     /// Whether unresolved quantiles are withheld. Answers of earlier versions keep their values, and those without noise
     /// are compared with databases, so both only get the warning.
     pub(super) fn withholds_unresolved(&self) -> bool {
-        self.spec.methods.is_14() && self.accuracy.deviation > 0.0
+        self.spec.methods.withholds_unresolved() && self.accuracy.deviation > 0.0
     }
 
     /// Returns a warning for each column that depends on an unresolved quantile in one of the `groups`.

@@ -106,7 +106,9 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot begin a plain text without the separator",
     },
     Feature {
-        is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.methods.is_15()),
+        is_used_by: |spec| {
+            spec.query.as_ref().is_some_and(|query| query.methods.keeps_time_of_day())
+        },
         field: "query.methods",
         name: "the statistical methods of release 0.6.0",
         outdated_message: "the installed version does not have the statistical methods of release 0.6.0",

@@ -94,7 +94,7 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot build on a release",
     },
     Feature {
-        is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.methods.is_14()),
+        is_used_by: |spec| spec.query.as_ref().is_some_and(|query| query.methods.has_row_account()),
         field: "query.methods",
         name: "queries and analyses that account for their rows",
         outdated_message: "the installed version cannot account for the rows of a query or an analysis; cancel the \

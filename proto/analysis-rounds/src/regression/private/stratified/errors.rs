@@ -198,8 +198,8 @@ pub(super) fn include(
         let within = newton.information[(index, index)] / newton.variance;
         let between = surface.variance_between(index);
         // Before manifest version 15, the means of a term that varies mostly between risk sets may not converge.
-        is_trend[index] =
-            trend_share > MAX_TREND_SHARE || (between > within && !design.methods.is_15());
+        is_trend[index] = trend_share > MAX_TREND_SHARE
+            || (between > within && !design.methods.stabilises_stratified_cox());
         // The hazard's slopes follow the coefficients, so the trends within bins carry no information about them.
         inflation[index] = 1.0 / (1.0 - trend_share).max(0.5);
         if let Some(reliability) = &mut fit.reliability {

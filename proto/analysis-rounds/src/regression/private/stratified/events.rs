@@ -124,7 +124,8 @@ impl Events {
         // The product of the two noises adds a variance that falls with the square of a cell's events, while its sampling
         // variance grows with them.
         let rate = (units / all_units).clamp(0.0, 1.0);
-        let recurrence = if design.methods.is_15() { per_unit.mean } else { 1.0 };
+        let recurrence =
+            if design.methods.stabilises_stratified_cox() { per_unit.mean } else { 1.0 };
         let product = (1.0 + 1.5 * rate) * (rate * design.terms.len() as f64 * recurrence).sqrt();
         let increase = libm::cbrt(product * product);
         let scale = |share: f64| weight_scale * (share * increase).max(1.0);

@@ -181,7 +181,7 @@ impl Surface {
         let hazards = solve(&residuals);
         let deviations = |column| {
             let mut shifts = solve(&sums(column).zip_with(&ratios, |sum, ratio| sum / ratio));
-            if correction == Correction::First && self.methods.is_15() {
+            if correction == Correction::First && self.methods.stabilises_stratified_cox() {
                 shifts.bins = self.fit_line(&shifts.bins);
             }
             shifts
@@ -256,7 +256,11 @@ impl Surface {
         let mut bins = evaluated.bins;
         let level = |(bin, events): (&Effect, &f64)| (*events > 0.0).then_some(bin.log_hazard);
         let levels: Vec<_> = bins.iter().zip(&self.solver.events.bins).map(level).collect();
-        let reach = if self.methods.is_15() { levels.len() / BINS_PER_REACH } else { 1 };
+        let reach = if self.methods.stabilises_stratified_cox() {
+            levels.len() / BINS_PER_REACH
+        } else {
+            1
+        };
         let axis = self.axis.tilted(&levels, reach.clamp(1, MAX_REACH));
         for (index, bin) in bins.iter_mut().enumerate() {
             bin.log_hazard += libm::log(axis.mean_over_pivot(index));
