@@ -1,6 +1,8 @@
 //! The keys of the split into training and held-out records. Units with the smallest keys are held out.
 //!
-//! A key depends on the unit and on the number of its copies that precede it. Copies must be equal in everything that a
+//! The split key of a unit with an identity, which is its person or its key column, depends on nothing else.
+//!
+//! Otherwise it depends on the unit and on the number of its copies that precede it. Copies must be equal in everything that a
 //! round can read: an added copy then renumbers only units that no sum can tell apart. The sensitivity relies on this
 //! alone. The secret keeps other parties from knowing or choosing who is held out.
 //!
@@ -115,6 +117,20 @@ impl ContentHash {
         let mut split_key = Self::new();
         split_key.add(content);
         split_key.finish()
+    }
+
+    /// Hashes a cell of a key column. Exports write one key as `17`, `0017` or `17.0`, and in either case, so these
+    /// differences are ignored. Distinct keys with one hash are merely held out together.
+    pub(crate) fn digest_key(cell: &[u8]) -> u32 {
+        let text = String::from_utf8_lossy(cell).to_lowercase();
+        let text = text.trim();
+        let whole = text.trim_end_matches('0').strip_suffix(['.', ',']).unwrap_or(text);
+        Self::digest(whole.trim_start_matches('0').as_bytes())
+    }
+
+    /// Hashes the key at position `at` of a row, if it has one.
+    pub(crate) fn digest_key_at(row: &Row, at: usize) -> Option<u32> {
+        row.is_valid_identifier(at).then(|| Self::digest_key(row.cell(at).text(&mut Vec::new())))
     }
 
     /// Hashes the selected cells of a row, before any tokenisation or truncation.

@@ -213,6 +213,12 @@ pub async fn preview(
             .map(|possible_refusal| format!("warning: the job may be refused {possible_refusal}")),
     );
     notes.extend(describe_plan(spec, &plan)?);
+    let split = plan.describe_split(
+        spec,
+        &vec![PLACEHOLDER_RECORDS; spec.agencies.len()],
+        from_job.is_some(),
+    );
+    notes.extend(split.map(|text| format!("note: {text}")));
     if let Some(parent_job) = from_job.filter(|_| !spec.only_evaluates()) {
         // A predecessor whose certificate is invalid fails the job when it starts, with that reason.
         let total = predecessor::describe_total(store, parent_job, spec, PLACEHOLDER_RECORDS).await;

@@ -28,6 +28,8 @@ pub fn build(job: &Job) -> Result<PrivacyStatement, DpError> {
         None => PrivacyStatement::for_plain_job_in(job.wording(), about),
     };
     let statement = PrivacyStatement { model: model_claim(job), ..statement };
+    let statement =
+        if job.spec().data.key_column.is_some() { statement.with_keyed_split() } else { statement };
     Ok(match job.spec().data.bounds_from {
         BoundsFrom::Public => statement,
         BoundsFrom::Table => statement.with_table_bounds(),

@@ -10,8 +10,8 @@
 //! holds for every unit. (For releases that are fixed in advance: McSherry, "Privacy integrated queries", 2009, theorem
 //! 4.)
 //!
-//! This proof requires that the table does not change between the job's first and last release on either part. The code
-//! that plans a job must ensure this, or use [`Part::All`].
+//! This proof requires that a unit stays in its part from the job's first release to its last, because an unchanging key
+//! decides the part or because the table does not change. The code that plans a job must ensure this, or use [`Part::All`].
 
 use serde::{Deserialize, Serialize};
 

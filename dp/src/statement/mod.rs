@@ -5,6 +5,7 @@
 
 mod build;
 mod estimate;
+mod keyed_split;
 mod legacy;
 mod model;
 mod promises;

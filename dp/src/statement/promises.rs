@@ -60,7 +60,7 @@ pub(super) fn warning(mode: Mode) -> Option<&'static str> {
 /// The sampling claim if the privacy unit is an agency. "none" means that there is no sampling.
 const EVERY_SILO: &str = "none: every agency of the cohort takes part in every round";
 
-const PARTITIONED: &str = "a unit's own content determines whether it is held out for evaluation \
+pub(super) const PARTITIONED: &str = "a unit's own content determines whether it is held out for evaluation \
     or used for training, and a node leaves the job if its table changes; a release with `part` \
     uses only one of these two sets, so epsilon is the larger of the two sets' totals (parallel \
     composition)";

@@ -84,6 +84,7 @@ impl PrivacyStatement {
             None => derived,
         };
         let derived = if self.bounds_from_table { derived.with_table_bounds() } else { derived };
+        let derived = if self.has_keyed_split() { derived.with_keyed_split() } else { derived };
         check_equal("mode", &self.mode, &derived.mode)?;
         check_equal("format", &self.format, &derived.format)?;
         check_equal("adjacency", &self.adjacency, &derived.adjacency)?;

@@ -81,8 +81,11 @@ impl Record {
         };
         let auxiliary =
             spec.label.auxiliary_column().map(|column| (column.as_str(), value.to_owned()));
-        let person =
-            spec.person_column.as_deref().map(|column| (column, format!("p{}", self.person)));
+        let person = spec
+            .person_column
+            .as_deref()
+            .or(spec.record_key())
+            .map(|column| (column, format!("p{}", self.person)));
         let groups = spec.groups.iter().map(|groups| {
             let at = self.group % groups.count().max(1);
             let edge =

@@ -81,8 +81,9 @@ impl Builder {
         let plain_width = count(|f| if let Feature::Plain(width) = f { *width } else { 0 });
         let category_count = count(|f| usize::from(matches!(f, Feature::Category(_))));
         let times_to_event = spec.label.duration.is_some();
+        let has_key = spec.key_column.is_some();
         let hashes_cells =
-            spec.person_column.is_some() || (spec.secret_split && spec.text.is_some());
+            has_key || spec.person_column.is_some() || (spec.secret_split && spec.text.is_some());
         let dataset = Dataset {
             id: TableId::next(),
             input_width: spec.input_width(),
@@ -104,6 +105,7 @@ impl Builder {
             missing: vec![0; spec.features.len()],
             cell_hashes: ChunkedRows::new(usize::from(hashes_cells)),
             split_secret: spec.secret_split.then(SplitSecret::for_simulation),
+            has_key,
             split_keys: OnceLock::new(),
             log: RowLog {
                 read: 0,
@@ -148,7 +150,9 @@ impl Builder {
             if !grouping.admit(&cells.person) {
                 return false;
             }
-            self.dataset.cell_hashes.push([ContentHash::digest(&cells.person)]);
+            let digest =
+                if self.dataset.has_key { ContentHash::digest_key } else { ContentHash::digest };
+            self.dataset.cell_hashes.push([digest(&cells.person)]);
         } else {
             self.dataset.cell_hashes.push([cells.cell_hash]);
         }

@@ -64,9 +64,11 @@ pub struct Dataset {
     clamped: Vec<u64>,
     /// Number of empty cells for each numeric feature and block.
     missing: Vec<u64>,
-    /// For each record, a hash of cells that are not retained: its person's identifier or, for a text under a secret
-    /// split, its whole row. Other records have none.
+    /// For each record, a hash of cells that are not retained: its key, its person's identifier or, for a text under
+    /// a secret split, its whole row. Other records have none.
     cell_hashes: ChunkedRows<u32>,
+    /// Whether the job has `data.key_column`.
+    has_key: bool,
     /// The key of a secret split; `None` if the job's split is public.
     split_secret: Option<SplitSecret>,
     /// The holdout split key of each record. The keys are computed on first use, because many jobs have no holdout set.

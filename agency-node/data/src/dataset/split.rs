@@ -23,8 +23,8 @@ impl Dataset {
     }
 
     /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
-    /// the record's content and the number of identical records before it, or only on its person identifier if there is
-    /// a person column. The token windows of a text are all on the same side of the split.
+    /// the record's content and the number of identical records before it, or only on its key or person if the job has
+    /// such a column. The token windows of a text are all on the same side of the split.
     ///
     /// The first call is slower, because it computes the split keys of all records. A split key is the 32-bit hash that
     /// decides whether a record is held out.
@@ -86,9 +86,10 @@ impl Dataset {
 
     fn compute_split_keys(&self) -> Vec<u32> {
         let secret = self.split_secret.as_ref();
-        if self.persons.is_some() {
-            let key =
-                |person: u32| secret.map_or(person, |secret| secret.key(&person.to_le_bytes(), 0));
+        if self.has_key || self.persons.is_some() {
+            let key = |identity: u32| {
+                secret.map_or(identity, |secret| secret.key(&identity.to_le_bytes(), 0))
+            };
             return self.cell_hashes.values().map(key).collect();
         }
         let key = |unit, content: &[u8; 16], copy: u32| match (secret, self.cell_hash(unit)) {
@@ -320,6 +321,28 @@ mod tests {
             assert_eq!(one, sides(&rows, &secret, b"one"));
             let in_both = one.iter().zip(&two).filter(|(one, two)| **one && **two).count();
             assert!((70..130).contains(&in_both), "{in_both}");
+        }
+    }
+
+    #[test]
+    fn only_the_key_decides_the_side_of_a_record() {
+        let numeric = FeatureSpec::numeric("a", 0.0, 400.0, Transform::Identity);
+        let records = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
+        let persons = DataSpec { person_column: Some("who".into()), ..records.clone() };
+        let table = |row: &dyn Fn(u32) -> String| (1..=400).map(row).collect::<String>();
+        let keyed = |spec| DataSpec { key_column: Some("who".into()), secret_split: true, ..spec };
+        let expected = sides(&table(&|i| format!("{i},{i},1\n")), &keyed(records.clone()), b"one");
+        assert!((160..240).contains(&expected.iter().filter(|is_held_out| **is_held_out).count()));
+        for spec in [records, persons, answers(16, true)].map(keyed) {
+            let sides = |row: &dyn Fn(u32) -> String| sides(&table(row), &spec, b"one");
+            assert_eq!(sides(&|i| format!("{i:05},7,0\n")), expected);
+            assert_eq!(sides(&|i| format!("{i}.00,8,1\n")), expected);
+            assert!(sides(&|i| format!("{},7,0\n", 401 - i)).iter().rev().eq(&expected));
+            let repeated = sides(&|i| format!("{i},7,0\n").repeat(10));
+            assert!(repeated.chunks(10).zip(&expected).all(|(copies, side)| copies == [*side; 10]));
+            if spec.person_column.is_none() {
+                assert_eq!(sides(&|i| format!(",7,0\n{i},7,0\nNA,7,0\n")), expected);
+            }
         }
     }
 

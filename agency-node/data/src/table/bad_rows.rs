@@ -51,6 +51,8 @@ pub(crate) enum RowProblem {
     UnknownLabel,
     /// The person identifier is missing.
     MissingPersonId,
+    /// The key is missing. Strict mode also skips such a row.
+    MissingKey,
     /// The follow-up time is missing or invalid. `is_invalid_date` is set if the time is computed from a date that is
     /// invalid.
     NoDuration { is_invalid_date: bool },
@@ -89,6 +91,7 @@ impl RowProblem {
             Self::MissingPersonId => {
                 DataError::Person { line, column: name_of(&spec.person_column) }
             }
+            Self::MissingKey => DataError::Person { line, column: name_of(&spec.key_column) },
             Self::NoDuration { is_invalid_date: true } => {
                 DataError::Date { line, column: name_of(&spec.label.duration) }
             }
@@ -131,6 +134,8 @@ pub struct Skipped {
     pub not_utf8: u64,
     /// Number of rows skipped because the person identifier is missing.
     pub missing_person_ids: u64,
+    /// Number of rows skipped because the key is missing.
+    pub missing_keys: u64,
     /// Number of rows skipped because their text is empty.
     pub empty_texts: u64,
     /// Number of rows whose prompt was truncated to fit the context length.
@@ -165,6 +170,7 @@ impl Skipped {
             RowProblem::NotUtf8 => &mut self.not_utf8,
             RowProblem::UnknownLabel => &mut self.unknown_labels,
             RowProblem::MissingPersonId => &mut self.missing_person_ids,
+            RowProblem::MissingKey => &mut self.missing_keys,
             RowProblem::NoDuration { .. } => &mut self.no_durations,
             RowProblem::NoExposure => &mut self.no_exposures,
             RowProblem::Array { problem: ArrayProblem::Missing, .. } => &mut self.missing_vectors,
@@ -191,7 +197,7 @@ impl fmt::Display for Skipped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = self.conversation_error.map(|error| error.to_string()).unwrap_or_default();
         let malformed = format!("malformed conversations (the first: {first})");
-        let counts: [(u64, &str); 17] = [
+        let counts: [(u64, &str); 18] = [
             (self.unknown_labels, "rows with an unknown label"),
             (self.no_durations, "rows without a follow-up time"),
             (self.no_exposures, "rows without an exposure"),
@@ -204,6 +210,7 @@ impl fmt::Display for Skipped {
             (self.malformed, "rows that cannot be read"),
             (self.not_utf8, "rows that are not UTF-8"),
             (self.missing_person_ids, "rows without a person identifier"),
+            (self.missing_keys, "rows without a key"),
             (self.empty_texts, "rows with an empty text"),
             (self.cut_prompts, "prompts that were truncated to the job's context length"),
             (self.cut_answers, "answers that were truncated to the job's context length"),

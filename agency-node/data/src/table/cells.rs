@@ -12,7 +12,7 @@ pub(crate) struct TypedRow {
     pub duration: f32,
     /// The person identifier. It is empty only if the job has no person column.
     pub person: Vec<u8>,
-    /// For a text under a secret split, a hash of its row's cells as they were read.
+    /// A hash of the record's key or, for a text without one under a secret split, of its row's cells as they were read.
     pub cell_hash: u32,
     /// For text data, whether this token window continues the text of the previous one.
     pub continues: bool,

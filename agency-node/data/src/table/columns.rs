@@ -8,6 +8,7 @@ use tributary_job::account::Change;
 use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scale, scale_to_norm};
 
 use crate::error::DataError;
+use crate::holdout::ContentHash;
 use crate::source::names::push_column;
 use crate::source::{ArrayProblem, Number, Row, Table};
 use crate::table::bad_rows::RowProblem;
@@ -27,6 +28,7 @@ pub(crate) struct Columns<'a> {
     /// Set if the label is a number or count.
     numeric_label: Option<NumericLabel>,
     person: Option<usize>,
+    key: Option<usize>,
     /// The position of the follow-up time, if the label has one.
     duration: Option<usize>,
     /// The position of the exposure, if the label has one.
@@ -175,6 +177,7 @@ impl<'a> Columns<'a> {
         let (classes, numeric_label) =
             (Classes::from_spec(&spec.label), NumericLabel::from_spec(&spec.label, exposure));
         let groups = GroupColumns::new(&spec.groups, &mut selected);
+        let key = spec.record_key().map(|column| push_column(&mut selected, column));
         table.select(&selected)?;
         Ok(Self {
             spec,
@@ -182,6 +185,7 @@ impl<'a> Columns<'a> {
             classes,
             numeric_label,
             person,
+            key,
             duration,
             exposure,
             numerics,
@@ -226,6 +230,9 @@ impl<'a> Columns<'a> {
                     });
                 }
             }
+        }
+        if let Some(at) = self.key {
+            out.cell_hash = ContentHash::digest_key_at(row, at).ok_or(RowProblem::MissingKey)?;
         }
         out.person.clear();
         if let Some(at) = self.person {
@@ -322,6 +329,7 @@ impl<'a> Columns<'a> {
                 let found = row.read_array(array.at, &mut Vec::new()).ok();
                 Some(DataError::Array { line, column, shape, found })
             }
+            Err(RowProblem::MissingKey) => None,
             Err(problem) => Some(problem.error(line, self.spec)),
             Ok(bad_numbers) => bad_numbers.first.map(|(column, is_invalid_date)| {
                 if is_invalid_date {

@@ -54,6 +54,7 @@ impl Omissions {
             RowProblem::MissingPersonId => {
                 RowOutcome::left_out(Omission::NoPerson, RowCause::Person)
             }
+            RowProblem::MissingKey => RowOutcome::left_out(Omission::Missing, RowCause::Key),
             RowProblem::UnknownLabel => RowOutcome::left_out(
                 reason(columns.label, spec.bad_label_reason()),
                 RowCause::Label,

@@ -276,7 +276,7 @@ impl<'a> RoundInput<'a> {
     ///
     /// A unit of one subset must not affect a sum over the other, even through floating-point summation order.
     /// Identical records are assigned to subsets by position, so adding one can change the order of the units in the
-    /// other subset. The units are therefore sorted by content.
+    /// other subset. Manifest versions that charge such subsets separately therefore sort the units by content.
     fn retain_release_subset(&self, mut units: Vec<u32>) -> Vec<u32> {
         match self.operation.operation.part() {
             Part::All => return units,
@@ -285,7 +285,7 @@ impl<'a> RoundInput<'a> {
         }
         let OperationPlan { mechanism, unit, version, holdout, .. } = self.operation;
         let needs_canonical_order =
-            mechanism.release().is_some() && version.isolates_holdout() && *holdout > 0.0;
+            mechanism.release().is_some() && version.sorts_parts_by_content() && *holdout > 0.0;
         if needs_canonical_order && *unit == Unit::Record {
             self.data.sort_by_content(&mut units);
         }

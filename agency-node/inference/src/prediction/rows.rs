@@ -51,6 +51,7 @@ pub(super) fn load(
     let spec = DataSpec {
         label: LabelSpec::binary(LABEL, PLACEHOLDER_LABEL, "0"),
         person_column: None,
+        key_column: None,
         max_records_per_person: None,
         groups: Vec::new(),
         // The parts of dates are derived below `LabelledTable`, which records their values.

@@ -31,6 +31,15 @@ impl EvaluatedDataset<'_> {
         !model.data.secret_split || model.is_simulated == self.is_simulated
     }
 
+    /// Returns the key column by which a model's job held out records of this dataset. The cards of real nodes need not list
+    /// it among their columns.
+    pub(super) fn key_of<'m>(&self, model: &'m Trained) -> Option<&'m String> {
+        let key = model.data.key_column.as_ref()?;
+        let exists =
+            !self.is_simulated || self.has_column(key) || model.data.person_column.is_some();
+        (exists && self.may_have_trained(model) && self.has_split_key_of(model)).then_some(key)
+    }
+
     /// Whether a model's last stage may have read it. Unless that is known, only a missing column rules it out.
     pub(super) fn may_have_trained(&self, model: &Trained) -> bool {
         model.has_read_dataset.unwrap_or_else(|| self.has_texts_of(&model.data))

@@ -35,8 +35,20 @@ impl<'a> Records<'a> {
         dataset: EvaluatedDataset<'a>,
     ) -> Self {
         let secret_split = has_secret_split(models);
-        let readings = readings.into_iter().map(|data| DataSpec { secret_split, ..data });
-        let models = models.iter().copied().zip(readings).collect();
+        let mut trained = models.iter().filter_map(|model| model.trained.as_ref());
+        let shared_key = trained.find_map(|own| dataset.key_of(own));
+        let with_split = |(model, data): (&'a Candidate, DataSpec)| {
+            // A model without held-out records of its own is scored on those of the others.
+            let own = model
+                .trained
+                .as_ref()
+                .filter(|own| own.holdout.is_some() && dataset.may_have_trained(own));
+            let key = own.map_or(shared_key, |own| dataset.key_of(own));
+            let key =
+                key.filter(|key| data.person_column.as_ref().is_none_or(|person| person == *key));
+            (model, DataSpec { secret_split, key_column: key.cloned(), refreshable: false, ..data })
+        };
+        let models = models.iter().copied().zip(readings).map(with_split).collect();
         let all = Self { dataset, models, share: 1.0 };
         let held_out = |(model, data): &(&Candidate, DataSpec)| {
             let own = model.trained.as_ref().filter(|own| dataset.may_have_trained(own))?;
@@ -55,7 +67,11 @@ impl<'a> Records<'a> {
     pub fn jobs(&self) -> Vec<PlannedJob> {
         let job = |(model, data): &(&Candidate, DataSpec)| PlannedJob {
             candidate: (*model).clone(),
-            data: DataSpec { secret_split: data.secret_split && self.share < 1.0, ..data.clone() },
+            data: DataSpec {
+                secret_split: data.secret_split && self.share < 1.0,
+                key_column: data.key_column.clone().filter(|_| self.share < 1.0),
+                ..data.clone()
+            },
             holdout: self.share,
         };
         self.models.iter().map(job).collect()
@@ -182,6 +198,8 @@ impl<'a> Records<'a> {
 /// smaller share holds out a subset of the other's records.
 #[derive(PartialEq)]
 enum Selection {
+    /// The key of the record or its person.
+    Key { column: String, is_secret: bool },
     /// The person's identifier.
     Person { column: String, is_secret: bool },
     /// In a secret split of texts: the cells of these columns, whatever the tokenizer, the prompt and the context.
@@ -192,6 +210,9 @@ enum Selection {
 
 impl Selection {
     fn new(data: &DataSpec) -> Self {
+        if let Some(column) = &data.key_column {
+            return Self::Key { column: column.to_lowercase(), is_secret: data.secret_split };
+        }
         if let Some(column) = &data.person_column {
             return Self::Person { column: column.to_lowercase(), is_secret: data.secret_split };
         }

@@ -90,7 +90,8 @@ pub struct DataSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_column: Option<String>,
     /// Whether tables may change while a job with an evaluation runs. Without `key_column`, each record is then charged
-    /// both for training and for the evaluation. It is always on if all parties have version 0.7.0.
+    /// both for training and for the evaluation. It is on in a private job that omits a derived setting, if all parties
+    /// have version 0.7.0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub refreshable: bool,
     /// Maximum number of rows used per person, up to 256. If a person has more, a random sample is used. By default, all
@@ -419,6 +420,14 @@ impl DataSpec {
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {
+        if let Some(key) = &self.key_column {
+            check_column_name("data.key_column", key)?;
+            if self.person_column.as_ref().is_some_and(|person| person != key) {
+                let problem =
+                    "must equal data.person_column, because a person's rows are held out together";
+                return Err(SpecError::new("data.key_column", problem));
+            }
+        }
         match (&self.person_column, self.max_records_per_person) {
             (None, None) => Ok(()),
             (None, Some(_)) => {

@@ -24,6 +24,8 @@ pub enum RowCause {
     Prompt,
     /// The second text of a pair.
     Pair,
+    /// The key of a record that has no person.
+    Key,
 }
 
 /// What became of a row, and because of which column.
@@ -62,6 +64,7 @@ impl DataSpec {
             RowCause::Label => Some(self.label.column.clone()),
             RowCause::LabelTime => self.label.auxiliary_column().cloned(),
             RowCause::Person => self.person_column.clone(),
+            RowCause::Key => self.key_column.clone(),
             RowCause::Feature(index) => {
                 self.features.get(index as usize).map(|feature| feature.name().to_owned())
             }
@@ -94,6 +97,7 @@ impl DataSpec {
         if self.person_limit().is_some() && !self.has_documents() {
             all.push(left_out(Omission::PersonLimit, RowCause::Person));
         }
+        all.extend(self.record_key().map(|_| left_out(Omission::Missing, RowCause::Key)));
         if self.has_label() {
             all.push(left_out(Omission::Missing, RowCause::Label));
             all.push(left_out(self.bad_label_reason(), RowCause::Label));
@@ -127,6 +131,13 @@ impl DataSpec {
         }
         all.sort_unstable();
         all
+    }
+
+    /// Returns the key column, unless it is the person's. A row without a key is left out: on either side of the held-out
+    /// split, it could move to the other once its key is filled in.
+    #[must_use]
+    pub fn record_key(&self) -> Option<&str> {
+        self.key_column.as_deref().filter(|_| self.person_column.is_none())
     }
 
     /// Whether texts are split into as many windows as they need, so that a record is a window and not a row.

@@ -10,6 +10,7 @@ mod measurement;
 mod operation;
 pub mod row_counts;
 pub(crate) mod slot;
+mod split;
 mod workload;
 
 use serde_json::json;

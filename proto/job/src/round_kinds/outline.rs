@@ -13,7 +13,6 @@ use crate::operation::Operation;
 use crate::plan::{FLOAT_ERROR, OperationPlan, PlanError};
 use crate::spec::JobSpec;
 use crate::spec::schedule::Schedule;
-use crate::spec::version::has_holdout_split;
 use crate::version::Version;
 
 /// Maximum records for which the rounding error of a single running floating-point sum stays within [`FLOAT_ERROR`]. On
@@ -192,10 +191,9 @@ impl PlanInputs<'_> {
     }
 
     /// Returns the part of the data (training, held-out or all) whose privacy budget an operation uses: see
-    /// [`Version::composes_in_parallel`].
+    /// [`JobSpec::charges_parts_separately`].
     fn part(&self, kind: Operation) -> Part {
-        let is_partitioned = self.version.composes_in_parallel() && has_holdout_split(self.spec);
-        if is_partitioned { kind.part() } else { Part::All }
+        if self.spec.charges_parts_separately(self.version) { kind.part() } else { Part::All }
     }
 
     /// Plans an operation with up to `attempts` charged attempts. Without noise, only length, clip norm and sampling

@@ -136,6 +136,7 @@ impl DataSpec {
             max_windows_per_text: _,
             row_account: _,
             secret_split: _,
+            refreshable: _,
             skip_missing_targets: _,
             balance_exposures: _,
             groups,

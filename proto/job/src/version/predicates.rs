@@ -216,20 +216,19 @@ impl Version {
         if self >= Self::WITH_LOSS_ACCOUNTANT { Accountant::Losses } else { Accountant::Renyi }
     }
 
-    /// Whether held-out and training units are charged separately (parallel composition). Each node then uses one
-    /// unchanged version of its table for the whole job, so that no unit moves between the two parts. Up to version 11,
-    /// a table could change during a job.
+    /// Whether held-out and training units can be charged separately (parallel composition). Up to version 11, each unit
+    /// was charged for both parts.
     #[must_use]
     pub fn composes_in_parallel(self) -> bool {
         self >= Self::TWELVE
     }
 
-    /// Whether training sums are independent, bit for bit, of the held-out records, and the sums that evaluate a given
-    /// model are independent of the training records. Up to version 10, one part could affect the other through the
-    /// order of equal records.
+    /// Whether a sum over the training or the held-out records takes them in the order of their content, so that one part
+    /// cannot affect the other through the order of equal records. Later versions charge the parts separately only if a
+    /// key decides between them.
     #[must_use]
-    pub fn isolates_holdout(self) -> bool {
-        self >= Self::WITH_LOSS_ACCOUNTANT
+    pub fn sorts_parts_by_content(self) -> bool {
+        self >= Self::WITH_LOSS_ACCOUNTANT && !self.allows_changing_tables()
     }
 
     /// Whether evaluations count each person once, as the mean of their records, if at least

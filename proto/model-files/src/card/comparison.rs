@@ -132,6 +132,8 @@ impl Evaluated<'_> {
         };
         let copies = if self.job.data.person_column.is_some() {
             " A person's records are held out together, so a table of few persons may have none."
+        } else if self.job.data.key_column.is_some() {
+            " Records with one key are held out together, so a table of few distinct keys may have none."
         } else if self.job.data.secret_split && self.job.data.text.is_some() {
             " Copies of a text are held out together, so a table of few distinct texts may have none."
         } else {

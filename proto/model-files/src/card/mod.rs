@@ -371,7 +371,9 @@ impl ModelCard {
 /// See [`Training::holdout`].
 fn holdout(job: &Job) -> Option<f64> {
     let spec = job.spec();
-    let is_reproducible = spec.data.groups.is_empty() || spec.data.person_column.is_some();
+    let is_reproducible = spec.data.groups.is_empty()
+        || spec.data.person_column.is_some()
+        || spec.data.key_column.is_some();
     let is_stated = job.version().states_holdout() && is_reproducible && !spec.only_evaluates();
     spec.evaluation.filter(|_| is_stated).map(|evaluation| evaluation.holdout)
 }

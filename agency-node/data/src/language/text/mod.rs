@@ -65,7 +65,7 @@ pub(crate) fn read_table(
     while table.next(&mut row)? {
         out.omissions.read += 1;
         out.cells.changes.clear();
-        if spec.secret_split && row.defect().is_none() {
+        if spec.secret_split && spec.key_column.is_none() && row.defect().is_none() {
             out.cells.cell_hash = ContentHash::digest_row(&row);
         }
         let result = reader.read(&row, &mut persons, &mut out);
@@ -85,7 +85,7 @@ pub(crate) fn read_table(
                 first_malformed.get_or_insert((row.line(), error));
                 out.skipped.count(RowProblem::Conversation(error));
             }
-            Err(problem) if mode == ReadMode::Strict => {
+            Err(problem) if mode == ReadMode::Strict && problem != RowProblem::MissingKey => {
                 return Err(problem.error(row.line(), spec));
             }
             Err(problem) => out.skipped.count(problem),
@@ -110,6 +110,7 @@ pub(crate) fn read_table(
 struct Reader<'a> {
     text: &'a TextSpec,
     person: Option<usize>,
+    key: Option<usize>,
     label: Option<(usize, Classes)>,
     groups: GroupColumns<'a>,
     /// The column with the second text of a text pair.
@@ -132,7 +133,7 @@ impl<'a> Reader<'a> {
         text: &'a TextSpec,
         assets: &Assets,
     ) -> Result<Self, DataError> {
-        // Column order: text, person, label, groups, second text of a pair, prompt columns.
+        // Column order: text, person, label, groups, second text of a pair, prompt columns, key.
         let mut columns = vec![text.column.clone()];
         let person = spec.person_column.as_ref().map(|column| push_column(&mut columns, column));
         let label =
@@ -143,6 +144,7 @@ impl<'a> Reader<'a> {
         text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
         let prompt_messages =
             text.prompt_messages().map(|column| push_unique_column(&mut columns, column));
+        let key = spec.record_key().map(|column| push_unique_column(&mut columns, column));
         table.select(&columns)?;
         let layout = if label.is_some() { TextLayout::SingleRow } else { TextLayout::Windows };
         let tokenizer = Tokenizer::new(text, layout, assets)?;
@@ -153,6 +155,7 @@ impl<'a> Reader<'a> {
         Ok(Self {
             text,
             person,
+            key,
             label,
             groups,
             pair,
@@ -182,6 +185,10 @@ impl<'a> Reader<'a> {
                 return Err(RowProblem::MissingPersonId);
             }
             out.cells.person = row.cell(at).text(&mut scratch).to_vec();
+        }
+        if let Some(at) = self.key {
+            out.cells.cell_hash =
+                ContentHash::digest_key_at(row, at).ok_or(RowProblem::MissingKey)?;
         }
         let json = row.list(0).unwrap_or(cell.trim().as_bytes());
         if let Some(conversations) = self.conversations.as_ref().filter(|_| !json.is_empty()) {

@@ -211,7 +211,7 @@ fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
 }
 
 /// Checks that the new job holds out only records that the old one held out. A smaller holdout is a subset of a larger
-/// one if both are selected the same way: by person or, from manifest version 2, by record content, which includes the
+/// one if both are selected the same way: by key, by person or, from manifest version 2, by record content, which includes the
 /// record's values in the `data.groups` columns.
 fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError> {
     let holdout_fraction =
@@ -221,10 +221,12 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     // they are held out independently.
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records)
         && previous.skip_missing_targets == current.skip_missing_targets;
+    let has_identity = current.person_column.is_some() || current.key_column.is_some();
     let same_selection = previous.person_column == current.person_column
+        && previous.key_column == current.key_column
         && previous.secret_split == current.secret_split
-        && (current.person_column.is_some() || by_content);
-    let same_groups = current.person_column.is_some() || previous.groups == current.groups;
+        && (has_identity || by_content);
+    let same_groups = has_identity || previous.groups == current.groups;
     let old_holdout = if same_selection { holdout_fraction(&old.spec) } else { 0.0 };
     let max_holdout = if same_groups { old_holdout } else { 0.0 };
     if holdout_fraction(new) <= max_holdout {
@@ -233,6 +235,9 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     let remedy = match (old_holdout > 0.0, same_groups) {
         _ if old.spec.evaluation.is_some() && previous.secret_split != current.secret_split => {
             "copy its data.secret_split".to_owned()
+        }
+        _ if old.spec.evaluation.is_some() && previous.key_column != current.key_column => {
+            "use the same data.key_column, which every agency must have confirmed".to_owned()
         }
         (false, _)
             if old.spec.evaluation.is_some()

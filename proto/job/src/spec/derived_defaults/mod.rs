@@ -244,6 +244,7 @@ impl JobSpec {
         if self.gets_defaults_of_version_14() {
             fourteen::fill(self);
             fifteen::fill(self, declared);
+            sixteen::allow_refreshes(self);
         }
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         if self.gets_defaults_of_version_14() {
@@ -362,6 +363,7 @@ impl JobSpec {
             self.privacy.adaptive_clip = self.privacy.adaptive_clip.or(privacy.adaptive_clip);
         }
         self.data.secret_split |= resolved.data.secret_split;
+        self.data.refreshable |= resolved.data.refreshable;
         self.data.skip_missing_targets |= resolved.data.skip_missing_targets;
         self.training.weighting = self.training.weighting.or(training.weighting);
         self.data.max_windows_per_text =

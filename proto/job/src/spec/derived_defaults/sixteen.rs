@@ -15,3 +15,8 @@ impl JobSpec {
         self.allows_version_15() && !self.open.before_sixteen
     }
 }
+
+/// Lets the tables of a private job with training and held-out records change.
+pub(super) fn allow_refreshes(job: &mut JobSpec) {
+    job.data.refreshable |= job.allows_version_16() && job.has_two_parts();
+}

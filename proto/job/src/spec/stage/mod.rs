@@ -114,11 +114,12 @@ impl Content {
 }
 
 impl Holdout {
-    /// Returns the holdout set of a job. Records are selected by their person or, without one, by the values that the
-    /// job reads.
+    /// Returns the holdout set of a job. Records are selected by their key or person or, without either, by the values
+    /// that the job reads.
     pub(crate) fn from_spec(spec: &JobSpec) -> Option<Self> {
         let (fraction, data) = (spec.evaluation.as_ref()?.holdout, &spec.data);
         let settings = match &data.person_column {
+            _ if data.key_column.is_some() => json!({ "key": data.key_column }),
             Some(column) => json!(column),
             None if data.skip_missing_targets => {
                 json!({ "with_gaps": [data.features, data.dates, data.groups] })

@@ -6,6 +6,7 @@ use crate::family::Graph;
 use crate::spec::{JobSpec, ModelSpec, TextSpec};
 
 use super::feature::Feature;
+use crate::version::Version;
 
 /// Maximum number of model inputs before version 12.
 const MAX_INPUTS_BEFORE_12: usize = 100_000;
@@ -102,6 +103,32 @@ pub(super) static ALL: [Feature; 13] = [
 /// sum, so there is no split.
 pub(crate) fn has_holdout_split(spec: &JobSpec) -> bool {
     spec.privacy.mode.is_private() && spec.evaluation.is_some() && spec.unit() != Unit::Silo
+}
+
+impl JobSpec {
+    /// Whether a private job trains on some of its privacy units and evaluates on the others.
+    pub(crate) fn has_two_parts(&self) -> bool {
+        has_holdout_split(self) && !self.only_evaluates()
+    }
+
+    /// Whether a privacy unit is charged either for training or for the rounds on held-out records (parallel
+    /// composition). That is sound only if no unit changes sides: because a key decides its side, or because nodes insist
+    /// on an unchanged table.
+    #[must_use]
+    pub fn charges_parts_separately(&self, version: Version) -> bool {
+        let may_change_sides = version.allows_changing_tables()
+            && self.data.key_column.is_none()
+            && self.has_two_parts();
+        version.composes_in_parallel() && has_holdout_split(self) && !may_change_sides
+    }
+
+    /// Whether the job's privacy cost holds only if all its rounds read the same tables.
+    #[must_use]
+    pub fn needs_unchanged_tables(&self, version: Version) -> bool {
+        self.has_two_parts()
+            && self.charges_parts_separately(version)
+            && !version.allows_changing_tables()
+    }
 }
 
 #[cfg(test)]

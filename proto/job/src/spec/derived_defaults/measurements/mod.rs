@@ -14,6 +14,7 @@ use super::JobSpec;
 use crate::spec::fairness::ATTRIBUTION_NOISE_FACTOR;
 use crate::spec::schedule::Schedule;
 use crate::spec::version::{has_holdout_split, has_target_epsilon};
+use crate::version::Version;
 
 /// Share of the privacy budget for feature means and variances. Withholding this share from training raises the
 /// standard deviation of the training noise by 4 %. On three tables of 4,000 to 9,000 records, halving this share
@@ -32,6 +33,10 @@ const COMPETING_SHARE: f64 = 0.1;
 /// Total share of the budget for all rounds that read held-out records. The remaining 5 % covers what the accountant
 /// adds for discrete noise and for rounds that read only a sample of a very large table.
 const HELD_OUT_SHARE: f64 = 0.95;
+
+/// The same share if records have no key, so that those rounds and training add up. They then have about twice the noise
+/// that they would have with a key, and training has 15 to 20 % more.
+const KEYLESS_SHARE: f64 = 0.25;
 
 /// Cap on the epsilon from which the budget is computed. At this value, measurements are nearly exact. Two parts of
 /// delta grow with exp(epsilon) but are still negligible here: one covers the noise sampler's error, the other an
@@ -131,8 +136,8 @@ impl OpenNoise {
     }
 
     /// Returns the budget of each kind of round on held-out records whose noise is open: an equal part of the budget
-    /// that remains after the other rounds on those records. Training does not read held-out records, so its cost is
-    /// not subtracted. The result is not positive if nothing remains.
+    /// that remains after the other rounds on those records. Training gets a share of it only if the parts are not
+    /// charged separately. The result is not positive if nothing remains.
     fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
         let attempts = f64::from(job.secure_aggregation.max_attempts);
         let mut spent = 0.0;
@@ -150,7 +155,14 @@ impl OpenNoise {
             }
         }
         // If explicit settings leave little or nothing of `HELD_OUT_SHARE`, use half of the unspent budget instead.
-        let remaining = (HELD_OUT_SHARE * budget - spent).max((budget - spent) / 2.0);
+        let half = (budget - spent) / 2.0;
+        let remaining = if job
+            .charges_parts_separately(Version::minimum_for(job).max(Version::OF_RELEASE_0_3))
+        {
+            (HELD_OUT_SHARE * budget - spent).max(half)
+        } else {
+            (KEYLESS_SHARE * budget).min(half)
+        };
         if self.evaluation && self.fairness { remaining / 2.0 } else { remaining }
     }
 
