@@ -24,6 +24,7 @@ use crate::config::{Config, OwnTls};
 use crate::consent::VersionError;
 use crate::datasets::declared::RowCountWatch;
 use crate::datasets::format_changes::FormatWatch;
+use crate::datasets::records::Kind;
 use crate::datasets::records::Records;
 use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QuerySumComputer};
 use crate::policy::Policy;
@@ -340,9 +341,10 @@ fn dataset_source(
     let version = crate::datasets::version::VersionTracker::for_dataset(row, salt);
     let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
     let declared_records = row.declared_records;
+    let is_database = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
     (
         row.name.clone(),
-        DatasetSource { declared_records, load, compute_sums, read_analysis, version },
+        DatasetSource { declared_records, load, compute_sums, read_analysis, version, is_database },
     )
 }
 

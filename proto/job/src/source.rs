@@ -55,8 +55,8 @@ pub enum ApprovalKind {
     Study,
 }
 
-/// The rounds in which an agency sends only its share of the noise, because its table has changed during the job and a
-/// record could otherwise be charged both as a training record and as a held-out one.
+/// The rounds in which a node of release 0.6.0 sends only its share of the noise, because its table has changed during the
+/// job. No later node does so. The wording is frozen, because released model cards are verified against it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Withheld {
     /// The rounds on held-out records. The agency trains on its new table.

@@ -187,23 +187,15 @@ fn results_warn_of_a_table_that_has_changed_between_jobs() {
         result["warnings"].to_string()
     };
     let warnings = compare(&second);
-    assert!(!warnings.contains("has changed") && !warnings.contains("versions"), "{warnings}");
+    assert!(!warnings.contains("versions"), "{warnings}");
 
-    // One agency corrects a value, which draws that row's side of the split again.
+    // One agency corrects a value.
     let table = federation.nodes[0].dir().join("notes.csv");
     let rows = fs::read_to_string(&table).unwrap();
     fs::write(&table, rows.replacen(",So.,10,", ",So.,11.5,", 1)).unwrap();
     // The result of the first model is reused.
     let warnings = compare(&third);
-    let changed = "The table has changed at 1 of 3 agencies";
-    assert!(warnings.contains(&format!("{third}: {changed}")), "{warnings}");
-    assert!(!warnings.contains(&format!("{first}: {changed}")), "{warnings}");
     assert!(warnings.contains("different versions of the agencies' tables"), "{warnings}");
-
-    let continued = tributary(root, &format!("job submit job.toml --from-job {third} --wait"));
-    assert!(continued.stderr.contains(changed), "{}", continued.stderr);
-    let status = tributary(root, &format!("job status {}", continued.last_line())).ok();
-    assert!(status.contains(changed), "{status}");
 }
 
 #[test]

@@ -77,28 +77,9 @@ impl Contribution for Evaluation {
         };
         format!(
             "one masked vector of {} numbers for each of {} evaluations on {records} (up to {} \
-             attempts in all){contents}{early_stopping_note}{}",
-            operation.vector_len,
-            plan.schedule.evaluations,
-            operation.attempts,
-            describe_changed_table(plan, operation)
+             attempts in all){contents}{early_stopping_note}",
+            operation.vector_len, plan.schedule.evaluations, operation.attempts,
         )
-    }
-}
-
-/// Returns the clause on what a changed table costs the job, for a steward who may have to approve one.
-fn describe_changed_table(plan: &Plan, operation: &OperationPlan) -> &'static str {
-    let has_split = operation.release().is_some()
-        && operation.version.isolates_holdout()
-        && operation.unit != Unit::Silo
-        && plan.schedule.training > 0;
-    match plan.schedule.evaluations {
-        _ if !has_split => "",
-        0 | 1 => "; it holds only noise if the table changes during the job",
-        _ => {
-            "; they hold only noise if the table changes during the job, and so do the training vectors if it changes \
-             after the first evaluation"
-        }
     }
 }
 

@@ -74,20 +74,12 @@ pub(crate) struct AttemptContext<'a> {
     /// Number of leading table rows that the trainer has cached. If the trainer needs the same time for every row, all
     /// rows count as cached, and this number is at least the number of rows in the table.
     pub(crate) cached_rows: usize,
-    /// Whether the vector is that of a table without privacy units, which holds only noise.
-    pub(crate) withholds_records: bool,
 }
 
 impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
     /// Creates a context whose `job` field is `None`, for rounds that do not compare groups.
     fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
-        Self {
-            operation,
-            training_rounds_before,
-            job: None,
-            cached_rows: usize::MAX,
-            withholds_records: false,
-        }
+        Self { operation, training_rounds_before, job: None, cached_rows: usize::MAX }
     }
 }
 
@@ -220,7 +212,6 @@ pub(crate) fn compute_vector(
     // the declared count, clamping or lane overflow may cost accuracy but not privacy. Without noise, the number of
     // units in the sum is limited to the largest count that any agency declared, for which the lanes are sized.
     let max_units = match operation.release() {
-        _ if attempt.withholds_records => 0,
         Some(_) => data.max_records(),
         None => operation.max_records.min(data.max_records()),
     };

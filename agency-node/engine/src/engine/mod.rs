@@ -110,6 +110,8 @@ pub struct DatasetSource {
     /// compute a version, because it is a digest keyed with a secret salt. The function is called before every round,
     /// so it should be fast if nothing has changed.
     pub version: DatasetVersion,
+    /// Whether the rows come from a database, whose version does not change with them.
+    pub is_database: bool,
 }
 
 /// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The `&[String]` argument lists the

@@ -138,16 +138,12 @@ impl Evaluate {
 
         let wait = Wait::at_most(self.wait.timeout().unwrap_or(DEFAULT_WAIT));
         let (mut finished, mut tables) = (Vec::new(), BTreeSet::new());
-        for ((id, Submission { spec, .. }), job) in ids.iter().zip(specs).zip(&evaluation.jobs) {
+        for (id, Submission { spec, .. }) in ids.iter().zip(specs) {
             waiting::for_job(&mut client, id, wait).await?;
             let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
             client.fetch_model(id).await?.save_model(&folder.path().join(MODEL)).await?;
             finished.push(FinishedJob { spec, card: read_card(folder.path())? });
-            let status = client.status(id).await?;
-            if let Some(warning) = status.holdout_warning {
-                evaluation.warnings.push(format!("{}: {warning}", job.candidate.name));
-            }
-            tables.extend(status.tables_hash);
+            tables.extend(client.status(id).await?.tables_hash);
         }
         if tables.len() > 1 {
             evaluation.warnings.push(DIFFERENT_TABLES.to_owned());

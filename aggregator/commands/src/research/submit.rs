@@ -153,12 +153,6 @@ pub(super) async fn submit(
     let waited = waiting::for_job(client, &id, wait).await;
     if output.is_json() {
         output::print_item(output, &client.status(&id).await?, &[])?;
-    } else if from_job.is_some()
-        && wait.is_requested()
-        && let Some(warning) =
-            client.status(&id).await.ok().and_then(|status| status.holdout_warning)
-    {
-        eprintln!("warning: {warning}");
     }
     waited
 }

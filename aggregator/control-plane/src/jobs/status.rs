@@ -141,9 +141,6 @@ pub struct JobStatus {
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
-    /// The warning that a completed job may have held out training records of its starting model, because a table has changed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub holdout_warning: Option<String>,
     /// A hash that is equal for completed jobs that have read the same versions of the same agencies' tables. It is never
     /// present when the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -213,7 +210,6 @@ impl JobStatus {
             row_account: None,
             row_note: None,
             row_warnings: Vec::new(),
-            holdout_warning: None,
             tables_hash: None,
             specification: None,
         };
@@ -427,7 +423,7 @@ impl JobStatus {
         facts.push(("survivors", self.survivors_last.join(", ")));
         let rows = self.row_account.as_ref().map(RowAccount::summary);
         facts.extend(rows.or_else(|| self.row_note.clone()).map(|line| ("data", line)));
-        let warnings = self.row_warnings.iter().chain(&self.holdout_warning);
+        let warnings = self.row_warnings.iter();
         facts.extend(warnings.map(|warning| ("warning", warning.clone())));
         facts.push(("fairness", self.describe_fairness()));
         Section::new("Status").with_subject(&self.to_line()).facts(facts)

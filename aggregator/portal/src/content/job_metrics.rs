@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_control_plane::jobs::StoredJob;
-use tributary_control_plane::models::lineage::{sources, table_versions};
+use tributary_control_plane::models::lineage::sources;
 use tributary_control_plane::models::published_sums;
 use tributary_control_plane::submission;
 use tributary_dp::Epsilon;
@@ -100,7 +100,6 @@ impl JobMetrics {
                 .extend(published_sums::mean_warning(store, &job.id, &planned).await?);
         }
         from_job_log.remarks.extend(sources::withheld_warnings(store, job).await?);
-        from_job_log.remarks.extend(table_versions::changed_split_warning(store, job).await?);
         let changes = sources::load_changes(store, &job.id).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
         let sums = Withheld::reportable_sums(&planned, &changes, sums);

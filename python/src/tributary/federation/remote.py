@@ -264,8 +264,6 @@ class RemoteJob(Job):
         if status["kind"] == "fit":
             model = self.model()
             found = [*model.row_warnings, *model.mean_warnings, *status.get("row_warnings", [])]
-            if "holdout_warning" in status:
-                found.append(status["holdout_warning"])
             warn(with_arguments(dict.fromkeys(found)))
             return model
         federation = self._federation

@@ -4,7 +4,6 @@ mod cached_vector;
 pub(super) mod checkpoints;
 pub(super) mod client_state;
 mod epoch;
-mod held_out;
 mod noise_pool;
 mod noisy_vector;
 mod round;
@@ -13,6 +12,7 @@ pub(super) mod samplers;
 mod source;
 pub(super) mod start;
 mod transfer;
+mod unchanged_table;
 
 use tributary_dp::DpError;
 use tributary_job::{Job, Manifest, ModelState, Plan};
@@ -22,7 +22,6 @@ use tributary_wire::session::{RefusalCode, ReportCode};
 use self::checkpoints::CheckpointHistory;
 use self::client_state::ClientState;
 use self::epoch::JobKeys;
-use self::held_out::TableDigests;
 use self::noise_pool::NoisePool;
 use self::noisy_vector::NoisyVector;
 use self::round::RunningAttempt;
@@ -30,6 +29,7 @@ use self::samplers::samplers;
 use self::source::SignedStatement;
 use self::start::InitialState;
 use self::transfer::Transfer;
+use self::unchanged_table::TableDigests;
 use super::input::JobInput;
 use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
 use crate::budget_ledger::{JobCost, ProtectedUnit};
@@ -121,7 +121,7 @@ impl ActiveJob {
             obstacles: BlockingConditions::default(),
             rank: None,
         };
-        active.identify_table(&setup.identity);
+        active.identify_table(setup)?;
         Ok(active)
     }
 
@@ -131,11 +131,11 @@ impl ActiveJob {
         setup: &EngineSetup,
         hidden_columns: &[String],
     ) -> Result<(), Deferral> {
-        // An attempt decides at its start whether it may read the table, so it cannot continue on another.
+        // An attempt's charge names the table that its vector was computed from.
         self.running = None;
         let (_, source) = resolve_participation(setup, &self.job)?;
         self.dataset_version = self.input.reload(setup, source, &self.job, hidden_columns)?;
-        self.identify_table(&setup.identity);
+        self.identify_table(setup)?;
         Ok(())
     }
 

@@ -47,8 +47,6 @@ pub(in crate::engine) struct RunningAttempt {
     uncharged_vector: Option<NoisyVector>,
     /// Whether an earlier attempt of the round has been charged.
     repeats_upload: bool,
-    /// Whether the attempt reads no record; see [`ActiveJob::withholds_records`].
-    withholds_records: bool,
     /// Whether the attempt has been charged.
     pub(in crate::engine) charged: bool,
     /// The survivors, once the sum is unmasked.
@@ -205,7 +203,6 @@ impl ActiveJob {
         }
         self.running = Some(RunningAttempt {
             repeats_upload: ledger.is_round_charged(&self.hash_hex(), round),
-            withholds_records: self.withholds_records(ledger, operation.operation),
             protocol,
             round,
             attempt,
@@ -470,15 +467,8 @@ impl ActiveJob {
                 let training_rounds_before =
                     self.job.plan().schedule.training_rounds_in(running.round);
                 let job = Some((&self.job, usize::from(self.own_index.0)));
-                let withholds_records = running.withholds_records;
                 let vector = contribution::compute_lanes(
-                    AttemptContext {
-                        operation,
-                        training_rounds_before,
-                        job,
-                        cached_rows,
-                        withholds_records,
-                    },
+                    AttemptContext { operation, training_rounds_before, job, cached_rows },
                     data,
                     trainer.as_mut(),
                     &self.state,
@@ -559,7 +549,7 @@ impl ActiveJob {
         let Some(kind) = self.running.as_ref().map(RunningAttempt::kind) else {
             return Ok(Vec::new());
         };
-        let table = self.table_of_charge(ledger, kind);
+        let table = self.table_of_charge();
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
         let planned = self.cost.as_ref().and_then(|cost| cost.releases.get(&kind));
         let cost = planned.map(|planned| &planned.curve);

@@ -4,7 +4,7 @@
 //! The statement names the loaded dataset version and the basis of approval. This module reads no dataset, and none of
 //! the node's decisions depends on the statement.
 
-use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement, Withheld};
+use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_wire::limits::MAX_SOURCE_BYTES;
 use tributary_wire::session::{FromNode, JobDecision, JobReply, SignedJson};
 
@@ -34,14 +34,13 @@ impl Engine {
                 (ApprovalKind::Study, spec.study.clone(), Some(expires))
             }
         };
-        let marker = job.withheld(&self.ledger).map_or("", Withheld::marker);
         let statement = SourceStatement {
             version: SourceStatement::VERSION,
             job: job.hash_hex(),
             agency: self.setup.agency.clone(),
             dataset: spec.dataset.clone(),
             card: self.card_hash(&spec.dataset).map(hex::encode),
-            dataset_version: format!("{}{marker}", job.dataset_version),
+            dataset_version: job.dataset_version.clone(),
             approval,
             study,
             until: until.cloned(),

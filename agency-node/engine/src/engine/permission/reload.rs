@@ -76,11 +76,8 @@ impl Engine {
             Ok(()) => {
                 job.obstacles.unreadable = None;
                 let new_version = job.dataset_version.clone();
-                let consequence = job.withheld(&self.ledger).map_or_else(String::new, |withheld| {
-                    format!("; this node now sends only noise in {}", withheld.rounds())
-                });
                 out.push(Output::Note(format!(
-                    "the dataset {dataset} was reloaded: version {new_version}{consequence}"
+                    "the dataset {dataset} was reloaded: version {new_version}"
                 )));
                 out.push(Output::Audit(Event::DatasetChanged {
                     dataset,

@@ -20,7 +20,7 @@ use crate::error::OperationError;
 use crate::jobs::recovery::Recovery;
 use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, job_names, older_software, queue};
-use crate::models::lineage::table_versions::{TableVersions, changed_split_warning};
+use crate::models::lineage::table_versions::TableVersions;
 use crate::models::{lineage, published_sums};
 use crate::studies;
 use crate::view::View;
@@ -141,7 +141,6 @@ pub async fn status(
         status.row_warnings.extend(withheld.unwrap_or_default());
     }
     if status.state == JobState::Done {
-        status.holdout_warning = changed_split_warning(store, &job).await.ok().flatten();
         let versions = TableVersions::load(store, &job.id).await;
         status.tables_hash = versions.ok().and_then(|versions| versions.digest());
     }
