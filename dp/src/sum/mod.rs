@@ -71,6 +71,8 @@ impl BoundedSum {
     /// Appends another sum over the same units. The coordinates are separate, so the squared bounds add up.
     #[must_use]
     pub fn followed_by(mut self, other: &Self) -> Self {
+        // A model-sized vector would otherwise double its capacity.
+        self.values.reserve_exact(other.values.len());
         self.values.extend(&other.values);
         Self { bound: sum_squares(&[self.bound, other.bound]).sqrt(), ..self }
     }

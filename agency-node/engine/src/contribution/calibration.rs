@@ -38,7 +38,7 @@ pub(super) fn sum(
         None => chunks.iter().flat_map(UnitChunk::unit_rows).collect(),
     };
     let measured =
-        sum(&units)?.scaled(operation.clip_norm()).padded_to(operation.vector_len as usize);
+        sum(&units)?.scaled(operation.clip_norm()).padded_to(operation.len_before_recount());
     // The round's duration must not reveal the sample size, so extra rows (padding) are computed and discarded. Other
     // rounds compute gradients for the padding. Here a sampled row needs only a prediction, which is faster, so padding
     // with gradients would make the duration depend on the sample size. This round is therefore padded with

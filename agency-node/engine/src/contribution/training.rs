@@ -2,7 +2,7 @@
 //! local training.
 
 use rand_core::RngCore as _;
-use tributary_dp::sum::BoundedSum;
+use tributary_dp::sum::{Accumulator, Bound, BoundedSum};
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
 use tributary_job::{Measurement, OperationPlan, Plan};
@@ -27,7 +27,7 @@ impl Contribution for Training {
             (Some(_), Some(_)) => input.retain_release_subset((0..units as u32).collect()),
             _ => input.sample()?,
         };
-        match &operation.local {
+        let mut result = match &operation.local {
             Some(local) => local_update(input, local, &sample),
             None => {
                 let mut chunks = draw_chunks(data, persons, &sample, input.rng);
@@ -54,7 +54,12 @@ impl Contribution for Training {
                     }
                 }
             }
+        }?;
+        if let Some(recount) = &operation.recount {
+            let weight = recount.weight * operation.clip_norm_at(state);
+            result.sum = result.sum.followed_by(&count_units(&sample).scaled(weight));
         }
+        Ok(result)
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
@@ -69,8 +74,17 @@ impl Contribution for Training {
                  approximate feature values of a record that is alone in a leaf",
             );
         }
+        if operation.recount.is_some() {
+            clauses.push("one of the numbers counts the records or persons that the round uses");
+        }
         clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
     }
+}
+
+fn count_units(sample: &[u32]) -> BoundedSum {
+    let mut count = Accumulator::new(1, Bound::inclusive(1.0));
+    sample.iter().for_each(|_| count.add(|out| out.add(0, 1.0)));
+    count.finish()
 }
 
 /// Returns the update of the shared parameters from local training, clipped as one vector, and the new personalised

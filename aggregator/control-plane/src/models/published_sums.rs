@@ -35,6 +35,7 @@ pub fn state_without_parameters(
         kept_sums: plan.gate.as_ref().map(|_| decode_sums(plan, fairness_round_sums)),
         row_counts: None,
         centring_sums: None,
+        recounts: None,
     }
 }
 
@@ -49,7 +50,7 @@ pub fn decode_sums(plan: &Plan, sums: &[(u32, Vec<u8>)]) -> Vec<Vec<i64>> {
 }
 
 /// Adds what a job's row account and its warnings need to a state without parameters: the counts of the statistics
-/// round, and the parameters of a forest that weights persons, which hold its clip.
+/// round and of training rounds, and the parameters of a forest that weights persons, which hold its clip.
 ///
 /// # Errors
 /// From the store.
@@ -59,17 +60,21 @@ pub async fn load_row_counts(
     plan: &Plan,
     state: &mut ModelState,
 ) -> Result<(), StoreError> {
-    let Some(operation) = plan.operation(0).filter(|first| first.row_counts.is_some()) else {
-        return Ok(());
-    };
-    let lanes = store.sum(job, 0).await?.and_then(|sum| operation.unpack(&sum));
-    state.row_counts = lanes.and_then(|lanes| plan.row_counts_in(&operation.from_lanes(&lanes)));
-    // If a restore has lost the first round's sum, only the certified state has the counts.
-    if state.row_counts.is_none() || (plan.grows_trees() && plan.person_scale(state).is_some()) {
+    let mut needs_state = plan.main().recount.is_some();
+    if let Some(operation) = plan.operation(0).filter(|first| first.row_counts.is_some()) {
+        let lanes = store.sum(job, 0).await?.and_then(|sum| operation.unpack(&sum));
+        state.row_counts =
+            lanes.and_then(|lanes| plan.row_counts_in(&operation.from_lanes(&lanes)));
+        // If a restore has lost the first round's sum, only the certified state has the counts.
+        needs_state |= state.row_counts.is_none()
+            || (plan.grows_trees() && plan.person_scale(state).is_some());
+    }
+    if needs_state {
         let certified =
             store.state(job).await?.and_then(|found| plan.read_state(&found.bytes).ok());
         if let Some(certified) = certified {
             state.row_counts = state.row_counts.take().or(certified.row_counts);
+            state.recounts = certified.recounts;
             if plan.grows_trees() {
                 state.parameters = certified.parameters;
             }

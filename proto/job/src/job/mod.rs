@@ -19,7 +19,7 @@ use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, Plan, PlanError};
-use crate::round_kinds::{DeclaredCounts, Round, training};
+use crate::round_kinds::{DeclaredCounts, Round, recount, training};
 use crate::spec::JobSpec;
 use crate::version::Version;
 
@@ -190,13 +190,15 @@ impl Job {
             drop(sum);
             return self.apply_sum(state, &integers, summands);
         }
-        // The count for adaptive clipping is the sum's last coordinate.
-        let last = operation.decode_range(&sum, sum.len().saturating_sub(1)..sum.len());
+        // The counts of units and for adaptive clipping are the sum's last coordinates.
+        let last = operation.decode_range(&sum, sum.len().saturating_sub(2)..sum.len());
         let round = Round { plan, spec, operation, state, sum: &last, survivors };
         let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
         let unrotated = training::unrotate(&round, integers.clone());
-        training::step(&round, integers, unrotated.as_deref(), &mut next);
-        training::adapt_clip(&round, &mut next);
+        if recount::admit(&round, unrotated.as_deref(), &mut next) {
+            training::step(&round, integers, unrotated.as_deref(), &mut next);
+            training::adapt_clip(&round, &mut next);
+        }
         Ok(next)
     }
 

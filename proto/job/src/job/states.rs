@@ -5,7 +5,8 @@ use tributary_secagg::ResultQc;
 
 use super::Job;
 use crate::model::history::Evaluations;
-use crate::model::state::sections::{CENTRING_SUMS, ROW_COUNTS};
+use crate::model::recounts::{MAX_STORED_LEN, Recounts};
+use crate::model::state::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
 use crate::model::state::{ModelState, StateError, fixed_len, group_sums};
 use crate::plan::Plan;
 use crate::spec::TrainingSpec;
@@ -84,8 +85,9 @@ impl Plan {
         let keeps_sums = self.gate.is_some() || self.is_analysis || self.measures_tails();
         let sums = if keeps_sums { group_sums::max_bytes(&self.stored_sum_lengths()) } else { 0 };
         let counts = self.row_count_plan().map(|(_, counts)| counts.count_len());
-        let counts =
-            ROW_COUNTS.encoded_len(counts) + CENTRING_SUMS.encoded_len(self.centring_len());
+        let counts = ROW_COUNTS.encoded_len(counts)
+            + CENTRING_SUMS.encoded_len(self.centring_len())
+            + RECOUNTS.encoded_len(self.main().recount.as_ref().map(|_| MAX_STORED_LEN));
         (min_bytes, min_bytes + clip_factor_bytes + counts + sums + evaluations)
     }
 
@@ -109,6 +111,13 @@ impl Plan {
         if state.row_counts.as_ref().map(Vec::len) != planned.map(|(_, counts)| counts.count_len())
         {
             return Err(StateError("the counts of rows do not match the job".to_owned()));
+        }
+        if let Some(stored) = &state.recounts
+            && (self.main().recount.is_none() || Recounts::decode(stored).is_none())
+        {
+            return Err(StateError(
+                "the counts of training rounds do not match the job".to_owned(),
+            ));
         }
         if state.centring_sums.as_ref().map(Vec::len) != self.centring_len() {
             return Err(StateError(

@@ -5,6 +5,7 @@ pub(crate) mod clip_search;
 pub mod history;
 pub mod label_scale;
 pub mod person_sizes;
+pub mod recounts;
 pub(crate) mod scaffold;
 pub mod state;
 

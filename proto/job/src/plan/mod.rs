@@ -8,6 +8,7 @@ pub(crate) mod attempt;
 mod learning;
 mod measurement;
 mod operation;
+pub mod recount;
 pub mod row_counts;
 pub(crate) mod slot;
 mod split;

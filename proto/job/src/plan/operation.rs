@@ -14,6 +14,7 @@ use crate::family::layout::personal::Personal;
 use crate::model::centring::Centring;
 use crate::model::state::{ModelState, Noise};
 use crate::operation::Operation;
+use crate::plan::recount::RecountPlan;
 use crate::plan::row_counts::RowCountPlan;
 use crate::serde_defaults::is_default;
 use crate::spec::LocalSpec;
@@ -62,6 +63,10 @@ pub struct OperationPlan {
     /// covers.
     #[serde(skip)]
     pub row_counts: Option<RowCountPlan>,
+    /// The count of privacy units in a training round, if the job has it. It is derived from values that the job's hash
+    /// covers.
+    #[serde(skip)]
+    pub recount: Option<RecountPlan>,
     /// The centring of the model's inputs in training rounds, if the job has it. It is derived from values that the job's
     /// hash covers.
     #[serde(skip)]
@@ -102,10 +107,16 @@ impl OperationPlan {
         self.mechanism.encoding().sampling_rate
     }
 
-    /// Returns the L2 bound on one privacy unit's contribution.
+    /// Returns the L2 bound on one privacy unit's contribution, without the counts that follow a training round's values.
     #[must_use]
     pub fn clip_norm(&self) -> f64 {
-        self.mechanism.encoding().clip_norm
+        self.recount.as_ref().map_or(self.mechanism.encoding().clip_norm, |count| count.clip_norm)
+    }
+
+    /// Returns the length of the vector before the count of privacy units, or its whole length without that count.
+    #[must_use]
+    pub fn len_before_recount(&self) -> usize {
+        self.recount.as_ref().map_or(self.vector_len as usize, |count| count.index)
     }
 
     /// Returns the fixed-point scale: the integer that represents 1.

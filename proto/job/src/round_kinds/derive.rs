@@ -113,6 +113,7 @@ impl Plan {
             reserves_spare_attempts: max_empty_rounds == 0,
             max_records,
             is_continuation,
+            declared,
             records: total,
             parameters: layout.total(),
             forest_grower: grower.as_ref(),

@@ -10,6 +10,7 @@ mod fairness;
 mod headroom;
 mod outline;
 mod query;
+pub(crate) mod recount;
 mod row_account;
 mod statistics;
 pub(crate) mod training;

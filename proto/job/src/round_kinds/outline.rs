@@ -34,6 +34,8 @@ pub(crate) struct PlanInputs<'a> {
     pub(crate) max_records: u64,
     /// Whether the job continues another job's model.
     pub(crate) is_continuation: bool,
+    /// Each agency's declared records.
+    pub(crate) declared: &'a [u64],
     /// Total declared records.
     pub(crate) records: u64,
     /// Number of model parameters, excluding personalised ones.
@@ -252,6 +254,7 @@ impl PlanInputs<'_> {
             room: None,
             row_counts: None,
             centring: None,
+            recount: None,
             ignores_zero_gradients: false,
             rotation_key: None,
             version: self.version,

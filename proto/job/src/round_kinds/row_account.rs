@@ -73,9 +73,15 @@ impl Plan {
         statistics_sum.get(counts.statistics_len..).map(<[i64]>::to_vec)
     }
 
-    /// Returns the account of all agencies' rows. It is `None` if the job counts no rows or has not counted them yet.
+    /// Returns the account of all agencies' rows. It is `None` if the job counts no rows or has not counted them yet, and if
+    /// later counts contradict it, which [`Self::row_warnings`] then reports.
     #[must_use]
     pub fn row_account(&self, spec: &JobSpec, state: &ModelState) -> Option<RowAccount> {
+        self.first_row_account(spec, state).filter(|_| state.latest_collapse().is_none())
+    }
+
+    /// Returns the counts of the statistics round in rows, and the standard deviation of their noise.
+    pub(super) fn decode_row_counts(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
         let (operation, counts) = self.row_count_plan()?;
         let divisor = counts.account_weight * operation.sampling_rate();
         // The state does not say who dropped out, so assume the attempt with the most noise.
@@ -85,12 +91,17 @@ impl Plan {
             let rows = *count as f64 / operation.scale() / divisor;
             if noise > 0.0 { rows } else { rows.round() }
         };
-        let values: Vec<f64> = state.row_counts.as_ref()?.iter().map(value).collect();
+        Some((state.row_counts.as_ref()?.iter().map(value).collect(), noise / divisor))
+    }
+
+    fn first_row_account(&self, spec: &JobSpec, state: &ModelState) -> Option<RowAccount> {
+        let (operation, counts) = self.row_count_plan()?;
+        let (values, noise) = self.decode_row_counts(state)?;
         let layout = AccountLayout {
             unit: if operation.unit == Unit::Person { Counted::Persons } else { Counted::Rows },
             items: counts.outcomes.iter().map(|outcome| spec.data.to_item(*outcome)).collect(),
         };
-        Some(layout.decode(&values, noise / divisor))
+        Some(layout.decode(&values, noise))
     }
 
     /// Returns the warnings about rows that the agencies have left out, changed or weighted down.
@@ -109,8 +120,8 @@ impl Plan {
         } else {
             MissingValues::ByColumn
         };
-        let mut warnings = Vec::new();
-        if let Some(account) = self.row_account(spec, state) {
+        let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
+        if let Some(account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing));
             warnings.extend(account.change_warnings(min_share, spec.data.max_windows_per_text));
         }
@@ -163,7 +174,7 @@ impl Plan {
         state: &ModelState,
         declared: DeclaredCounts,
     ) -> Option<String> {
-        let (scale, account) = (self.person_scale(state)?, self.row_account(spec, state)?);
+        let (scale, account) = (self.person_scale(state)?, self.first_row_account(spec, state)?);
         let used_share = (account.used.count / account.read.count.max(1.0)).clamp(0.0, 1.0);
         let expected = self.row_count_plan()?.1.declared as f64 * used_share;
         let share = scale.weighted_rows / expected;

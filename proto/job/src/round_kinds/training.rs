@@ -3,13 +3,14 @@
 use tributary_dp::{ReleaseParameters, Unit, sample_size_bound};
 
 use super::outline::{PlanInputs, PlanResult};
-use super::{OperationKind, Round, StateAccess};
+use super::{OperationKind, Round, StateAccess, recount};
 use crate::calibration::TAIL_LEN;
 use crate::family::trees::Step;
 use crate::model::centring::Centring;
 use crate::model::state::ModelState;
 use crate::model::{clip_search, scaffold};
 use crate::operation::Operation;
+use crate::plan::recount::RecountPlan;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::training::scaffold::local_step_count;
 
@@ -30,6 +31,11 @@ impl OperationKind for Training {
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let Round { plan, spec, operation, state, sum, survivors } = *round;
+        let unrotated = unrotate(round, sum.iter().copied());
+        if !recount::admit(round, unrotated.as_deref(), next) {
+            return;
+        }
+        let sum = sum.get(..operation.len_before_recount()).unwrap_or(sum);
         let training_round = plan.schedule.training_rounds_in(state.completed);
         if let Some(measurement) = plan.measurement(training_round, state) {
             let divisor = operation.scale() * operation.clip_norm();
@@ -64,10 +70,9 @@ impl OperationKind for Training {
             return;
         }
         if let Some(centring) = &operation.centring {
-            return apply_centred_gradient(round, centring, next);
+            return apply_centred_gradient(&Round { sum, ..*round }, centring, next);
         }
-        let sum = sum.iter().copied();
-        step(round, sum.clone(), unrotate(round, sum).as_deref(), next);
+        step(round, sum.iter().copied(), unrotated.as_deref(), next);
         adapt_clip(round, next);
     }
 }
@@ -91,9 +96,12 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     // The gradient of a very small model is padded with zeros to the length of a tail round's histogram.
     let sum_len = if has_tail_rounds { sum_len.max(TAIL_LEN) } else { sum_len };
     let centring = Centring::from_job(job.spec, job.parameters);
-    let dimension = sum_len + usize::from(privacy.adaptive_clip.is_some());
+    let recount = RecountPlan::new(job.spec, sum_len, job.declared);
+    let norm = recount.as_ref().map_or(privacy.clip_norm, RecountPlan::norm);
+    let dimension =
+        sum_len + usize::from(recount.is_some()) + usize::from(privacy.adaptive_clip.is_some());
     let base_parameters =
-        job.wide_parameters(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
+        job.wide_parameters(dimension, norm, privacy.noise_multiplier.unwrap_or(1.0));
     let base_parameters = job.adapt_to_cohort(base_parameters);
     let mut parameters = ReleaseParameters {
         sampling_rate: privacy.sampling_rate,
@@ -133,6 +141,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         local_steps: scaffold_settings.map(|local| local_step_count(&local, job.sampled_records)),
         personal: job.personal.cloned(),
         centring,
+        recount,
         // Only the search for the median needs just the count's sign, and not the number of counted units.
         ignores_zero_gradients: privacy
             .adaptive_clip

@@ -99,6 +99,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
         room: None,
         row_counts: None,
         centring: None,
+        recount: None,
         ignores_zero_gradients: false,
         rotation_key: None,
         attempts: 1,

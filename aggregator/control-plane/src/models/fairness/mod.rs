@@ -120,7 +120,7 @@ pub async fn status(
     }
     // Deriving a plan takes too long for a status that clients poll, so a running job shows its rows only in the portal.
     if matches!(status.state, JobState::Done | JobState::Failed)
-        && job.spec().is_ok_and(|spec| spec.counts_rows())
+        && job.spec().is_ok_and(|spec| spec.counts_rows() || spec.training.recount.is_some())
         && let Some(Ok(planned)) = job.manifest.as_deref().map(tributary_job::Job::from_canonical)
         // The status must remain readable if the sum is lost or archived.
         && let Ok(rows) = published_sums::counted_rows(store, &job.id, &planned).await

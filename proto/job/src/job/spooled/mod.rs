@@ -15,7 +15,7 @@ use crate::model::state::ModelState;
 use crate::model::state::encoding::{hasher, write_floats};
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, PlanError};
-use crate::round_kinds::{Round, StateAccess, training};
+use crate::round_kinds::{Round, StateAccess, recount, training};
 
 /// Size of the read buffer for hashing, in bytes.
 const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
@@ -162,9 +162,21 @@ impl Job {
         scratch: &Scratch,
     ) -> io::Result<SpooledState> {
         let (plan, spec) = (&self.plan, self.spec());
-        let round = Round { plan, spec, operation, state: &state.outline, sum: &[], survivors };
+        // The counts are the sum's last two values, which may lie in different chunks.
+        let mut last = Vec::new();
+        for chunk in sum.pieces().rev().take(2) {
+            last.splice(
+                ..0,
+                operation.decode_range(&chunk, chunk.len().saturating_sub(2)..chunk.len()),
+            );
+        }
+        let round = Round { plan, spec, operation, state: &state.outline, sum: &last, survivors };
         let integers = || sum.pieces().map(|chunk| operation.from_lanes(&chunk));
         let unrotated = training::unrotate(&round, integers().flatten());
+        let mut outline = state.outline.clone();
+        if !recount::admit(&round, unrotated.as_deref(), &mut outline) {
+            return Ok(SpooledState { outline, ..state.clone() });
+        }
         let spool = |_| scratch.spool(4 * state.parameters);
         let mut spools: Vec<Spool> = state.vectors.iter().map(spool).collect();
         let (mut chunk, mut sums) = (state.outline.clone(), integers());
@@ -178,12 +190,9 @@ impl Job {
                 write_floats(values, &mut |bytes| spool.push(bytes));
             }
         }
-        let mut outline = state.outline.clone();
         // The outline's vectors are empty, so this step updates only the rest of the state.
         training::step(&round, std::iter::empty(), None, &mut outline);
-        // The count for adaptive clipping is at the end of the sum, so only the last chunk is needed.
-        let last = sum.pieces().next_back().map(|last| operation.from_lanes(&last));
-        training::adapt_clip(&Round { sum: &last.unwrap_or_default(), ..round }, &mut outline);
+        training::adapt_clip(&round, &mut outline);
         let vectors = spools.into_iter().map(Blob::from).collect();
         Ok(SpooledState { outline, vectors, ..state.clone() })
     }

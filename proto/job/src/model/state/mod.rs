@@ -8,7 +8,7 @@ pub(crate) mod encoding;
 pub(crate) mod group_sums;
 pub(crate) mod sections;
 
-use self::sections::{CENTRING_SUMS, ROW_COUNTS};
+use self::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
 use crate::arithmetic::power;
 use crate::family::layout::ParameterLayout;
 use crate::model::history::{Evaluations, TAG};
@@ -42,6 +42,8 @@ pub struct ModelState {
     pub row_counts: Option<Vec<i64>>,
     /// What the centring rounds have measured so far; absent in jobs without them. [`crate::Centring`] reads it.
     pub centring_sums: Option<Vec<i64>>,
+    /// What the training rounds have counted so far; absent before the first, and in jobs without `training.recount`.
+    pub recounts: Option<Vec<i64>>,
 }
 
 /// Standardisation of numeric features. `u` is a feature value scaled to `[-1, 1]` by its public bounds.
@@ -160,6 +162,7 @@ impl ModelState {
             kept_sums: None,
             row_counts: None,
             centring_sums: None,
+            recounts: None,
         }
     }
 
@@ -285,9 +288,9 @@ impl ModelState {
         let expected = fixed_len(parameters, adam || scaffold, features);
         let length_error = || StateError(format!("{} bytes, expected {expected}", bytes.len()));
         let (bytes, rest) = bytes.split_at_checked(expected).ok_or_else(length_error)?;
-        // Five optional sections follow: the clip factor, which has no tag, and then the row counts, the centring sums,
-        // the stored sums and the evaluations, which each begin with an 8-byte tag.
-        let tags = [TAG, group_sums::TAG, ROW_COUNTS.0, CENTRING_SUMS.0];
+        // Six optional sections follow: the clip factor, which has no tag, and then the row counts, the centring sums,
+        // the recounts, the stored sums and the evaluations, which each begin with an 8-byte tag.
+        let tags = [TAG, group_sums::TAG, ROW_COUNTS.0, CENTRING_SUMS.0, RECOUNTS.0];
         let (clip_factor, rest) = match rest.split_first_chunk() {
             Some((factor, rest)) if !tags.contains(&factor) => {
                 (Some(f64::from_le_bytes(*factor)), rest)
@@ -299,6 +302,7 @@ impl ModelState {
         }
         let (row_counts, rest) = ROW_COUNTS.decode(rest).ok_or_else(length_error)?;
         let (centring_sums, rest) = CENTRING_SUMS.decode(rest).ok_or_else(length_error)?;
+        let (recounts, rest) = RECOUNTS.decode(rest).ok_or_else(length_error)?;
         let (kept_sums, rest) = if rest.starts_with(group_sums::TAG) {
             group_sums::decode(rest, stored_sum_lengths).map(|(sums, rest)| (Some(sums), rest))
         } else {
@@ -340,6 +344,7 @@ impl ModelState {
             kept_sums,
             row_counts,
             centring_sums,
+            recounts,
         })
     }
 }
@@ -442,6 +447,7 @@ mod tests {
             calibration_rounds: 0,
             tail_rounds: None,
             centring_rounds: None,
+            recount: None,
         };
         let mut s = state();
         let before = s.parameters[0];
@@ -475,6 +481,7 @@ mod tests {
             calibration_rounds: 0,
             tail_rounds: None,
             centring_rounds: None,
+            recount: None,
         };
         let mut s = state();
         let d = s.parameters.len();
@@ -509,6 +516,7 @@ mod tests {
             calibration_rounds: 0,
             tail_rounds: None,
             centring_rounds: None,
+            recount: None,
         };
         let mut s = state().with_optimiser(OptimiserKind::Adam);
         let d = s.parameters.len();

@@ -11,6 +11,9 @@ pub(crate) const ROW_COUNTS: Section = Section(b"TRBROWS1");
 /// The sums of the centring rounds.
 pub(crate) const CENTRING_SUMS: Section = Section(b"TRBMEAN1");
 
+/// The counts of privacy units from training rounds.
+pub(crate) const RECOUNTS: Section = Section(b"TRBUNIT1");
+
 impl Section {
     /// Appends the canonical little-endian encoding of a list, if there is one: the tag, the length, and the values.
     pub(crate) fn encode_into(self, values: Option<&[i64]>, out: &mut Vec<u8>) {

@@ -249,6 +249,7 @@ impl JobSpec {
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         if self.gets_defaults_of_version_14() {
             fourteen::fill_dependent(self);
+            self.fill_recount();
         }
         let chosen = self.describe_defaults(omits_centring);
         (self.open, self.passes) = (OmittedSettings::default(), None);
@@ -366,6 +367,7 @@ impl JobSpec {
         self.data.refreshable |= resolved.data.refreshable;
         self.data.skip_missing_targets |= resolved.data.skip_missing_targets;
         self.training.weighting = self.training.weighting.or(training.weighting);
+        self.training.recount = self.training.recount.or(training.recount);
         self.data.max_windows_per_text =
             self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);
         if self.open.any() {

@@ -5,6 +5,7 @@
 pub(crate) mod calibration;
 pub(crate) mod centring_rounds;
 pub(super) mod personal;
+mod recount;
 pub(crate) mod scaffold;
 pub mod server_rule;
 pub(crate) mod tail_rounds;
@@ -44,6 +45,11 @@ pub struct TrainingSpec {
     /// least 12 rounds besides the calibration rounds. With early stopping it is less than `evaluation.every`. 0 turns it off. Needs manifest version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub centring_rounds: Option<u32>,
+    /// Whether every training round also counts the usable records, so that the job is held if their total collapses. It
+    /// adds at most 2 % to the noise, and has no effect in the modes `none` and `silo`. It is the default if the job has at
+    /// least 20 rounds and omits a derived setting, and all parties have version 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recount: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
     /// omits all of `learning_rate`, `final_learning_rate`, `momentum`, `optimiser`, `server` and `local`, then the
     /// optimiser, momentum and final learning rate also get derived defaults.

@@ -17,4 +17,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "tables that change during a job with an evaluation",
         outdated_message: "the installed version cannot evaluate a model if its table changes during the job",
     },
+    Feature {
+        is_used_by: |spec| spec.training.recount.is_some(),
+        field: "training.recount",
+        name: "counts of records in training rounds",
+        outdated_message: "the installed version cannot count records in training rounds",
+    },
 ];

@@ -1,0 +1,55 @@
+//! The coordinate of a training vector that counts the sampled privacy units.
+//!
+//! ```text
+//! gradient or measurement | sampled units, times `weight` clip norms | count of adaptive clipping, if any
+//! ```
+//!
+//! The count covers the round's own sample, so it is part of the same subsampled mechanism and sees no held-out unit. It
+//! raises the L2 sensitivity, and thus the noise, by the factor `sqrt(1 + weight^2)`.
+
+use crate::spec::JobSpec;
+
+/// The weight that adds 1.8 % to the noise.
+const MAX_WEIGHT: f64 = 0.19;
+
+/// The limit on the weighted count times the root of the vector's length. Wide encoding multiplies this by 100, so the count
+/// fills at most an eighth of a lane's range.
+const MAX_SCALED_COUNT: f64 = (1 << 28) as f64 / 100.0;
+
+/// The public position and weight of the count.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RecountPlan {
+    /// The number of values before the count.
+    pub index: usize,
+    /// The L2 bound on one privacy unit's part of those values.
+    pub clip_norm: f64,
+    /// What a unit adds to the count, in clip norms.
+    pub weight: f64,
+    /// The agencies' declared records, in ascending order.
+    declared: Vec<u64>,
+}
+
+impl RecountPlan {
+    /// Plans the count after `index` other values. Returns `None` if the job has no such count.
+    pub(crate) fn new(spec: &JobSpec, index: usize, declared: &[u64]) -> Option<Self> {
+        if spec.training.recount != Some(true) || !spec.can_recount() {
+            return None;
+        }
+        let mut declared = declared.to_vec();
+        declared.sort_unstable();
+        let max_count =
+            spec.privacy.sampling_rate * *declared.last()? as f64 * declared.len() as f64;
+        let weight = MAX_WEIGHT.min(MAX_SCALED_COUNT / (max_count * (index as f64).sqrt()));
+        Some(Self { index, clip_norm: spec.privacy.clip_norm, weight, declared })
+    }
+
+    /// Returns the L2 bound on one privacy unit's values together with its count.
+    pub(crate) fn norm(&self) -> f64 {
+        self.clip_norm * (1.0 + self.weight * self.weight).sqrt()
+    }
+
+    /// Returns the most declared records that a sum over this many agencies can lack.
+    pub(crate) fn absent_records(&self, survivors: usize) -> f64 {
+        self.declared.iter().skip(survivors).sum::<u64>() as f64
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads the count of privacy units from a training round's sum, and decides what a job does and says when it collapses.
+//! The statistical test is in [`crate::model::recounts`].
+
+use tributary_analysis_rounds::account::Fate;
+use tributary_dp::Unit;
+
+use super::Round;
+use crate::model::recounts::{Collapse, CollapseTest, PooledMean, Recount, Recounts};
+use crate::model::state::ModelState;
+use crate::plan::Plan;
+use crate::spec::JobSpec;
+
+/// The number of a job's rounds that are discarded because they show a collapse. Later ones train the model, so that a job
+/// can go on with fewer records.
+const MAX_DISCARDED_ROUNDS: u32 = 3;
+
+/// The statistics round's count of changed rows is added to that of unchanged rows from this many standard deviations on.
+const MIN_CHANGE_DEVIATIONS: f64 = 5.0;
+
+/// Records the round's count in `next`, and returns whether the rest of the sum is to be applied. If not, `next` is
+/// complete. Only the last two values of the round's sum are read, unless it is `unrotated`.
+pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) -> bool {
+    let Round { plan, operation, state, sum, survivors, .. } = *round;
+    let Some(planned) = &operation.recount else { return true };
+    let value = match unrotated {
+        Some(values) => values.get(planned.index).copied(),
+        None => sum
+            .iter()
+            .nth_back(usize::from(operation.count_scale().is_some()))
+            .map(|value| *value as f64),
+    };
+    let (rate, share) = (operation.sampling_rate(), 1.0 - operation.holdout);
+    let split_variance = operation.holdout / share;
+    let first = first_count(round, split_variance).unwrap_or_default();
+    let mut counts = state.read_recounts();
+    // The variance of sampling depends on the number of units, which earlier rounds have estimated.
+    let estimates =
+        [counts.mean(), counts.mean().plus(first)].into_iter().filter_map(PooledMean::estimate);
+    let bounds = estimates.map(|(mean, variance)| mean.max(0.0) + 2.0 * variance.sqrt());
+    let units = bounds.reduce(f64::max).unwrap_or_else(|| planned.absent_records(0));
+    let divisor = planned.weight * planned.clip_norm * rate * share;
+    let noise = operation.noise_in_units(survivors) / divisor;
+    let count = Recount {
+        units: value.unwrap_or(0.0) / operation.scale() / divisor,
+        absent: planned.absent_records(survivors),
+        variance: noise * noise + units * (1.0 - rate) / (rate * share),
+    };
+    let test = CollapseTest { first, training_rounds: plan.schedule.training, split_variance };
+    let is_discarded =
+        counts.add(count, state.completed + 1, &test) && counts.collapses <= MAX_DISCARDED_ROUNDS;
+    next.recounts = Some(counts.encode());
+    if is_discarded {
+        super::training::skip(plan, next);
+    }
+    !is_discarded
+}
+
+/// Returns the statistics round's count of used units. The row account's own total does not serve, because its arithmetic
+/// need not give the same bits on every processor.
+fn first_count(round: &Round<'_>, split_variance: f64) -> Option<PooledMean> {
+    let (operation, counts) = round.plan.row_count_plan()?;
+    let (values, noise) = round.plan.decode_row_counts(round.state)?;
+    let (mut units, mut variance) = (0.0, 0.0);
+    for (outcome, value) in counts.outcomes.iter().zip(values) {
+        let is_used = match round.spec.data.to_item(*outcome).fate {
+            Fate::Used => true,
+            Fate::Changed(_) => value > MIN_CHANGE_DEVIATIONS * noise,
+            Fate::LeftOut(_) => false,
+        };
+        if is_used {
+            (units, variance) = (units + value, variance + noise * noise);
+        }
+    }
+    let per_unit = split_variance + 1.0 / operation.sampling_rate() - 1.0;
+    (variance > 0.0).then(|| PooledMean::new(units, variance + f64::max(units, 0.0) * per_unit))
+}
+
+impl ModelState {
+    /// Returns the newest collapse of the number of usable records, if the job has had one.
+    #[must_use]
+    pub fn latest_collapse(&self) -> Option<Collapse> {
+        self.read_recounts().latest
+    }
+
+    fn read_recounts(&self) -> Recounts {
+        self.recounts.as_deref().and_then(Recounts::decode).unwrap_or_default()
+    }
+}
+
+impl JobSpec {
+    /// Describes a collapse in a clause.
+    #[must_use]
+    pub fn describe_collapse(&self, collapse: &Collapse) -> String {
+        let units = if self.unit() == Unit::Person {
+            "persons with usable records"
+        } else {
+            "usable records"
+        };
+        format!(
+            "the noisy count of {units} at all agencies fell from about {:.0} to about {:.0}",
+            collapse.expected,
+            collapse.found.max(0.0)
+        )
+    }
+}
+
+impl Plan {
+    /// Returns the warning about records that disappeared during training.
+    pub(super) fn collapse_warning(spec: &JobSpec, state: &ModelState) -> Option<String> {
+        let counts = state.read_recounts();
+        let latest = counts.latest?;
+        let when = match counts.first_round {
+            first if first == latest.round => format!("in round {first}"),
+            first => format!("first in round {first} and last in round {}", latest.round),
+        };
+        Some(format!(
+            "Records were missing or left out during training: {}, as seen {when}. This affected about {} of the training \
+             rounds, of which the job discarded {}.",
+            spec.describe_collapse(&latest),
+            counts.low_rounds,
+            counts.collapses.min(MAX_DISCARDED_ROUNDS)
+        ))
+    }
+}
