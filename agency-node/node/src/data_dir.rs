@@ -26,6 +26,7 @@ use crate::datasets::declared::RowCountWatch;
 use crate::datasets::format_changes::FormatWatch;
 use crate::datasets::records::Kind;
 use crate::datasets::records::Records;
+use crate::datasets::usable;
 use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QuerySumComputer};
 use crate::policy::Policy;
 use crate::policy_file;
@@ -294,12 +295,15 @@ impl DataDir {
         let (policy, trainers) =
             (Policy { machine: trainers.machine(), ..policy }, trainers.factory());
         let (threads, assets) = (policy.threads(config.threads()), self.assets());
+        let data_dir = self.0.clone();
         Ok(EngineSetup {
             agency: config.agency.clone(),
             identity: Arc::new(self.identity()?),
             aggregator: VerifyingKey::from_hex(&config.aggregator_key)?,
             policy,
             datasets: self.sources(datasets, salt),
+            reread_interval: Duration::from_secs(config.database_reread_seconds),
+            on_table_loaded: Box::new(move |job, data| usable::observe(&data_dir, job, data)),
             trainers,
             base_origin: Box::new(move |sha256| job_of_weights(&assets.find("base", sha256).ok()?)),
             threads,

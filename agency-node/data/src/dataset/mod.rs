@@ -16,7 +16,7 @@ mod reading;
 mod row_log;
 mod split;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::OnceLock;
 
@@ -270,6 +270,26 @@ impl Dataset {
     #[must_use]
     pub fn has_numeric_label(&self) -> bool {
         self.label_range.is_some()
+    }
+
+    /// Returns the number of records of each class that occurs.
+    pub fn class_counts(&self) -> BTreeMap<u32, u64> {
+        let mut counts = BTreeMap::new();
+        for class in (0..self.len()).filter_map(|row| self.labels.get(row)) {
+            *counts.entry(class).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Returns the number of records that have a number, for each standardised numeric feature.
+    pub fn number_counts(&self) -> Vec<u64> {
+        let mut counts = vec![0; self.numeric_count];
+        for row in 0..self.len() {
+            for (count, cell) in counts.iter_mut().zip(self.numerics.row(row)) {
+                *count += u64::from(!cell.is_nan());
+            }
+        }
+        counts
     }
 
     /// Returns the classes that occur in the dataset. For a binary label, 1 is the positive class.

@@ -33,6 +33,10 @@ impl Event {
                     short_hash(job)
                 )
             }
+            Self::TableDegraded { job, dataset, .. } => format!(
+                "the export of the dataset {dataset} may be broken, and job {} is spending budget on it: see `tributary node status`",
+                short_hash(job)
+            ),
             Self::JobResumed { job, grounds, .. } => {
                 format!("job {} resumed: {grounds}", short_hash(job))
             }

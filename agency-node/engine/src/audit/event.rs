@@ -257,6 +257,15 @@ pub enum Event {
         /// The new version.
         is: String,
     },
+    /// The table that a job has loaded is empty or has lost many usable values. The counts are not recorded here.
+    TableDegraded {
+        /// The job's hash, hex.
+        job: String,
+        /// The dataset's name.
+        dataset: String,
+        /// When the job first loaded such a table.
+        since: String,
+    },
     /// A dataset's mapping or card was replaced, which changes how its file is read.
     DatasetMapped {
         /// The dataset's name.

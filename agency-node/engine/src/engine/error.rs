@@ -46,7 +46,7 @@ pub(super) enum RestoreError {
     /// The job's manifest is invalid.
     #[error(transparent)]
     Manifest(#[from] PlanError),
-    /// The job's dataset or trainer is unavailable.
+    /// The job no longer fits the registered dataset or the node's key.
     #[error("{0}")]
     Unavailable(Deferral),
     /// The stored certified state is invalid.

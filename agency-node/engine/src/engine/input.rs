@@ -1,6 +1,6 @@
 //! The input from which a job's vectors are computed: records with a trainer, a query's sums, or an analysis's rows.
 //!
-//! The input is read when the job is accepted, and again only after an approved change of the dataset. No value in any
+//! The input is read when the job is accepted, and again when `permission/reload.rs` finds that due. No value in any
 //! record affects whether reading succeeds.
 
 use tributary_data::{DataError, Dataset};
@@ -83,7 +83,7 @@ pub(super) enum JobInput {
     Sums(Zeroizing<Vec<i64>>),
     /// The rows of a statistical analysis, which every round sums anew.
     Rows(Table),
-    /// Nothing, while a held job lends its slot to another job.
+    /// Nothing, while a held job lends its slot to another job, or a restored job waits for its table.
     Unloaded,
 }
 
@@ -129,7 +129,7 @@ impl JobInput {
         if let Some(origin) = spec.model.base_sha256().and_then(&setup.base_origin) {
             check_base_stages(job, &origin)?;
         }
-        let (data, version) = load(source, job)?;
+        let (data, version) = load(setup, source, job)?;
         // The error's text stays local, because a tensor library's message may reveal details of this machine.
         let trainer = trainer.map_err(|error| {
             tracing::error!("no trainer for this model: {error}");
@@ -150,7 +150,7 @@ impl JobInput {
         match (self, &job.spec().query) {
             // The trainer is kept, because it is independent of the records.
             (Self::Records { data, cache, .. }, None) => {
-                (**data, version) = load(source, job)?;
+                (**data, version) = load(setup, source, job)?;
                 *cache = CacheFill::default();
             }
             (input, _) => {
@@ -180,9 +180,14 @@ fn check_base_stages(job: &Job, origin: &str) -> Result<(), Refusal> {
 }
 
 /// Loads the records according to the job's data specification.
-fn load(source: &DatasetSource, job: &Job) -> Result<(Dataset, String), DatasetProblem> {
+fn load(
+    setup: &EngineSetup,
+    source: &DatasetSource,
+    job: &Job,
+) -> Result<(Dataset, String), DatasetProblem> {
     let spec = job.data_spec();
     read_consistently(source, || (source.load)(&spec))
+        .inspect(|(data, _)| (setup.on_table_loaded)(job, data))
 }
 
 /// Computes a query's sums over the whole table.

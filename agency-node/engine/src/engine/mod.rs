@@ -73,6 +73,10 @@ pub struct EngineSetup {
     pub policy: Policy,
     /// Registered datasets.
     pub datasets: BTreeMap<String, DatasetSource>,
+    /// The time after which a training job reads a database again.
+    pub reread_interval: std::time::Duration,
+    /// Is shown every table that a training job has loaded.
+    pub on_table_loaded: TableObserver,
     /// Creates the trainer for a job's model.
     pub trainers: TrainerFactory,
     /// Tells which job trained an installed base.
@@ -94,6 +98,9 @@ pub type BaseOrigin = Box<dyn Fn(&str) -> Option<String> + Send>;
 
 /// Loads a dataset's rows according to a job's data specification.
 pub type DatasetLoader = Box<dyn Fn(&DataSpec) -> Result<Dataset, DatasetProblem> + Send>;
+
+/// Examines a job's records for the agency's own staff. It returns nothing, so its findings cannot affect the engine.
+pub type TableObserver = Box<dyn Fn(&Job, &Dataset) + Send>;
 
 /// A registered dataset.
 pub struct DatasetSource {
@@ -481,7 +488,7 @@ impl Engine {
     /// Resumes a stored training job, even if the policy now allows fewer concurrent jobs.
     ///
     /// # Errors
-    /// Fails if the stored state is inconsistent or the dataset is unreadable. The engine remains usable, but refuses
+    /// Fails if the stored state is inconsistent or does not fit the registration. The engine remains usable, but refuses
     /// training jobs until the operator has repaired or abandoned the stored job.
     pub fn resume(&mut self, stored: &StoredJob) -> Result<(), ResumeError> {
         self.restore_job(stored).map_err(|problem| {

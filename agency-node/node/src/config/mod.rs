@@ -84,6 +84,10 @@ pub struct Config {
     /// Seconds between checks whether the certificate is due for renewal or the certificate authorities have changed.
     #[serde(default = "default_renewal_check_seconds")]
     pub renewal_check_seconds: u64,
+    /// Seconds after which a training job reads a database again, whether or not its rows have changed. Until then,
+    /// the job still uses deleted rows. A job that needs an unchanged table is exempt.
+    #[serde(default = "default_database_reread_seconds")]
+    pub database_reread_seconds: u64,
     /// Socket address on which the daemon serves metrics and health checks. If left out, neither is served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
@@ -182,6 +186,10 @@ fn default_backoff() -> u64 {
 fn default_renewal_check_seconds() -> u64 {
     3600
 }
+/// The default of `database_reread_seconds`: one hour.
+fn default_database_reread_seconds() -> u64 {
+    3600
+}
 fn default_drain() -> u64 {
     10
 }
@@ -252,6 +260,9 @@ impl Config {
         }
         if config.renewal_check_seconds == 0 {
             return Err("renewal_check_seconds must be at least 1".into());
+        }
+        if config.database_reread_seconds == 0 {
+            return Err("database_reread_seconds must be at least 1".into());
         }
         if config.trainer_seconds == 0 {
             return Err("trainer_seconds must be at least 1".into());

@@ -100,7 +100,7 @@ impl RowCountWatch {
 
 /// Replaces a file that only its owner may read, without making a query wait for the disk. If a power failure empties
 /// the file, `status` shows no row count until the next query.
-fn replace_without_sync(path: &Path, content: &[u8]) -> std::io::Result<()> {
+pub(super) fn replace_without_sync(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let pending = tributary_files::with_suffix(path, ".new");
     tributary_files::if_exists(std::fs::remove_file(&pending))?;
     tributary_files::create_new(&pending, 0o600)?.write_all(content)?;

@@ -6,4 +6,5 @@ pub(crate) mod format_changes;
 pub mod header;
 pub mod records;
 pub(crate) mod retired_datasets;
+pub(crate) mod usable;
 pub mod version;

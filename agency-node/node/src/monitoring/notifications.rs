@@ -1,6 +1,7 @@
 //! Sends notifications about audit events to the `[[follow]]` targets, and writes an audit event when the node's client
-//! certificate is about to expire.
+//! certificate is about to expire or an export may be broken.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -10,6 +11,7 @@ use tributary_transport::pki::certificate::{leaf_from_pem, utc, validity};
 
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::datasets::usable::{self, Finding};
 use crate::monitoring::metrics::CHAIN_FILE;
 use crate::state::audit::{Event, notification_kinds};
 use crate::state::clock::Clock;
@@ -18,11 +20,14 @@ use crate::state::storage::{Change, Storage};
 /// Interval between certificate checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
+/// Interval between checks for new findings about tables.
+const TABLE_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Handle of the notification tasks. Dropping it stops them.
 #[derive(Debug)]
 pub(crate) struct NotificationTasks {
     _follower: Follower,
-    _certificate: JoinSet<()>,
+    _watches: JoinSet<()>,
 }
 
 impl NotificationTasks {
@@ -35,9 +40,10 @@ impl NotificationTasks {
     ) -> anyhow::Result<Self> {
         let (targets, sender) = (targets(dir, config)?, sender(config));
         let follower = Follower::start(storage.clone(), targets, &sender, metrics).await?;
-        let mut certificate = JoinSet::new();
-        certificate.spawn(watch_certificate(dir.clone(), config.clone(), storage.clone()));
-        Ok(Self { _follower: follower, _certificate: certificate })
+        let mut watches = JoinSet::new();
+        watches.spawn(watch_tables(dir.clone(), storage.clone()));
+        watches.spawn(watch_certificate(dir.clone(), config.clone(), storage.clone()));
+        Ok(Self { _follower: follower, _watches: watches })
     }
 }
 
@@ -50,6 +56,41 @@ pub(crate) fn targets(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<Targ
 /// Returns the sender name for this node's notifications.
 pub(crate) fn sender(config: &Config) -> Sender {
     Sender { program: "tributary-node", name: config.agency.clone() }
+}
+
+/// Audits the findings about tables. It runs beside the session, so that no frame waits for such an event.
+async fn watch_tables(dir: DataDir, storage: Storage) {
+    let mut audited = BTreeMap::new();
+    loop {
+        if let Err(error) = audit_tables(&dir, &storage, &mut audited).await {
+            tracing::warn!("cannot record findings about tables in the audit log: {error:#}");
+        }
+        tokio::time::sleep(TABLE_INTERVAL).await;
+    }
+}
+
+/// Writes an event once per finding, even across restarts. `audited` has the time of each job's last audited finding.
+async fn audit_tables(
+    dir: &DataDir,
+    storage: &Storage,
+    audited: &mut BTreeMap<String, String>,
+) -> anyhow::Result<()> {
+    let unfinished = storage.unfinished_jobs().await?;
+    usable::remove_ended(dir.path(), &unfinished);
+    for job in unfinished {
+        let finding = usable::finding(dir.path(), &job);
+        let finding = finding.filter(|finding| audited.get(&job) != Some(&finding.since));
+        let Some(Finding { dataset, since, .. }) = finding else { continue };
+        let marker = format!("\"since\":\"{since}\"");
+        let event = Event::TableDegraded { job: job.clone(), dataset, since: since.clone() };
+        let earlier = storage.audit_lines_with(&[marker.as_str()]).await?;
+        if !earlier.iter().any(|line| line.contains(&job) && line.contains(&event.kind())) {
+            let now = Clock::new(storage.latest_observed_time().await?.as_deref()).now();
+            storage.record(&now.0, &event, Change::None).await?;
+        }
+        audited.insert(job, since);
+    }
+    Ok(())
 }
 
 async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
@@ -92,8 +133,6 @@ async fn audit_expiry(storage: &Storage, ends: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use tributary_daemon::notifications::Source as _;
 
     use super::*;

@@ -45,6 +45,8 @@ pub struct DaemonStatus {
     pub policy: Option<String>,
     /// The aggregator's summaries of the training jobs that are in progress or waiting here.
     pub jobs: Vec<JobProgress>,
+    /// Why jobs in progress cannot load their table or model.
+    pub load_failures: Vec<String>,
 }
 
 impl DaemonStatus {
@@ -181,6 +183,7 @@ impl StatusFile {
                 tracing::info!("waiting: {}", idle_reason.as_deref().unwrap_or_default());
             }
             state.status.waits = idle_reason;
+            state.status.load_failures = engine.load_failures();
         });
     }
 

@@ -205,6 +205,8 @@ impl VirtualNode {
             aggregator: node_setup.aggregator,
             policy: node_setup.policy.clone(),
             datasets: BTreeMap::from([(node_setup.dataset.clone(), source)]),
+            reread_interval: std::time::Duration::MAX,
+            on_table_loaded: Box::new(|_, _| {}),
             trainers: Box::new(move |model, data, _| {
                 TrainerHandle::Ready(
                     trainers::make(trainer, (model, data), &assets)

@@ -41,7 +41,9 @@ pub(crate) struct Deferral {
 /// A version of the dataset that could not be read.
 #[derive(Debug)]
 pub(crate) struct UnreadableVersion {
-    pub(crate) version: String,
+    /// `None` after a failure at start-up, which is retried as soon as the dataset has a version.
+    pub(crate) version: Option<String>,
+    pub(crate) deferral: Deferral,
     pub(crate) retry_delay: Duration,
     /// Time of the next retry. It is `None` until the engine first checks whether a retry is due. `retry_delay` is
     /// measured from that check, because the failed read may itself have taken longer than the delay.

@@ -60,23 +60,4 @@ impl Engine {
     pub(crate) fn lacks_slot(&self, job: &ActiveJob) -> Option<Deferral> {
         if job.is_loaded() { None } else { self.check_capacity(&job.job).err().map(Into::into) }
     }
-
-    /// Makes a job occupy its slot again, because one of its rounds starts. Returns whether it had to be loaded.
-    pub(crate) fn reclaim_slot(
-        &mut self,
-        hash: &[u8; 32],
-        out: &mut Vec<Output>,
-    ) -> Result<bool, Deferral> {
-        let Some(job) = self.jobs.get_mut(hash) else { return Ok(false) };
-        job.rank = None;
-        if job.is_loaded() {
-            return Ok(false);
-        }
-        let planned = job.job.clone();
-        self.make_room_for(&planned, out);
-        let Some(job) = self.jobs.get_mut(hash) else { return Ok(false) };
-        // The job was accepted before, so a failure to load it is never a final refusal.
-        job.reload_dataset(&self.setup, &[]).map_err(|error| Deferral::unreadable(error.local))?;
-        Ok(true)
-    }
 }

@@ -59,8 +59,10 @@ pub struct ActiveJob {
     pub(super) client_state: Option<ClientState>,
     /// The maximum privacy cost of the job and of each kind of attempt. `None` without noise.
     pub(super) cost: Option<JobCost>,
-    /// Version of the dataset that was read.
+    /// Version of the dataset that was read. Empty until a restored job has read one.
     pub(super) dataset_version: String,
+    /// The time of the first check after the dataset was read.
+    pub(super) read_at: Option<time::OffsetDateTime>,
     tables: TableDigests,
     /// The agency's signed statement of its dataset and approval, as last sent to the aggregator.
     pub(super) source: Option<SignedStatement>,
@@ -89,10 +91,18 @@ impl ActiveJob {
         trainer: Option<TrainerHandle>,
         hidden_columns: &[String],
     ) -> Result<Self, Deferral> {
+        let (_, source) = resolve_participation(setup, &job)?;
+        let loaded = JobInput::read(setup, source, (&job, trainer), hidden_columns)?;
+        Self::new(setup, job, loaded)
+    }
+
+    fn new(
+        setup: &EngineSetup,
+        job: Job,
+        (input, dataset_version): (JobInput, String),
+    ) -> Result<Self, Deferral> {
         let (spec, plan) = (job.spec(), job.plan());
-        let (own_index, source) = resolve_participation(setup, &job)?;
-        let (input, dataset_version) =
-            JobInput::read(setup, source, (&job, trainer), hidden_columns)?;
+        let (own_index, _) = resolve_participation(setup, &job)?;
         let (noise_pool, cost) = (NoisePool::new(samplers(&job)?), job_cost(&job)?);
         let (state, epsilon) = (job.initial_state(), planned_epsilon(plan));
         let client_state = match &plan.personal {
@@ -114,6 +124,7 @@ impl ActiveJob {
             client_state: client_state.map(ClientState::new),
             cost,
             dataset_version,
+            read_at: None,
             tables: TableDigests::default(),
             source: None,
             epsilon,
@@ -139,15 +150,14 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// Restores a job from what the node's database holds about it.
+    /// Restores a job from what the node's database holds about it. If its table cannot be loaded yet, the job waits for it.
     pub(super) fn restore(
         setup: &EngineSetup,
         job: Job,
         stored: &StoredJob,
     ) -> Result<Self, RestoreError> {
-        // A query's columns were checked against the dataset card when it was accepted, and are checked again before
-        // each of its rounds.
-        let mut job = Self::prepare(setup, job, None, &[]).map_err(RestoreError::Unavailable)?;
+        let mut job = Self::new(setup, job, (JobInput::Unloaded, String::new()))
+            .map_err(RestoreError::Unavailable)?;
         job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());
         match (&stored.state, &stored.start) {
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,
@@ -173,6 +183,14 @@ impl ActiveJob {
             .as_ref()
             .map(|secret| NodeEpoch::from_secret_bytes(job.job.roster(), secret));
         job.keys = JobKeys::from_stored(keys.transpose()?, stored.answered);
+        // A query's columns were checked against the dataset card when it was accepted, and are checked again before
+        // each of its rounds.
+        if let Err(problem) = job.reload_dataset(setup, &[]) {
+            if job.job.spec().is_query() && !problem.is_unreadable() {
+                return Err(RestoreError::Unavailable(problem));
+            }
+            job.record_load_failure(None, problem);
+        }
         Ok(job)
     }
 

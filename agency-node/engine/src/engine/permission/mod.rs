@@ -242,14 +242,14 @@ impl Engine {
         self.reconsider_offers(now, &mut out);
         let active_jobs: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
         for hash in &active_jobs {
-            self.reload_dataset(now, hash, &mut out);
+            self.refresh_table(now, hash, false, &mut out);
             self.reconsider_job(now, hash, &mut out);
         }
         self.refresh_study_replies(now, &mut out);
         let postponed: Vec<_> = self.postponed_queries.iter().map(|job| job.hash()).collect();
         for job in postponed {
             self.with_job_in_slot(&job, |engine| {
-                engine.reload_dataset(now, &job, &mut out);
+                engine.refresh_table(now, &job, false, &mut out);
                 engine.reconsider_job(now, &job, &mut out);
             });
         }
@@ -265,9 +265,7 @@ impl Engine {
         match self.check_permission(now, job) {
             // A changed table voids an approval of one version. An attempt that is paid for still finishes.
             Err(deferral)
-                if deferral.is_temporary()
-                    && job.is_charged()
-                    && self.outdated_table(job).is_some() => {}
+                if deferral.is_temporary() && job.is_charged() && self.is_table_outdated(job) => {}
             Err(deferral) => self.pause_or_end_job(now, hash, &deferral, out),
             Ok(grounds) => match self.obstacle_to_new_round(now, job) {
                 Some(deferral) if !is_running => self.pause_or_end_job(now, hash, &deferral, out),
@@ -286,6 +284,9 @@ impl Engine {
         is_round_start: bool,
         out: &mut Vec<Output>,
     ) -> bool {
+        if is_round_start {
+            self.refresh_table(now, hash, true, out);
+        }
         let Some(job) = self.jobs.get(hash) else { return false };
         let mut verdict = self.check_permission(now, job);
         if is_round_start {
@@ -296,25 +297,18 @@ impl Engine {
             self.pause_or_end_job(now, hash, &deferral, out);
             return false;
         }
-        !is_round_start || self.load_for_round(now, hash, out)
-    }
-
-    /// Loads a job that has lent its slot, and returns whether its round may start.
-    fn load_for_round(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) -> bool {
-        match self.reclaim_slot(hash, out) {
-            Ok(false) => return true,
-            // The table that was read may be another one, which the approval must cover and the source statement name.
-            Ok(true) => self.answer_for_job(now, hash, out),
-            Err(deferral) => self.pause_or_end_job(now, hash, &deferral, out),
+        if let Some(job) = self.jobs.get_mut(hash).filter(|_| is_round_start) {
+            // A job whose round starts is no longer held, and occupies its slot again.
+            job.rank = None;
         }
-        self.jobs.get(hash).is_some_and(|job| job.obstacles.paused.is_none())
+        true
     }
 
     /// Returns what keeps a permitted job from starting a round. None of these conditions interrupts an attempt.
     fn obstacle_to_new_round(&self, now: &Now, job: &ActiveJob) -> Option<Deferral> {
         self.outside_hours(now)
             .or_else(|| self.lacks_slot(job))
-            .or_else(|| self.outdated_table(job))
+            .or_else(|| self.unreadable_table(job))
     }
 
     /// Pauses the job if the reason is temporary, and ends it at this node if the refusal is final.

@@ -1,14 +1,16 @@
-//! Reloads a job's changed dataset once the job's approval covers the new version. A training job starts no round on
-//! an outdated table, so that a record which the agency has deleted is not used again.
+//! Keeps the table of a job in progress current, so that a record which the agency has deleted is not used again.
 //!
-//! A file may be replaced during the read, and a network drive or database may be temporarily unavailable. Failed reads
-//! are retried with exponential backoff, because reading blocks the node.
+//! Between attempts, the node reads the table again if its version has changed, if it is a database whose reread
+//! interval has passed, or if it is not in memory. The job's approval must cover the version. None of this may depend on
+//! the rows: in particular, the rows of a database are never compared with earlier ones.
+//!
+//! A file may be replaced during the read, and a network drive or database may be temporarily unavailable. The job then
+//! pauses. A version that failed is retried with exponential backoff, because reading blocks the node.
 
 use time::Duration;
 
 use super::ApprovalCheck;
 use crate::audit::Event;
-use crate::consent::VersionError;
 use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
 use crate::engine::{ActiveJob, Engine, Now, Output};
 
@@ -19,89 +21,159 @@ const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
 const MAX_RETRY_DELAY: Duration = Duration::hours(1);
 
 impl Engine {
-    /// Returns a deferral if the dataset of a training job is no longer the loaded one, or cannot be read.
-    pub(super) fn outdated_table(&self, job: &ActiveJob) -> Option<Deferral> {
-        let dataset = &job.manifest().spec.dataset;
-        let local = match self.current_training_version(job)? {
-            Ok(version) if version == job.dataset_version || !job.is_loaded() => return None,
-            Ok(_) => {
-                format!("the dataset {dataset} has changed: the node reloads it automatically")
-            }
-            Err(problem) => format!("the dataset {dataset} cannot be read now: {problem}"),
+    /// Describes, for the operator, each job in progress whose latest load has failed.
+    pub fn load_failures(&self) -> Vec<String> {
+        let describe = |job: &ActiveJob| {
+            let problem = &job.obstacles.unreadable.as_ref()?.deferral.local;
+            Some(format!("job {} is paused: {problem}", job.manifest().identifier()))
         };
-        Some(Deferral::unreadable(local))
+        let postponed = self.postponed_queries.iter().map(Box::as_ref);
+        self.jobs.iter().chain(postponed).filter_map(describe).collect()
     }
 
-    /// Returns the current version of a training job's dataset, or `None` for a query, which keeps what it has read.
-    fn current_training_version(&self, job: &ActiveJob) -> Option<Result<String, VersionError>> {
+    /// Returns a deferral if the job needs a table that cannot be read. A query keeps what it has read.
+    pub(super) fn unreadable_table(&self, job: &ActiveJob) -> Option<Deferral> {
+        if let Some(unreadable) = &job.obstacles.unreadable {
+            return Some(unreadable.deferral.clone());
+        }
+        let dataset = &Some(job.job.spec()).filter(|spec| !spec.is_query())?.dataset;
+        let problem = self.dataset_version(dataset)?.err()?;
+        Some(Deferral::unreadable(format!("the dataset {dataset} cannot be read now: {problem}")))
+    }
+
+    /// Returns whether the dataset of a training job has been replaced or removed since it was loaded.
+    pub(super) fn is_table_outdated(&self, job: &ActiveJob) -> bool {
         let spec = job.job.spec();
-        if spec.is_query() { None } else { self.dataset_version(&spec.dataset) }
+        let version = || self.dataset_version(&spec.dataset).and_then(Result::ok);
+        !spec.is_query() && version().as_ref() != Some(&job.dataset_version)
     }
 
-    /// Reloads the changed dataset of a paused job, if the job's approval covers the new version.
-    pub(super) fn reload_dataset(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
-        let job =
-            self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some() && job.is_loaded());
-        let (Some(job), Some(time)) = (job, now.time()) else { return };
-        let cost = job.cost.as_ref();
-        let approval_check =
-            ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version: None };
-        let Ok(approval_basis) = self.check_approval(now, &approval_check) else { return };
-        let version = match approval_basis.approved_version() {
-            Some((_, version)) => Some(version.to_owned()),
-            None => self.current_training_version(job).and_then(Result::ok),
-        };
-        let Some(version) = version.filter(|version| *version != job.dataset_version) else {
+    /// Reloads a job's table if that is due, and tells the aggregator the job's status after the read.
+    pub(super) fn refresh_table(
+        &mut self,
+        now: &Now,
+        hash: &[u8; 32],
+        is_round_start: bool,
+        out: &mut Vec<Output>,
+    ) {
+        let Some(version) = self.version_to_load(now, hash, is_round_start) else { return };
+        let Some(job) = self.jobs.get(hash).filter(|job| self.may_load(now, job, &version)) else {
             return;
         };
-        let (dataset, old_version) =
-            (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
-        let hidden_columns = self.hidden_columns(&job.manifest().spec);
+        let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
+        let hidden_columns = self.hidden_columns(&job.manifest().spec).map_err(Deferral::from);
+        if !job.is_loaded() {
+            let planned = job.job.clone();
+            self.make_room_for(&planned, out);
+        }
         let Some(job) = self.jobs.get_mut(hash) else { return };
-        let earlier_failure =
-            job.obstacles.unreadable.as_mut().filter(|unreadable| unreadable.version == version);
-        let (mut retry_delay, is_first_try) = (FIRST_RETRY_DELAY, earlier_failure.is_none());
-        if let Some(unreadable) = earlier_failure {
-            // The delay starts at the first check after the failure, because the failed read may itself have taken
-            // longer than the delay.
-            if time < *unreadable.retry_at.get_or_insert(time + unreadable.retry_delay) {
-                return;
-            }
-            retry_delay = MAX_RETRY_DELAY.min(unreadable.retry_delay + unreadable.retry_delay);
-        }
-        let hidden_columns = hidden_columns.map_err(Deferral::from);
-        match hidden_columns
-            .and_then(|hidden_columns| job.reload_dataset(&self.setup, &hidden_columns))
+        if let Err(problem) =
+            hidden_columns.and_then(|hidden| job.reload_dataset(&self.setup, &hidden))
         {
-            Ok(()) => {
-                job.obstacles.unreadable = None;
-                let new_version = job.dataset_version.clone();
-                out.push(Output::Note(format!(
-                    "the dataset {dataset} was reloaded: version {new_version}"
-                )));
-                out.push(Output::Audit(Event::DatasetChanged {
-                    dataset,
-                    was: old_version,
-                    is: new_version,
-                }));
+            let deferral = job.record_load_failure(Some(version), problem);
+            if job.obstacles.paused.is_some() {
+                out.push(Output::Note(deferral.local.clone()));
             }
-            Err(refusal) => {
-                job.obstacles.unreadable =
-                    Some(UnreadableVersion { version, retry_delay, retry_at: None });
-                let problem =
-                    format!("the dataset {dataset} has changed and cannot be reloaded: {refusal}");
-                let minutes = retry_delay.whole_minutes();
-                out.push(Output::Note(format!("{problem}; retrying in {minutes} min")));
-                let status_message = format!(
-                    "{problem}. The node retries automatically, at intervals that grow from a minute to an hour"
-                );
-                // `tributary node status` shows this as the reason why the job is paused. It replaces the message about
-                // an outdated table, whose public part is the same.
-                if is_first_try {
-                    job.obstacles.paused = None;
-                }
-                self.pause_or_end_job(now, hash, &Deferral::unreadable(status_message), out);
-            }
+            return self.pause_or_end_job(now, hash, &deferral, out);
         }
+        (job.obstacles.unreadable, job.read_at) = (None, None);
+        let is = job.dataset_version.clone();
+        out.push(Output::Note(format!("the dataset {dataset} was reloaded: version {is}")));
+        if !was.is_empty() && was != is {
+            out.push(Output::Audit(Event::DatasetChanged { dataset, was, is }));
+        }
+        // The approval must cover the version that was read, and the source statement must name it.
+        self.answer_for_job(now, hash, out);
+    }
+
+    /// Returns the dataset's current version if the job should read it now.
+    fn version_to_load(
+        &mut self,
+        now: &Now,
+        hash: &[u8; 32],
+        is_round_start: bool,
+    ) -> Option<String> {
+        let (is_idle, is_in_hours) = (!self.in_attempt(), self.outside_hours(now).is_none());
+        let job = self.jobs.get_mut(hash)?;
+        // Intervals start at the first check after a read, because the read may take longer than the interval.
+        let age = now.time().map(|time| time - *job.read_at.get_or_insert(time));
+        let has_failed = job.obstacles.unreadable.is_some();
+        let is_stopped = has_failed || job.obstacles.paused.is_some();
+        let is_query = job.job.spec().is_query();
+        if !is_stopped && (is_query || !(is_round_start || is_idle)) {
+            return None;
+        }
+        let source = self.setup.datasets.get(&job.job.spec().dataset)?;
+        let version = (source.version)().ok()?;
+        let is_due = if job.is_loaded() {
+            let is_scheduled = source.is_database && !is_query && !job.needs_unchanged_table();
+            let is_old = age.is_some_and(|age| age >= self.setup.reread_interval);
+            version != job.dataset_version || (is_scheduled && is_old && is_in_hours)
+        } else {
+            has_failed || (is_round_start && is_in_hours)
+        };
+        if !is_due {
+            job.obstacles.unreadable = None;
+            return None;
+        }
+        let failure = job.obstacles.unreadable.as_mut();
+        let failure = failure.filter(|failure| failure.version.as_ref() == Some(&version));
+        let is_early = failure.is_some_and(|failure| {
+            now.time().is_none_or(|time| {
+                time < *failure.retry_at.get_or_insert(time + failure.retry_delay)
+            })
+        });
+        (!is_early).then_some(version)
+    }
+
+    /// Returns whether the policy, the job's approval and the node's capacity allow loading this version.
+    fn may_load(&self, now: &Now, job: &ActiveJob, version: &str) -> bool {
+        let cost = job.cost.as_ref();
+        let check =
+            ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version: None };
+        let is_approved = self.check_approval(now, &check).is_ok_and(|basis| {
+            match basis.approved_version() {
+                Some((_, approved)) => approved == version,
+                // A query keeps what it has read, unless its approval names another version.
+                None => !(job.job.spec().is_query() && job.is_loaded()),
+            }
+        });
+        is_approved && job.obstacles.policy_violation.is_none() && self.lacks_slot(job).is_none()
+    }
+}
+
+impl ActiveJob {
+    /// Schedules the retry of a failed load, and returns the reason for pausing. The job was accepted before, so the
+    /// failure is never a final refusal.
+    pub(in crate::engine) fn record_load_failure(
+        &mut self,
+        version: Option<String>,
+        problem: Deferral,
+    ) -> Deferral {
+        let earlier = self.obstacles.unreadable.take().filter(|earlier| earlier.version == version);
+        if earlier.is_none() {
+            // The new message must replace an earlier reason for pausing, even if the public parts are equal.
+            self.obstacles.paused = None;
+        }
+        let retry_delay = earlier.map_or(FIRST_RETRY_DELAY, |earlier| {
+            MAX_RETRY_DELAY.min(earlier.retry_delay + earlier.retry_delay)
+        });
+        let local = format!(
+            "the job cannot be loaded on the dataset {}: {problem}. The node retries automatically, at intervals that \
+             grow from a minute to an hour, and at once if a file of the dataset changes",
+            self.manifest().spec.dataset
+        );
+        let deferral = if problem.is_temporary() {
+            Deferral { local, ..problem }
+        } else {
+            Deferral::unreadable(local)
+        };
+        self.obstacles.unreadable = Some(UnreadableVersion {
+            version,
+            deferral: deferral.clone(),
+            retry_delay,
+            retry_at: None,
+        });
+        deferral
     }
 }

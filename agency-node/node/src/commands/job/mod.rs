@@ -15,6 +15,7 @@ use crate::commands::support::context::{self, MIN_HASH_PREFIX};
 use crate::commands::support::io::print_json;
 use crate::commands::support::names::names_job;
 use crate::data_dir::DataDir;
+use crate::datasets::usable;
 use crate::engine::{StateChange, StoredJob};
 use crate::state::storage::DurableStore as _;
 
@@ -80,14 +81,14 @@ async fn show(dir: &DataDir, output: Output) -> anyhow::Result<()> {
     let daemon = Daemon::probe(dir)?;
     if output.is_json() {
         return print_json(
-            &jobs.iter().map(|job| job_json(job, &ledger, &daemon)).collect::<Vec<_>>(),
+            &jobs.iter().map(|job| job_json(dir, job, &ledger, &daemon)).collect::<Vec<_>>(),
         );
     }
-    jobs.iter().for_each(|job| show_job(job, &ledger, &daemon));
+    jobs.iter().for_each(|job| show_job(dir, job, &ledger, &daemon));
     Ok(())
 }
 
-fn job_json(job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) -> Value {
+fn job_json(dir: &DataDir, job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) -> Value {
     let hash = hex::encode(job.hash());
     let manifest = tributary_job::Manifest::from_canonical(&job.manifest).ok();
     let identifier = manifest.as_ref().map(|manifest| manifest.identifier().to_owned());
@@ -107,15 +108,19 @@ fn job_json(job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) -> Value {
         "hash": hash, "identifier": identifier, "name": spec.as_ref().map(|spec| &spec.name),
         "purpose": spec.as_ref().map(|spec| spec.purpose()), "budgets": budgets,
         "summary": daemon.job_summary(job),
+        "table_warning": usable::finding(dir.path(), &hash).map(|finding| finding.message),
     })
 }
 
-fn show_job(job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) {
+fn show_job(dir: &DataDir, job: &StoredJob, ledger: &BudgetLedger, daemon: &Daemon) {
     let hex = hex::encode(job.hash());
     println!("{}", describe_job(job));
     println!("  hash {hex}");
     if let Some(summary) = daemon.job_summary(job) {
         println!("  {}", summary.describe());
+    }
+    if let Some(finding) = usable::finding(dir.path(), &hex) {
+        println!("  warning: {}", finding.message);
     }
     for (dataset, account) in ledger.accounts() {
         let Some(open) = account.open.get(&hex) else { continue };

@@ -65,7 +65,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "larger_models": crate::trainers::recorded_device(dir.path()),
             "last_refusal": overview.last_refusal_text, "record_conflicts": overview.checkpoint_conflicts,
             "roster": overview.roster, "policy_problem": overview.policy_problem,
-            "unlisted_datasets": overview.unlisted,
+            "unlisted_datasets": overview.unlisted, "table_warnings": overview.table_warnings,
         });
         println!("{status}");
         return daemon.check_health();

@@ -14,7 +14,7 @@ use crate::budget_ledger::{BudgetLedger, BudgetStatus};
 use crate::commands::support::context::CommandContext;
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::datasets::{declared, format_changes, header};
+use crate::datasets::{declared, format_changes, header, usable};
 use crate::state::audit::Event;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
 
@@ -27,6 +27,8 @@ pub(crate) struct Overview {
     pub(crate) datasets: Vec<DatasetState>,
     /// A warning for each dataset that the policy does not list and that is neither retired nor withdrawn.
     pub(crate) unlisted: Vec<String>,
+    /// A warning for each job whose table is empty or has lost many usable values.
+    pub(crate) table_warnings: Vec<String>,
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
     /// The summaries of the training jobs that are in progress or waiting, by hex hash.
@@ -106,7 +108,9 @@ impl Overview {
         };
         let datasets = DatasetState::load_all(dir, storage, &ledger).await?;
         let unlisted = |dataset: &DatasetState| dataset.unlisted_warning(policy_datasets.as_ref()?);
+        let findings = hashes.iter().filter_map(|job| usable::finding(dir.path(), job));
         Ok(Self {
+            table_warnings: findings.map(|finding| finding.message).collect(),
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,

@@ -43,7 +43,7 @@ impl Overview {
             .iter()
             .map(|why| format!("no job can run here until the policy is valid: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.checkpoint_conflicts.clone()).collect();
-        all.extend(self.unlisted.iter().cloned());
+        all.extend(self.table_warnings.iter().chain(&self.unlisted).cloned());
         for DatasetState { row, problem, excess_rows: excess_warning, .. } in &self.datasets {
             let problems = problem.iter().chain(excess_warning);
             all.extend(problems.map(|problem| format!("dataset {}: {problem}", row.name)));

@@ -8,8 +8,8 @@ use tributary_wire::session::JobOutcome;
 
 /// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a job or study
 /// that awaits a data steward's approval, or a paused or held job; `ended` is a successfully completed job; `model` is a signed
-/// release that has arrived or was rejected; and `record-gap` is a gap in the audit log.
-pub const KINDS: [&str; 12] = [
+/// release that has arrived or was rejected; `table` is an export that may be broken; and `record-gap` is a gap in the audit log.
+pub const KINDS: [&str; 13] = [
     "waits",
     "refused",
     "ended",
@@ -20,6 +20,7 @@ pub const KINDS: [&str; 12] = [
     "study-declined",
     "revoked",
     "withdrawn",
+    "table",
     "certificate-ends",
     "record-gap",
 ];
@@ -50,6 +51,7 @@ fn kind(event: &Event) -> Option<&'static str> {
         Event::StudyDenied { .. } => "study-declined",
         Event::Revoked { .. } | Event::StudyRevoked { .. } => "revoked",
         Event::DatasetWithdrawn { .. } => "withdrawn",
+        Event::TableDegraded { .. } => "table",
         Event::CertificateEnds { .. } => "certificate-ends",
         Event::RecordGap { .. } => "record-gap",
         _ => return None,

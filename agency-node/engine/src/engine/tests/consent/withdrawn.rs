@@ -58,10 +58,9 @@ fn pending_job_is_refused_immediately_even_without_a_policy() {
 
 #[test]
 fn unresumable_job_ends_when_its_dataset_is_withdrawn() {
-    let mut federation = Federation::new(JOB).accepted();
-    // The new table lacks the job's column `x`, so the job cannot be resumed.
-    federation.change_table(0, "age,y\n1,0\n");
-    let stored = stored_jobs(&federation.persisted[0]).remove(0);
+    let federation = Federation::new(JOB).accepted();
+    let mut stored = stored_jobs(&federation.persisted[0]).remove(0);
+    stored.epoch = Some(b"damaged keys".to_vec());
     let ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     let mut engine = Engine::new(federation.setup(0), ledger);
     engine.resume(&stored).unwrap_err();

@@ -25,6 +25,7 @@ use crate::commands::status::daemon::Daemon;
 use crate::commands::support::context;
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::datasets::usable;
 use crate::monitoring::status_file::DaemonStatus;
 use crate::policy::Policy;
 
@@ -139,6 +140,11 @@ impl NodeDiagnostics<'_> {
         let (ledger, consent) =
             (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.consent().await?);
         self.check_datasets(report, &storage, &ledger, &consent).await?;
+        let unfinished = storage.unfinished_jobs().await?;
+        for finding in unfinished.iter().filter_map(|job| usable::finding(self.dir.path(), job)) {
+            let fix = self.command(&format!("dataset check {}", finding.dataset));
+            report.problem("usable-records", finding.message, fix).with_subject(&finding.dataset);
+        }
         self.check_operations(report);
         self.compare_with_presets(report, &consent);
         let trusted = self.check_federation(report, &consent).await;
@@ -169,7 +175,10 @@ impl NodeDiagnostics<'_> {
 
     fn check_daemon(&self, report: &mut Report) {
         match Daemon::probe(self.dir) {
-            Ok(Daemon::Running(DaemonStatus { connected: true, jobs, .. })) => {
+            Ok(Daemon::Running(DaemonStatus { connected: true, jobs, load_failures, .. })) => {
+                for failure in load_failures {
+                    report.problem("job-load", failure, self.command("status"));
+                }
                 self.check_jobs(report, &jobs);
             }
             Ok(daemon @ Daemon::Down(_)) => {
