@@ -60,6 +60,9 @@ pub struct PlanReport {
     /// The number of held-out records needed by each criterion of the fairness gate.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gate: Vec<GateReport>,
+    /// What a key would save, or that the job needs unchanged tables.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub split: Option<String>,
     /// Privacy mode.
     pub mode: PrivacyMode,
     /// Target delta; 0 in mode `none`.
@@ -198,6 +201,7 @@ impl PlanReport {
             personal: plan.full_layout().total() - shared_parameters,
             tuning: TuningPlan::new(spec, &plan, declared, tables),
             gate: plan.gate.iter().flat_map(Gate::min_records).map(gate_report).collect(),
+            split: plan.describe_split(spec, declared, false),
             mode: spec.privacy.mode,
             batch: plan.batch,
             vector_bytes: vector_len * 4,
@@ -277,7 +281,10 @@ impl PlanReport {
             "Epsilon by adversary",
             ["epsilon", "noise shares hidden from adversary", "adversary"],
         );
-        section
+        self.split
+            .iter()
+            .cloned()
+            .fold(section, Section::paragraph)
             .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))
             .table(Table { numeric_columns: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
     }

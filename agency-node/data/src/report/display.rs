@@ -102,6 +102,7 @@ impl Display for ReportDisplay<'_> {
             "skipped: the label is not one of the job's values, or not a number",
         )?;
         line(report.skipped.missing_person_ids, "skipped: the person identifier is missing")?;
+        line(report.skipped.missing_keys, "skipped: the key is missing")?;
         line(report.skipped.no_durations, "skipped: the follow-up time is missing or below 0")?;
         line(report.skipped.no_exposures, "skipped: the exposure is missing or not above 0")?;
         line(report.skipped.missing_vectors, "skipped: a vector or array is missing")?;
