@@ -2,12 +2,13 @@
 //!
 //! The job runs on a small synthetic table without noise. Before its rounds, extreme records or persons are planted first,
 //! last and among their copies, and the shift of the agency's vector is compared with the planned sensitivity.
-//! Every record is sampled, so that none is missed. This module must not depend on what a round computes.
+//! Every record is sampled, so that none is missed. If the job has a key, all records get new values before each examined
+//! round, and no unit may move both a training round and a round on held-out records. This module must not depend on what a round computes.
 
 use std::collections::BTreeMap;
 
 use tributary_data::Dataset;
-use tributary_dp::Unit;
+use tributary_dp::{Part, Unit};
 use tributary_engine::engine::audit;
 use tributary_federation::error::SimulationError;
 use tributary_federation::trainers::{self, TrainerKind};
@@ -16,6 +17,7 @@ use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::{LabelSpec, ModelSpec, PrivacyMode};
 use tributary_job::{Job, JobSpec, Measurement, ModelState, OperationPlan, family};
 
+use super::files::DETECTION_THRESHOLD;
 use super::mechanism::Seed;
 use super::records::{Record, norm, read_records};
 use super::report::{Check, Report, Verdict};
@@ -54,6 +56,9 @@ const MIN_CALIBRATION_SHIFT: f64 = 0.5;
 
 /// The prefix of the names of calibration rounds.
 const CALIBRATION: &str = "calibration";
+
+/// The name of the check that counts the parts, training and held-out, that one unit with a key moves.
+const PARTS: &str = "parts";
 
 /// The largest shift, as a fraction of the sensitivity, by the name of the kind of round.
 pub type Shifts = BTreeMap<String, f64>;
@@ -132,8 +137,11 @@ fn variants(job: &JobSpec) -> Vec<JobSpec> {
 
 pub(super) fn add_checks(report: &mut Report, shifts: Shifts, at_least: Option<f64>) {
     for (name, shift) in shifts {
-        let description =
-            "largest L2 shift caused by one record or person, divided by the sensitivity";
+        let description = if name == PARTS {
+            "sides of the held-out split that one record or person affects while its values change"
+        } else {
+            "largest L2 shift caused by one record or person, divided by the sensitivity"
+        };
         let check =
             Check::within(format!("rounds.{name}"), shift, at_least, Some(1.0), description);
         report.passed &= check.verdict != Verdict::Fail;
@@ -165,7 +173,10 @@ fn measure(
     }
     spec.from_job = None;
     let job = job_with_roster(spec, subject.declared())?;
-    let (table, neighbours) = tables(job.spec(), subject, seed)?;
+    let (mut table, mut neighbours) = tables(job.spec(), subject, seed)?;
+    let has_key =
+        job.spec().data.key_column.is_some() && job.spec().charges_parts_separately(job.version());
+    let mut moved_parts: Vec<Vec<Part>> = vec![Vec::new(); neighbours.len()];
     let (plan, agencies) = (job.plan(), subject.declared().len());
     let mut node = Node::new(&job, subject, seed)?;
     let mut state = job.initial_state();
@@ -176,17 +187,26 @@ fn measure(
             || state.completed.is_power_of_two()
             || state.completed == 0
         {
+            if has_key {
+                (table, neighbours) =
+                    tables(job.spec(), subject, seed.wrapping_add(state.completed.into()))?;
+            }
+            let part = planned.operation.part();
             let sensitivity = planned.release().map_or(0.0, |release| release.sensitivity);
             // All vectors of a round have the same seed, so their noise cancels in the difference.
             let widened = with_widest_clip(&job, &state).filter(|_| state.completed == 4);
             let largest = shifts.entry(name).or_default();
             for state in std::iter::once(&state).chain(&widened) {
                 let before = node.vector(planned, &table, state)?;
-                for neighbour in &neighbours {
+                for (neighbour, parts) in neighbours.iter().zip(&mut moved_parts) {
                     let after = node.vector(planned, neighbour, state)?;
                     let shift: Vec<f64> =
                         after.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
-                    *largest = largest.max(norm(&shift) / sensitivity);
+                    let shift = norm(&shift) / sensitivity;
+                    *largest = largest.max(shift);
+                    if shift > DETECTION_THRESHOLD && !part.is_all() && !parts.contains(&part) {
+                        parts.push(part);
+                    }
                 }
             }
         }
@@ -196,6 +216,10 @@ fn measure(
         let own = node.vector(&advancing, &table, &state)?;
         let sum: Vec<i64> = own.iter().map(|value| value * agencies as i64).collect();
         state = job.apply(&state, &sum, agencies).map_err(SimulationError::settings)?;
+    }
+    if has_key {
+        let parts = moved_parts.iter().map(Vec::len).max().unwrap_or(0);
+        shifts.insert(PARTS.to_owned(), parts as f64);
     }
     Ok(())
 }

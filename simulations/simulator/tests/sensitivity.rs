@@ -158,6 +158,24 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
     }
 }
 
+/// The audit gives every record of such a job new values between rounds.
+#[test]
+fn a_refresh_moves_no_unit_with_a_key_to_the_other_part() {
+    let subject =
+        Subject::new(&job("record", [NETWORK, COLUMNS]), &DECLARED, TrainerKind::Reference)
+            .unwrap();
+    for (mode, model) in [("record", NETWORK), ("record", TREES), ("person", NETWORK)] {
+        let mut keyed = job(mode, [model, COLUMNS]);
+        keyed.data.key_column = Some("who".into());
+        let shifts = measure_rounds(keyed, &subject, 1).unwrap();
+        assert!(shifts.values().all(|shift| *shift <= 1.0), "{mode} {model}: {shifts:?}");
+        assert!(
+            ["parts", "training", "evaluation"].iter().all(|name| shifts[*name] > 0.1),
+            "{shifts:?}"
+        );
+    }
+}
+
 /// The accumulator receives each unit's own result, and would scale it down if it exceeded the clip norm.
 #[test]
 fn gradients_and_tree_counts_equal_the_accumulators_sum_of_single_units() {

@@ -31,7 +31,7 @@ use super::{Effort, SIGNIFICANCE_PER_CHECK};
 /// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
 /// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
 /// rounding alone, under the same seed, are below the threshold.
-const DETECTION_THRESHOLD: f64 = 0.05;
+pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;
 
 /// Minimum fraction of the sensitivity that the most influential planted unit must reach. A smaller shift means that
 /// planting failed.

@@ -6,6 +6,7 @@ mod fairness;
 mod held_out;
 mod keys;
 mod loading;
+mod neighbours;
 mod offers;
 mod personal;
 mod precedence;
