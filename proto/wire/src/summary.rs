@@ -64,6 +64,8 @@ pub enum Responsible {
     AggregatorOperator,
     /// The job's submitter.
     Submitter,
+    /// The submitter of another job, which is on hold.
+    HeldJobSubmitter,
 }
 
 /// Declares the causes, each with its code, the person who must act, and what the job waits for. `{}` stands for the
@@ -81,7 +83,7 @@ macro_rules! causes {
 
         impl Cause {
             fn row(self) -> (&'static str, Option<Responsible>, &'static str) {
-                use Responsible::{AggregatorOperator, NodeOperator, Steward, Submitter};
+                use Responsible::{AggregatorOperator, HeldJobSubmitter, NodeOperator, Steward, Submitter};
                 match self {
                     $(Self::$variant => ($code, $responsible, $text),)+
                     Self::Unknown => ("unknown", None, "something that this version cannot describe"),
@@ -93,6 +95,8 @@ macro_rules! causes {
 
 causes! {
     Approval = "approval", Some(Steward), "a data steward at {} to approve it";
+    StudyEnded = "study-ended", Some(Steward), "a new approval at {}, because its study has ended";
+    ApprovalRevoked = "approval-revoked", Some(Steward), "a new approval at {}, because the earlier one was revoked";
     Project = "project", Some(Steward), "a data steward at {} to join the job's project";
     Connection = "connection", Some(NodeOperator), "{} to connect";
     Dataset = "dataset", Some(NodeOperator), "{} to connect and offer the dataset";
@@ -100,12 +104,19 @@ causes! {
     PolicyInvalid = "policy-invalid", Some(NodeOperator), "a valid policy file at {}";
     PolicyChanged = "policy-changed", Some(NodeOperator), "the policy of {} to allow it again";
     DatasetUnreadable = "dataset-unreadable", Some(NodeOperator), "the dataset at {} to become readable";
+    TableChanged = "table-changed", Some(NodeOperator), "the table with which it began at {}, because that has changed";
+    NotResumed = "not-resumed", Some(NodeOperator), "{} to repair or abandon a stored job that cannot be resumed";
     ModelMissing = "model-missing", Some(NodeOperator), "{} to fetch the pretrained model";
     Failures = "failures", Some(NodeOperator), "{} to complete a round that keeps failing";
     Participation = "participation", Some(NodeOperator), "{} to take part";
     Hours = "hours", None, "the operating hours of {}";
     Reply = "reply", None, "{} to check the job and read the table";
     Slot = "slot", None, "other jobs at {} to free a slot";
+    BudgetReserved = "budget-reserved", None, "other jobs at {} to free the privacy budget that they have reserved";
+    BudgetHeld = "budget-held", Some(HeldJobSubmitter), "a held job to free the privacy budget that it has reserved at {}";
+    AgencyRevoked = "agency-revoked", Some(AggregatorOperator), "an operator, because the membership of {} is revoked";
+    SubmitterLeft = "submitter-left", Some(AggregatorOperator), "a decision, because its submitter has lost access";
+    EmptyRounds = "empty-rounds", Some(Submitter), "a user to resume it, because too many rounds have stayed empty";
     Held = "held", Some(Submitter), "a user to resume it, because it is on hold";
     Halted = "halted", Some(AggregatorOperator), "an operator, because the aggregator has halted it";
     Storage = "storage", Some(AggregatorOperator), "the aggregator's storage to accept writes";
@@ -127,6 +138,26 @@ impl Cause {
     pub fn responsible(self) -> Option<Responsible> {
         self.row().1
     }
+
+    /// Returns the remedy, if it is not the responsible person's usual command.
+    fn remedy(self) -> Option<&'static str> {
+        Some(match self {
+            Self::StudyEnded => {
+                "`tributary node study approve` for the job, or for a new study that its researcher requests"
+            }
+            Self::ApprovalRevoked => {
+                "`tributary node study approve`, or `tributary node study deny` to leave the job"
+            }
+            Self::TableChanged => {
+                "restore the earlier file, or ask the submitter for `tributary job cancel` and `tributary job continue`"
+            }
+            Self::AgencyRevoked => {
+                "`tributary job cancel`; `tributary job continue` then trains the rest of a job that has begun"
+            }
+            Self::SubmitterLeft => "`tributary job resume` or `tributary job cancel`",
+            _ => return None,
+        })
+    }
 }
 
 impl Wait {
@@ -138,25 +169,31 @@ impl Wait {
     /// Names who must act, with the command to begin with. `None` if the wait ends by itself.
     pub fn describe_responsible(&self) -> Option<String> {
         let names = self.names();
-        Some(match self.cause.responsible()? {
+        let (person, command) = match self.cause.responsible()? {
             Responsible::Steward => {
-                format!("a data steward at {names} (the desk, or `tributary node status`)")
+                (format!("a data steward at {names}"), "the desk, or `tributary node status`")
             }
             Responsible::NodeOperator => {
-                format!("the node's operator at {names} (`tributary node doctor`)")
+                (format!("the node's operator at {names}"), "`tributary node doctor`")
             }
             Responsible::AggregatorOperator => {
-                "the aggregator's operator (`tributary aggregator status`)".to_owned()
+                ("the aggregator's operator".to_owned(), "`tributary aggregator status`")
             }
             Responsible::Submitter => {
-                "the job's submitter or an operator (`tributary job resume`)".to_owned()
+                ("the job's submitter or an operator".to_owned(), "`tributary job resume`")
             }
-        })
+            Responsible::HeldJobSubmitter => (
+                "the held job's submitter or an operator".to_owned(),
+                "find it with `tributary job list`, and resume or cancel it",
+            ),
+        };
+        Some(format!("{person} ({})", self.cause.remedy().unwrap_or(command)))
     }
 
     /// Whether this agency's steward or operator must act.
     pub fn needs(&self, agency: &str) -> bool {
-        self.cause.responsible().is_some() && self.agencies.iter().any(|name| name == agency)
+        matches!(self.cause.responsible(), Some(Responsible::Steward | Responsible::NodeOperator))
+            && self.agencies.iter().any(|name| name == agency)
     }
 
     fn names(&self) -> String {
@@ -210,7 +247,7 @@ impl JobSummary {
     /// Describes the hold of a job whose time limit has passed.
     pub fn describe_hold(&self) -> Option<String> {
         let since = self.held_since.as_ref()?;
-        Some(format!("since {since}; the job keeps its approvals, and continues by itself"))
+        Some(format!("since {since}; the job keeps its progress, and continues by itself"))
     }
 
     /// Whether this agency's steward or operator must act.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
 use tributary_transport::Member;
 use tributary_wire::control::JobAction;
+use tributary_wire::reasons::WaitReason;
 
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
@@ -32,6 +33,7 @@ pub struct QueuePositions {
     /// Agencies whose nodes refuse to connect because their budget ledger is outdated, with the time at which each node
     /// began to refuse.
     refusing_since: BTreeMap<String, i64>,
+    revoked_agencies: Vec<String>,
     visibility: JobVisibility,
 }
 
@@ -58,7 +60,10 @@ impl QueuePositions {
                 values.push(value_name);
             }
         }
-        Ok(Self { queue, retired, lost, stalled, refusing_since, visibility })
+        let agencies = if queue.is_empty() { Vec::new() } else { store.agencies().await? };
+        let revoked = agencies.into_iter().filter(|agency| agency.revoked_at.is_some());
+        let revoked_agencies = revoked.map(|agency| agency.name).collect();
+        Ok(Self { queue, retired, revoked_agencies, lost, stalled, refusing_since, visibility })
     }
 
     /// Returns a job's status with its queue position, but without its project.
@@ -79,6 +84,12 @@ impl QueuePositions {
         status.project = project;
         status.lost_objects = self.lost.get(&job.id).cloned().unwrap_or_default();
         status.texts_mut().for_each(|text| *text = self.visibility.redact(text));
+        let awaited = match &status.wait_reason {
+            Some(WaitReason::AgenciesMissing { agencies }) => agencies,
+            _ => &status.missing,
+        };
+        status.revoked =
+            awaited.iter().filter(|name| self.revoked_agencies.contains(name)).cloned().collect();
         status.mark_refusing_agencies(&self.refusing_since);
         if let Some(cause) = self.stalled.get(&job.id).filter(|_| job.state == JobState::Training) {
             status.mark_stalled(&describe_write_failure(cause));

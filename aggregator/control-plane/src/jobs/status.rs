@@ -85,6 +85,9 @@ pub struct JobStatus {
     pub waiting_for: Vec<String>,
     /// Agencies that are not connected.
     pub missing: Vec<String>,
+    /// Those of the awaited agencies whose membership is revoked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked: Vec<String>,
     /// Agencies that are connected but currently do not participate in the job, each with the reason.
     pub sits_out: BTreeMap<String, String>,
     /// Agencies whose contributions are in the sum of the last certified round.
@@ -96,7 +99,7 @@ pub struct JobStatus {
     /// agency, although those jobs do not block this job.
     #[serde(default)]
     pub before: Vec<String>,
-    /// Whether a user has put the job on hold.
+    /// Whether the job is on hold until a user resumes it.
     #[serde(default)]
     pub held: bool,
     /// When a time limit passed, if the job has been held since. It continues by itself; `pause_reason` and
@@ -190,6 +193,7 @@ impl JobStatus {
             stalled,
             waiting_for: progress.waiting_for,
             missing: progress.missing,
+            revoked: Vec::new(),
             sits_out: progress.sits_out,
             survivors_last: progress.survivors_last,
             asked: progress.asked,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use tributary_store::JobState;
+use tributary_store::access::revoked_members::is_detached;
 use tributary_wire::reasons::{PauseReason, RefusalReason, WaitReason};
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 use tributary_wire::summary::{Cause, JobSummary, Responsible, Wait};
@@ -16,7 +17,10 @@ impl JobStatus {
     pub fn summary(&self) -> JobSummary {
         let waits = match self.state {
             JobState::Done | JobState::Failed => Vec::new(),
-            _ if self.held => vec![wait(Cause::Held, &[])],
+            _ if self.held => self.waits_on_hold(),
+            JobState::Waiting if !self.revoked.is_empty() => {
+                vec![wait(Cause::AgencyRevoked, &self.revoked)]
+            }
             JobState::Waiting => vec![self.wait_in_queue()],
             JobState::Training => self.waits_after_start(),
         };
@@ -24,8 +28,9 @@ impl JobStatus {
         let is_overdue = self.round > 0 || held_since.is_some();
         let stands_still = waits.iter().any(|wait| match wait.cause.responsible() {
             Some(Responsible::Steward | Responsible::NodeOperator) => is_overdue,
-            Some(Responsible::AggregatorOperator) => true,
-            Some(Responsible::Submitter) | None => false,
+            Some(Responsible::AggregatorOperator | Responsible::HeldJobSubmitter) => true,
+            Some(Responsible::Submitter) => wait.cause != Cause::Held,
+            None => false,
         });
         let is_advancing = self.state == JobState::Training
             && waits.iter().all(|wait| matches!(wait.cause, Cause::Turn | Cause::NextAttempt));
@@ -53,6 +58,16 @@ impl JobStatus {
         }
         let summary = self.summary();
         Printed { status: self, summary_text: summary.describe(), summary }
+    }
+
+    /// Also lists what would still stop the job if it were resumed.
+    fn waits_on_hold(&self) -> Vec<Wait> {
+        let cause = match self.pause_reason {
+            _ if is_detached(&self.submitter) => Cause::SubmitterLeft,
+            Some(PauseReason::EmptyRounds) => Cause::EmptyRounds,
+            _ => Cause::Held,
+        };
+        [vec![wait(cause, &[])], group(self.deferral_causes())].concat()
     }
 
     fn wait_in_queue(&self) -> Wait {
@@ -84,8 +99,8 @@ impl JobStatus {
             Some(PauseReason::Halted) => return vec![wait(Cause::Halted, &[])],
             Some(PauseReason::StoreUnavailable) => return vec![wait(Cause::Storage, &[])],
             Some(PauseReason::Damaged) => return vec![wait(Cause::Damaged, &[])],
-            // `Held` is out of date, because the job has just been resumed.
-            Some(PauseReason::Held) => return Vec::new(),
+            // The hold is out of date, because the job has just been resumed.
+            Some(PauseReason::Held | PauseReason::EmptyRounds) => return Vec::new(),
             // An older aggregator reports deferrals without a reason for the pause.
             None => return group(self.deferral_causes()),
         };
@@ -97,6 +112,7 @@ impl JobStatus {
         for name in &self.missing {
             causes.entry(name).and_modify(|cause| *cause = Cause::Connection);
         }
+        causes.extend(self.revoked.iter().map(|name| (name, Cause::AgencyRevoked)));
         group(causes)
     }
 
@@ -111,6 +127,12 @@ fn deferral_cause(reason: &RefusalReason) -> Cause {
         (Some(RefusalDetail::ModelMissing), _) => Cause::ModelMissing,
         (Some(RefusalDetail::PolicyInvalid), _) => Cause::PolicyInvalid,
         (Some(RefusalDetail::PolicyChanged), _) => Cause::PolicyChanged,
+        (Some(RefusalDetail::StudyEnded), _) => Cause::StudyEnded,
+        (Some(RefusalDetail::ApprovalRevoked), _) => Cause::ApprovalRevoked,
+        (Some(RefusalDetail::TableChanged), _) => Cause::TableChanged,
+        (Some(RefusalDetail::BudgetReserved), _) => Cause::BudgetReserved,
+        (Some(RefusalDetail::BudgetHeld), _) => Cause::BudgetHeld,
+        (Some(RefusalDetail::NotResumed), _) => Cause::NotResumed,
         (_, Some(RefusalCode::NotApproved)) => Cause::Approval,
         (_, Some(RefusalCode::OutsideHours)) => Cause::Hours,
         (_, Some(RefusalCode::Busy)) => Cause::Slot,

@@ -219,6 +219,7 @@ fn wait_event(
                 PauseReason::Turn
                 | PauseReason::NextAttempt
                 | PauseReason::Handover
+                | PauseReason::EmptyRounds
                 | PauseReason::Held,
             )
             | None,

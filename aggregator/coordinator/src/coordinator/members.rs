@@ -30,9 +30,9 @@ pub(super) struct Member {
     pub(super) deferral: Option<RefusalReason>,
     /// The agency's reason for being busy. A busy agency has a session, but counts as disconnected until this job is
     /// offered to it again.
-    pub(super) busy: Option<String>,
+    pub(super) busy: Option<RefusalReason>,
     /// The previous busy reason, kept so that repeated offers do not log it again.
-    busy_last: Option<String>,
+    busy_last: Option<RefusalReason>,
     /// The reason why the agency is excluded from the job, if it is.
     pub(super) excluded: Option<String>,
     /// The number of attempts (0 or 1) for which the agency is suspended because it was late, dropped out or violated
@@ -218,7 +218,7 @@ impl Coordinator {
                 return Some((self.name(node), exclusion_text(why)));
             }
             if let Some(why) = &member.busy {
-                return Some((self.name(node), why.clone()));
+                return Some((self.name(node), why.text.clone()));
             }
             // A job that cannot go on without the agency lists it among its deferrals instead.
             if let Some(reason) = member.deferral.as_ref().filter(|_| goes_on) {
@@ -256,7 +256,6 @@ impl Coordinator {
         let name = self.name(node);
         match refusal {
             Refusal::Busy => {
-                let reason = reason.text;
                 let last = self.member_mut(node).and_then(|m| m.busy_last.replace(reason.clone()));
                 if last.as_ref() != Some(&reason) {
                     effects.push(Effect::Note(format!("{name} is busy: {reason}")));
@@ -358,10 +357,11 @@ impl Coordinator {
         self.members_where(|m| awaits_reply(m) && m.excluded.is_none())
     }
 
-    /// Returns the agencies that defer the job, with their reasons.
+    /// Returns the agencies that defer the job, or are busy for another reason than a slot, with their reasons.
     pub(super) fn deferrals(&self) -> Vec<AgencyRefusal> {
         let deferrals = self.members.iter().enumerate().filter_map(|(i, member)| {
-            let reason = member.deferral.clone()?;
+            let busy = member.busy.as_ref().filter(|reason| reason.detail.is_some());
+            let reason = member.deferral.as_ref().or(busy)?.clone();
             Some(AgencyRefusal { agency: self.name(NodeIndex(i as u16)), reason })
         });
         deferrals.collect()

@@ -154,6 +154,10 @@ impl Coordinator {
                 self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
             }
             PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
+            PauseReason::EmptyRounds => format!(
+                "on hold after {} empty rounds; check the agencies' links before `tributary job resume`",
+                self.attempt_policy.empty_rounds()
+            ),
             PauseReason::NextAttempt if self.is_backing_off() => {
                 format!("{}; it is tried again automatically", self.describe_failures())
             }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use tributary_secagg::NodeIndex;
 use tributary_wire::reasons::EndReason;
+use tributary_wire::session::RefusalDetail;
 
 use super::members::Member;
 use super::{Coordinator, Stage};
@@ -40,7 +41,13 @@ impl Coordinator {
     /// Restarts the time limit for accepting the job if an agency has replied that it is busy. The driver calls this for
     /// as long as the agency may be busy with another job.
     pub fn wait_for_busy(&mut self, now: Now) {
+        // These waits do not end by themselves, so the time limit must pass and cause a notification.
+        let needs_person = |member: &Member| {
+            let detail = member.busy.as_ref().and_then(|reason| reason.detail);
+            matches!(detail, Some(RefusalDetail::BudgetHeld | RefusalDetail::NotResumed))
+        };
         if let Stage::Offering { deadline } = &mut self.stage
+            && !self.members.iter().any(needs_person)
             && self.members.iter().any(|member| member.busy.is_some())
         {
             *deadline = now.millis + self.timeouts.gather;

@@ -71,6 +71,12 @@ pub(crate) async fn detach_member(
     Ok(OrphanedWork { jobs, studies })
 }
 
+/// Returns whether a submitter has lost access to the job or study.
+#[must_use]
+pub fn is_detached(submitter: &str) -> bool {
+    submitter.contains(REVOKED_SUFFIX)
+}
+
 /// Returns the member name of a submitter, without the revocation suffix.
 #[must_use]
 pub fn member_of(submitter: &str) -> &str {

@@ -31,7 +31,20 @@ macro_rules! code {
 code!(
     RefusalDetail,
     JobRefusalDetail,
-    [DatasetUnreadable, ProjectRequired, AlreadyEnded, ModelMissing, PolicyInvalid, PolicyChanged]
+    [
+        DatasetUnreadable,
+        ProjectRequired,
+        AlreadyEnded,
+        ModelMissing,
+        PolicyInvalid,
+        PolicyChanged,
+        StudyEnded,
+        ApprovalRevoked,
+        TableChanged,
+        BudgetReserved,
+        BudgetHeld,
+        NotResumed
+    ]
 );
 code!(
     RefusalCode,

@@ -1057,6 +1057,18 @@ pub enum JobRefusalDetail {
     PolicyInvalid = 5,
     /// With `NOT_APPROVED`: the node has accepted the job, which waits because the current policy does not allow it.
     PolicyChanged = 6,
+    /// With `NOT_APPROVED`: the study of an accepted job has ended, and the job waits for a new approval.
+    StudyEnded = 7,
+    /// With `NOT_APPROVED`: the approval of an accepted job was revoked, and the job waits for a new one.
+    ApprovalRevoked = 8,
+    /// With `NOT_APPROVED`: the job needs the version of the table with which it began.
+    TableChanged = 9,
+    /// With `BUSY`: other jobs may have reserved the privacy budget that the job needs.
+    BudgetReserved = 10,
+    /// With `BUSY`: jobs that are on hold may have reserved the privacy budget that the job needs.
+    BudgetHeld = 11,
+    /// With `BUSY`: the node could not resume a stored job, and waits for its operator.
+    NotResumed = 12,
 }
 impl JobRefusalDetail {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1072,6 +1084,12 @@ impl JobRefusalDetail {
             Self::ModelMissing => "JOB_REFUSAL_DETAIL_MODEL_MISSING",
             Self::PolicyInvalid => "JOB_REFUSAL_DETAIL_POLICY_INVALID",
             Self::PolicyChanged => "JOB_REFUSAL_DETAIL_POLICY_CHANGED",
+            Self::StudyEnded => "JOB_REFUSAL_DETAIL_STUDY_ENDED",
+            Self::ApprovalRevoked => "JOB_REFUSAL_DETAIL_APPROVAL_REVOKED",
+            Self::TableChanged => "JOB_REFUSAL_DETAIL_TABLE_CHANGED",
+            Self::BudgetReserved => "JOB_REFUSAL_DETAIL_BUDGET_RESERVED",
+            Self::BudgetHeld => "JOB_REFUSAL_DETAIL_BUDGET_HELD",
+            Self::NotResumed => "JOB_REFUSAL_DETAIL_NOT_RESUMED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1084,6 +1102,12 @@ impl JobRefusalDetail {
             "JOB_REFUSAL_DETAIL_MODEL_MISSING" => Some(Self::ModelMissing),
             "JOB_REFUSAL_DETAIL_POLICY_INVALID" => Some(Self::PolicyInvalid),
             "JOB_REFUSAL_DETAIL_POLICY_CHANGED" => Some(Self::PolicyChanged),
+            "JOB_REFUSAL_DETAIL_STUDY_ENDED" => Some(Self::StudyEnded),
+            "JOB_REFUSAL_DETAIL_APPROVAL_REVOKED" => Some(Self::ApprovalRevoked),
+            "JOB_REFUSAL_DETAIL_TABLE_CHANGED" => Some(Self::TableChanged),
+            "JOB_REFUSAL_DETAIL_BUDGET_RESERVED" => Some(Self::BudgetReserved),
+            "JOB_REFUSAL_DETAIL_BUDGET_HELD" => Some(Self::BudgetHeld),
+            "JOB_REFUSAL_DETAIL_NOT_RESUMED" => Some(Self::NotResumed),
             _ => None,
         }
     }

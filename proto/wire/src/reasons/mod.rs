@@ -65,6 +65,8 @@ pub enum PauseReason {
     },
     /// A user has put the job on hold.
     Held,
+    /// Too many rounds have stayed empty, and the job is held until a user resumes it.
+    EmptyRounds,
     /// Enough agencies take part, and the next attempt begins after a short delay.
     NextAttempt,
     /// The aggregator process that runs the job is stopping, or handing the job over to another process.
@@ -86,6 +88,7 @@ impl PauseReason {
             Self::AgenciesBusy { .. } => "agencies-busy",
             Self::TooFewAgencies { .. } => "too-few-agencies",
             Self::Held => "held",
+            Self::EmptyRounds => "empty-rounds",
             Self::NextAttempt => "next-attempt",
             Self::Handover => "handover",
             Self::Halted => "halted",

@@ -41,6 +41,12 @@ pub const fn detail_text(detail: RefusalDetail) -> &'static str {
         RefusalDetail::ModelMissing => "the pretrained model has not been fetched yet",
         RefusalDetail::PolicyInvalid => "the node's policy file is missing or invalid",
         RefusalDetail::PolicyChanged => "the node's current policy does not allow the job",
+        RefusalDetail::StudyEnded => "the job's study has ended",
+        RefusalDetail::ApprovalRevoked => "the approval was revoked",
+        RefusalDetail::TableChanged => "the table has changed since the job began",
+        RefusalDetail::BudgetReserved => "other jobs have reserved privacy budget",
+        RefusalDetail::BudgetHeld => "held jobs have reserved privacy budget",
+        RefusalDetail::NotResumed => "the stored state of this job cannot be resumed here",
     }
 }
 

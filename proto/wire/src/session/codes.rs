@@ -100,8 +100,8 @@ codes! {
 
 codes! {
     /// A special case of a [`RefusalCode`]. Older aggregators reject unknown codes, so these cases reuse existing
-    /// codes. Each special case is sent with a [fixed text](crate::reasons::released::detail_text) and reveals no more
-    /// than that text.
+    /// codes. Each special case has a [fixed text](crate::reasons::released::detail_text) and reveals no more than
+    /// that text.
     RefusalDetail {
         /// The node currently cannot read the dataset, for a reason unrelated to the job. With
         /// [`RefusalCode::SchemaMismatch`] the job goes on without the agency; with [`RefusalCode::NotApproved`] the
@@ -119,6 +119,18 @@ codes! {
         /// With [`RefusalCode::NotApproved`]: the node has accepted the job, which waits because the current policy does
         /// not allow it.
         PolicyChanged = "policy-changed",
+        /// With [`RefusalCode::NotApproved`]: the study of an accepted job has ended, and the job waits for a new approval.
+        StudyEnded = "study-ended",
+        /// With [`RefusalCode::NotApproved`]: the approval of an accepted job was revoked, and the job waits for a new one.
+        ApprovalRevoked = "approval-revoked",
+        /// With [`RefusalCode::NotApproved`]: the job needs the version of the table with which it began.
+        TableChanged = "table-changed",
+        /// With [`RefusalCode::Busy`]: other jobs may have reserved the privacy budget that the job needs.
+        BudgetReserved = "budget-reserved",
+        /// With [`RefusalCode::Busy`]: jobs that are on hold may have reserved the privacy budget that the job needs.
+        BudgetHeld = "budget-held",
+        /// With [`RefusalCode::Busy`]: the node could not resume a stored job, and waits for its operator.
+        NotResumed = "not-resumed",
     }
 }
 
@@ -139,6 +151,11 @@ codes! {
 }
 
 impl RefusalDetail {
+    /// Whether the agency's consent to an accepted job has lapsed.
+    pub const fn is_lapsed_consent(self) -> bool {
+        matches!(self, Self::StudyEnded | Self::ApprovalRevoked)
+    }
+
     /// Whether this detail is a special case of `code`. A detail is ignored if it arrives with a code that it does not
     /// refine.
     pub const fn refines(self, code: RefusalCode) -> bool {
@@ -148,7 +165,15 @@ impl RefusalDetail {
             }
             Self::ProjectRequired => matches!(code, RefusalCode::PolicyOperation),
             Self::AlreadyEnded => matches!(code, RefusalCode::Unsupported),
-            Self::ModelMissing | Self::PolicyInvalid | Self::PolicyChanged => {
+            Self::BudgetReserved | Self::BudgetHeld | Self::NotResumed => {
+                matches!(code, RefusalCode::Busy)
+            }
+            Self::ModelMissing
+            | Self::PolicyInvalid
+            | Self::PolicyChanged
+            | Self::StudyEnded
+            | Self::ApprovalRevoked
+            | Self::TableChanged => {
                 matches!(code, RefusalCode::NotApproved)
             }
         }
@@ -163,6 +188,7 @@ impl RefusalDetail {
                 | Self::ModelMissing
                 | Self::PolicyInvalid
                 | Self::PolicyChanged
+                | Self::TableChanged
         )
     }
 }

@@ -5,7 +5,7 @@
 
 use tributary_job::Job;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
-use tributary_wire::session::RefusalCode;
+use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 use super::deferral::Deferral;
 use crate::engine::{ActiveJob, Engine};
@@ -81,7 +81,7 @@ impl Engine {
     /// The codes `UnknownStudy` and `OutsideProject` also cover a job that exceeds the epsilon limit of its study or
     /// project.
     ///
-    /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share a
+    /// The decision depends only on the refusal code and the offers, so it reveals neither which datasets share a
     /// privacy budget nor the cause behind the code.
     pub(crate) fn defer_if_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
         let may_hold_reservation = |active: &Job| match refusal.code {
@@ -90,14 +90,19 @@ impl Engine {
             RefusalCode::OutsideProject => active.spec().project == job.spec().project,
             _ => false,
         };
-        if job.spec().is_query()
-            || !self.jobs.training.iter().any(|active| may_hold_reservation(&active.job))
-        {
+        let holders =
+            || self.jobs.training.iter().filter(|active| may_hold_reservation(&active.job));
+        if job.spec().is_query() || holders().next().is_none() {
             return refusal;
         }
+        let detail = if holders().all(ActiveJob::is_held) {
+            RefusalDetail::BudgetHeld
+        } else {
+            RefusalDetail::BudgetReserved
+        };
         let local =
             format!("{}. The offer is checked again when the job in progress ends", refusal.local);
-        Deferral { local, ..self.busy_refusal_for(job).into() }
+        Deferral { local, detail: Some(detail), ..self.busy_refusal_for(job).into() }
     }
 
     fn busy_refusal_for(&self, job: &Job) -> Refusal {

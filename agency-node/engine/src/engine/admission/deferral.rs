@@ -80,6 +80,11 @@ impl Deferral {
         Self::with_detail(RefusalDetail::DatasetUnreadable, local)
     }
 
+    /// Defers a job that needs the table with which it began.
+    pub(crate) fn table_changed(local: String) -> Self {
+        Self::with_detail(RefusalDetail::TableChanged, local)
+    }
+
     /// Defers a job until the operator has fetched a public file that the job needs, such as a base model.
     pub(crate) fn model_missing(local: String) -> Self {
         Self::with_detail(RefusalDetail::ModelMissing, local)

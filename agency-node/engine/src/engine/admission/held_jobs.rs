@@ -18,9 +18,13 @@ impl ActiveJob {
         !matches!(self.input, JobInput::Unloaded)
     }
 
+    /// Whether the aggregator has said that the job is held.
+    pub(super) fn is_held(&self) -> bool {
+        self.rank.is_some_and(|rank| rank >= JobOffer::FIRST_HELD_RANK)
+    }
+
     /// Whether other jobs must wait for this job's slot and memory. A job that has not begun is preempted instead.
     pub(super) fn occupies_slot(&self) -> bool {
-        let is_held = self.rank.is_some_and(|rank| rank >= JobOffer::FIRST_HELD_RANK);
         let may_lend = is_held && self.keys.ready.is_some() && !self.is_under_way();
         self.is_loaded() && (!may_lend || self.must_stay_loaded())
     }

@@ -480,7 +480,8 @@ impl Engine {
 
     /// Refuses a job that has already ended at this node, or that is blocked by a stored job that cannot be resumed.
     fn check_not_ended_or_blocked(&self, hash: &[u8; 32], slot: Slot) -> Result<(), Refusal> {
-        let refuse = |code, text: &str| Err(Refusal::new(code, text));
+        let detail = Some(RefusalDetail::NotResumed);
+        let refuse = |code, text: &str| Err(Refusal { detail, ..Refusal::new(code, text) });
         if self.unresumable_jobs.iter().any(|stuck| stuck.job == *hash) {
             // The refusal is temporary, because the dataset may be readable again at the next restart.
             return refuse(

@@ -21,7 +21,7 @@ pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
                 @if let Some(who) = wait.describe_responsible() {
                     p.note {
                         "Who must act: " (message(&who)) "."
-                        @if wait.cause == Cause::Approval { " Stewards see the job as request " (job.short_hash()) "." }
+                        @if matches!(wait.cause, Cause::Approval | Cause::StudyEnded | Cause::ApprovalRevoked) { " Stewards see the job as request " (job.short_hash()) "." }
                         @if !wait.agencies.is_empty() { " The dataset's page names each agency's contact." }
                     }
                 }
