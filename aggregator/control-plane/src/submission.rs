@@ -146,6 +146,8 @@ pub async fn preview(
             "this client could not read the job's model: upgrade it to release 0.6.0 or later";
         return Err(OperationError::Refused(problem.to_owned()));
     }
+    let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
+    let key_note = catalogue::job_cards::choose_key(&mut resolved_spec, &entries);
     // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
         if let Some(parent) = &parent {
@@ -159,6 +161,7 @@ pub async fn preview(
         default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
     }
     older_software::limit_attempts(&mut resolved_spec, &versions);
+    default_notes.extend(key_note);
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
@@ -192,7 +195,6 @@ pub async fn preview(
             Err(error) => refusals.extend(error.to_string().lines().map(str::to_owned)),
         }
     }
-    let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     notes.extend(learning_warning(spec, &entries));
     refusals.extend(wide_columns::picture_refusals(spec, &entries));
     if let Some(parent_job) = from_job {

@@ -3,12 +3,14 @@
 //! This module parses and validates scenarios and prepares their tables, but does not run them. Paths are relative to
 //! the scenario's own folder.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde::Deserialize;
 use tributary_data::Assets;
-use tributary_data::source::column_key;
+use tributary_data::card_file::find_card;
+use tributary_data::source::{Content, Folder, Format, column_key};
 use tributary_federation::conditions::attacks::{self, Attack, AttackSection};
 use tributary_federation::conditions::canaries::Canaries;
 use tributary_federation::conditions::defence::Defence;
@@ -62,6 +64,42 @@ pub enum DataSource {
     SyntheticText(SyntheticText),
     /// Synthetic income data.
     SyntheticIncome(SyntheticIncome),
+}
+
+impl DataSource {
+    /// Gives a job the key that it would get from agencies which have confirmed the identifier of these tables.
+    pub fn choose_key(&self, job: &mut JobSpec) {
+        let identifiers = match self {
+            Self::Folder(tables) => {
+                let identifier = |table: &PathBuf| {
+                    find_identifier(table).or_else(|| {
+                        find_identifier(&table.with_file_name(format!("{}.csv", job.dataset)))
+                    })
+                };
+                tables.paths(&job.agencies).iter().map(identifier).collect()
+            }
+            Self::Partition(partition) => {
+                vec![find_identifier(&partition.table); job.agencies.len()]
+            }
+            _ => Vec::new(),
+        };
+        let identifiers: BTreeMap<_, _> = job.agencies.iter().cloned().zip(identifiers).collect();
+        job.choose_simulated_key(|agency| identifiers.get(agency)?.as_deref());
+    }
+}
+
+/// Returns the column that identifies a table's records. An invalid card is reported when the table is read.
+fn find_identifier(table: &Path) -> Option<String> {
+    let card = find_card(table).ok()?;
+    let of_folder = || {
+        let files = Folder::new(table, Content::Texts).ok()?;
+        matches!(Format::detect(table), Format::Texts | Format::Images)
+            .then(|| files.distinct_column())
+    };
+    card.as_ref()
+        .and_then(|card| card.codebook.identifier())
+        .map(str::to_owned)
+        .or_else(|| of_folder().map(str::to_owned))
 }
 
 #[derive(Debug, Deserialize)]
@@ -177,6 +215,7 @@ impl Scenario {
              [synthetic_income] and [partition]";
             return Err(refuse(text.into()));
         };
+        source.choose_key(&mut job);
         // Partitions go to a new folder, so look for assets beside the source table.
         let assets_beside_table = match &source {
             DataSource::Partition(partition) => {

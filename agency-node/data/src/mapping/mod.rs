@@ -271,16 +271,19 @@ impl Mapping {
         self.format.is_some()
     }
 
-    /// Checks that the mapping keeps distinct values of the job's person column distinct.
+    /// Checks that the mapping keeps distinct values of the job's person column and key distinct.
     ///
     /// # Errors
     /// If the rule for the person column could give two people the same identifier. They would then be bounded as one
     /// privacy unit, and each could change a sum by twice the sensitivity.
     pub fn check(&self, spec: &DataSpec) -> Result<(), MappingError> {
-        spec.person_column.iter().try_for_each(|person| self.check_person(person))
+        spec.person_column
+            .iter()
+            .chain(&spec.key_column)
+            .try_for_each(|column| self.check_person(column))
     }
 
-    /// Like [`Mapping::check`], for the given person column.
+    /// Like [`Mapping::check`], for the given person column or key.
     ///
     /// # Errors
     /// As [`Mapping::check`].
@@ -288,7 +291,7 @@ impl Mapping {
         match self.rule(person).map(|(_, rule)| rule) {
             Some(rule) if rule.may_merge_values() => Err(MappingError::new(
                 format!("columns.{person}"),
-                "this column identifies persons, and `values`, `unit`, `date`, `decimal` or an `expr` other than a \
+                "this column identifies persons or records, and `values`, `unit`, `date`, `decimal` or an `expr` other than a \
                  column name could give two people the same identifier: use only `from`",
             )),
             _ => Ok(()),

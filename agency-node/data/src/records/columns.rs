@@ -4,7 +4,7 @@
 use super::Records;
 use crate::DataError;
 use crate::mapping::MappedTable;
-use crate::source::{Number, Row, Table as _};
+use crate::source::{Format, Number, Row, Table as _};
 
 /// Statistics of a column, for the data's owner only.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -35,6 +35,20 @@ impl Records {
     /// Returns the source columns from which a job's column is derived.
     pub fn source_columns(&self, column: &str) -> Vec<String> {
         self.mapping.inputs(column)
+    }
+
+    /// Whether the records are a folder's files, which have the column [`FILE_NAME`](crate::source::FILE_NAME).
+    pub fn has_file_per_record(&self) -> bool {
+        matches!(self.read_options().format, Format::Texts | Format::Images)
+    }
+
+    /// Whether `other`, another mapping of the same table, takes the identifiers in `column` unchanged from the same cells.
+    pub fn reads_same_identifiers(&self, other: &Self, column: &str) -> bool {
+        let origin = |records: &Self| {
+            let part = records.read_options().part;
+            (records.source_columns(column), part.sheet, part.member, part.layout)
+        };
+        origin(self) == origin(other) && other.mapping.check_person(column).is_ok()
     }
 
     /// Scans the whole table and returns statistics of these columns. Unreadable rows are ignored.

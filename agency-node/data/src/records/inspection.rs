@@ -37,7 +37,9 @@ impl Records {
         self.inspect_by(self.open()?, &numeric_job_columns(spec), |table| {
             Report::from_table(
                 &mut table
-                    .with_person_column(spec.person_column.as_deref())
+                    .with_person_column(
+                        spec.person_column.as_deref().or(spec.key_column.as_deref()),
+                    )
                     .recording_unlisted_codes(),
                 spec,
             )

@@ -282,7 +282,7 @@ impl Records {
         self.mapping.check(spec)?;
         self.check_pixel_count(spec)?;
         let table = MappedTable::new(self.open()?, &self.mapping);
-        Ok(table.with_person_column(spec.person_column.as_deref()))
+        Ok(table.with_person_column(spec.person_column.as_deref().or(spec.key_column.as_deref())))
     }
 
     /// Detects a file's structure, column formats and row count. For a folder of texts or images, finds the unusable

@@ -49,7 +49,7 @@ pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
 pub(crate) use format::folder::record_file_name;
-pub use format::folder::{Appearance, Content, Folder, Shape};
+pub use format::folder::{Appearance, Content, FILE_NAME, Folder, Shape};
 pub use format::json::JsonLines;
 pub use format::parquet::{
     EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, parquet_parts,

@@ -11,6 +11,7 @@ use tributary_job::catalogue::card_digest;
 use tributary_wire::DatasetName;
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 
+use super::admission::deferral::Deferral;
 use super::{Engine, Output};
 use crate::consent::columns::{CardLookup, with_derived_columns};
 use crate::consent::studies::read_card;
@@ -32,6 +33,24 @@ impl Engine {
     /// Returns a dataset's card.
     pub(super) fn card(&self, dataset: &str) -> CardLookup {
         self.parsed_cards.get(dataset).cloned().unwrap_or(Ok(None))
+    }
+
+    /// Refuses a job whose key is not the confirmed one, which is the key of the published card. The refusal is final,
+    /// because a job is charged for only one part of its split on the strength of that confirmation.
+    pub(super) fn check_key(&self, spec: &JobSpec) -> Result<(), Deferral> {
+        let Some(key) = spec.data.key_column.as_ref().filter(|_| !self.setup.simulated) else {
+            return Ok(());
+        };
+        let dataset = &spec.dataset;
+        if matches!(self.parsed_cards.get(dataset), Some(Ok(Some(card))) if card.key.as_ref() == Some(key))
+        {
+            return Ok(());
+        }
+        let local = format!(
+            "the job's data.key_column {key:?} is not the confirmed key of {dataset}: see `tributary node dataset key {dataset}`"
+        );
+        let public = "data.key_column is not a key that this agency has confirmed";
+        Err(Deferral { local, ..Refusal::new(RefusalCode::Unsupported, public).into() })
     }
 
     /// Hash of a dataset's card, if it has one.

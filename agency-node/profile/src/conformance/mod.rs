@@ -15,7 +15,7 @@ mod tests;
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
-use tributary_data::source::{Names, Notes, Row, SkippedRows, Table as _};
+use tributary_data::source::{FILE_NAME, Names, Notes, Row, SkippedRows, Table as _};
 use tributary_job::catalogue::{Codebook, ColumnCard};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
@@ -56,7 +56,16 @@ pub struct Conformance {
 pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, DataError> {
     let records = records.clone().with_codebook(codebook);
     let source = records.open()?;
-    let header = source.names();
+    let with_file_name = |mut names: Vec<String>| {
+        names.extend(
+            records
+                .has_file_per_record()
+                .then(|| FILE_NAME.to_owned())
+                .filter(|name| !names.contains(name)),
+        );
+        names
+    };
+    let header = source.names().map(with_file_name);
     let person = codebook.person.as_deref();
     let person = person.map(|name| codebook.column(name).map_or(name, |(listed, _)| listed));
     let mut table = MappedTable::new(source, records.mapping())
@@ -73,7 +82,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
             || card.category.is_some()
             || person == Some(name)
     };
-    let mapped = table.names();
+    let mapped = table.names().map(with_file_name);
     let has_column = |name: &str| {
         has_name(mapped.as_deref(), name)
             && records.source_columns(name).iter().all(|input| has_name(header.as_deref(), input))

@@ -21,6 +21,10 @@ pub struct PersonCounts {
     pub variants: u64,
     /// Number of rows whose identifier is so frequent that it may be a placeholder.
     pub placeholder_rows: u64,
+    /// Number of readable rows without a usable identifier.
+    pub missing_rows: u64,
+    /// Number of rows whose identifier an earlier row has, in any spelling.
+    pub repeated_rows: u64,
 }
 
 /// Reads only the person column of a table, as jobs read it.
@@ -45,6 +49,7 @@ pub(super) struct PersonCounter {
     rows: HashMap<u64, u32>,
     /// The hash of each identifier's [`spelling_key`].
     keys: Vec<u64>,
+    missing_rows: u64,
     scratch: Vec<u8>,
 }
 
@@ -52,6 +57,7 @@ impl PersonCounter {
     /// Counts the identifier in cell `at` of a row.
     pub(super) fn observe(&mut self, row: &Row, at: usize) {
         if row.defect().is_some() || !row.is_valid_identifier(at) {
+            self.missing_rows += u64::from(row.defect().is_none());
             return;
         }
         let text = row.cell(at).text(&mut self.scratch);
@@ -71,6 +77,9 @@ impl PersonCounter {
         PersonCounts {
             identifiers,
             variants: identifiers - self.keys.len() as u64,
+            missing_rows: self.missing_rows,
+            repeated_rows: self.rows.values().copied().map(u64::from).sum::<u64>()
+                - self.keys.len() as u64,
             placeholder_rows: rows_of_placeholders(self.rows.into_values().collect()),
         }
     }

@@ -71,7 +71,7 @@ impl SyntheticCard {
                 columns.insert(column.name.clone(), card);
             }
         }
-        let codebook = Codebook { person: measurement.person_column.clone(), columns };
+        let codebook = Codebook { person: measurement.person_column.clone(), key: None, columns };
         Self { codebook, is_from_records: measurement.is_local, cells }
     }
 
@@ -105,7 +105,7 @@ fn encode_formulas(category: &mut CategoryCard, levels: &[String]) -> Vec<String
 }
 
 fn is_valid(name: &str, card: &ColumnCard) -> bool {
-    Codebook { person: None, columns: BTreeMap::from([(name.to_owned(), card.clone())]) }
+    Codebook { person: None, key: None, columns: BTreeMap::from([(name.to_owned(), card.clone())]) }
         .check()
         .is_ok()
 }

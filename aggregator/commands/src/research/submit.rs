@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use serde_json::json;
 use tributary_arguments::{Output, SharedOption as _, TextOrJson, Wait};
+use tributary_control_plane::catalogue::job_cards::choose_key;
 use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::drafting::unpinned_base;
@@ -166,6 +167,7 @@ pub(super) async fn print_plan(
 ) -> anyhow::Result<()> {
     let entries =
         client.find_datasets(CatalogueSearch::Words(Text::clipped(&spec.dataset))).await?;
+    choose_key(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let declared = entries.iter().map(|entry| {
         (entry.agency().to_owned(), entry.report.dataset.to_string(), entry.report.declared_records)
     });

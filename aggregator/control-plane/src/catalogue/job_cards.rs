@@ -1,10 +1,35 @@
-//! Finds the cards of a job's agencies, and the points on which they differ about a training job's columns.
+//! Finds the cards of a job's agencies, their key, and the points on which they differ about a training job's columns.
 
 use tributary_drafting::columns::{Columns, Subject};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
 
 use super::Entry;
+
+/// Number of agencies that a note on keys names. The protocol limits a note's length.
+const MAX_NAMED_AGENCIES: usize = 5;
+
+/// Sets `data.key_column` from the agencies' cards. Returns a note that names the agencies which have not confirmed it.
+pub fn choose_key(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> {
+    let cards = cards_of_job(spec, catalogue);
+    let mut lacking = spec.choose_key(|agency| {
+        let (_, card) = *cards.iter().find(|(entry, _)| entry.agency() == agency)?;
+        card.key.as_deref()
+    });
+    if lacking.len() > MAX_NAMED_AGENCIES {
+        let others = lacking.split_off(MAX_NAMED_AGENCIES);
+        lacking.push(format!("and {} more", others.len()));
+    }
+    let problem = match &spec.data.key_column {
+        Some(_) => "warning: the job will be refused where its data.key_column is not confirmed",
+        None if spec.privacy.mode.is_private() => {
+            "note: agencies that have not confirmed a common key"
+        }
+        None => return None,
+    };
+    (!lacking.is_empty())
+        .then(|| format!("{problem} (`tributary node dataset key`): {}", lacking.join(", ")))
+}
 
 /// Returns the entry and the card of each of the job's agencies that has a card for its dataset.
 pub(crate) fn cards_of_job<'a>(

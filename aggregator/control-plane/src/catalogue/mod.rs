@@ -5,7 +5,7 @@
 
 pub mod croissant;
 pub mod dcat;
-pub(crate) mod job_cards;
+pub mod job_cards;
 pub mod limits;
 pub mod search;
 #[cfg(test)]

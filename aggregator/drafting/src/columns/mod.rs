@@ -109,7 +109,7 @@ impl Columns {
     pub fn codebook(&self) -> Codebook {
         let columns =
             self.visible().map(|column| (column.name().to_owned(), column.card().clone()));
-        Codebook { person: self.person().map(str::to_owned), columns: columns.collect() }
+        Codebook { person: self.person().map(str::to_owned), key: None, columns: columns.collect() }
     }
 
     /// Returns the schema against which SQL is compiled.

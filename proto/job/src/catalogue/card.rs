@@ -60,6 +60,10 @@ pub struct DatasetCard {
     /// The column that identifies a person, if a person can have several rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
+    /// The column that identifies a record, if there is no `person`. The column is hidden. A published card has a key only
+    /// if the agency has confirmed that its values never change, and that key may be the person column.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// Column descriptions, keyed by the column names that jobs use. The dataset may have further columns that are not
     /// listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -122,7 +126,7 @@ impl DatasetCard {
         }
         CardError::ensure_none("card", collected_mistakes)?;
         let card = card.ok_or_else(|| CardError::new("card", "the file", "cannot be read"))?;
-        let card = Self { facts, ..card };
+        let card = Self { facts, columns: card.codebook().with_hidden_key()?.columns, ..card };
         card.facts.check()?;
         card.to_canonical()?;
         Ok(card)
@@ -141,7 +145,11 @@ impl DatasetCard {
     /// Returns the part of the card that describes the columns.
     #[must_use]
     pub fn codebook(&self) -> Codebook {
-        Codebook { person: self.person.clone(), columns: self.columns.clone() }
+        Codebook {
+            person: self.person.clone(),
+            key: self.key.clone(),
+            columns: self.columns.clone(),
+        }
     }
 
     /// Returns the canonical JSON, which is hashed, signed, stored and sent.
@@ -221,7 +229,12 @@ impl DatasetCard {
         let problem = "must be an email address such as data@nih.example";
         collected_mistakes.require(is_email(&self.contact.email), "contact.email", problem);
         self.terms.collect_mistakes(collected_mistakes);
-        collect_column_mistakes(self.person.as_deref(), &self.columns, collected_mistakes);
+        collect_column_mistakes(
+            self.person.as_deref(),
+            self.key.as_deref(),
+            &self.columns,
+            collected_mistakes,
+        );
     }
 }
 

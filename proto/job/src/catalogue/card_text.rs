@@ -20,6 +20,7 @@ impl DatasetCard {
             ("collected", self.collected.clone()),
             ("changed", self.changed.clone()),
             ("limits", self.limits.clone()),
+            ("key", self.key.clone().unwrap_or_default()),
             ("marking", self.marking.clone()),
             ("terms", format!("{}: {}", codes.join(" "), self.terms.describe())),
             ("contact", format!("{}, {}", self.contact.name, self.contact.email)),

@@ -44,6 +44,9 @@ pub struct Codebook {
     /// The column that identifies a person, if a person can have several rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person: Option<String>,
+    /// The column that identifies a record, if there is no `person`. Its values must never change. The column is hidden.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
     /// Column descriptions, keyed by the column names that jobs use.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, ColumnCard>,
@@ -61,8 +64,33 @@ impl Codebook {
         table.retain(|key, _| !OTHER_CARD_KEYS.contains(&key));
         let codebook = tributary_settings::via_json::parse::<Self>(&table.to_string())
             .map_err(|error| CardError::from_card_mistakes(error.mistakes))?;
-        codebook.check()?;
-        Ok(codebook)
+        codebook.with_hidden_key()
+    }
+
+    /// Returns the column that gives a record its identity: the person if there is one, and otherwise the key.
+    #[must_use]
+    pub fn identifier(&self) -> Option<&str> {
+        self.person.as_deref().or(self.key.as_deref())
+    }
+
+    /// Lists the key as a hidden column, so that mappings carry it and no query or drafted job reads its values.
+    ///
+    /// # Errors
+    /// If the codebook describes the key's values, or has another mistake.
+    pub fn with_hidden_key(mut self) -> Result<Self, CardError> {
+        if let Some(key) = self.key.as_deref().filter(|_| self.key != self.person) {
+            let name = self.column(key).map_or(key, |(listed, _)| listed).to_owned();
+            let column = self.columns.entry(name).or_default();
+            if column.has_type() && !column.hidden {
+                let problem = format!(
+                    "{key:?} identifies records, so its values cannot be described: give that column only `hidden = true`"
+                );
+                return Err(CardError::new("card", "key", problem));
+            }
+            column.hidden = true;
+        }
+        self.check()?;
+        Ok(self)
     }
 
     /// Serialises the codebook as an editable file.
@@ -79,7 +107,12 @@ impl Codebook {
     /// All mistakes.
     pub fn check(&self) -> Result<(), CardError> {
         let mut mistakes = ErrorCollector::default();
-        collect_column_mistakes(self.person.as_deref(), &self.columns, &mut mistakes);
+        collect_column_mistakes(
+            self.person.as_deref(),
+            self.key.as_deref(),
+            &self.columns,
+            &mut mistakes,
+        );
         CardError::ensure_none("card", mistakes)
     }
 
@@ -104,11 +137,15 @@ pub fn card_path(folder: &Path, table_name: &str) -> PathBuf {
 /// Collects the mistakes in the descriptions that a card and a codebook share.
 pub(super) fn collect_column_mistakes(
     person: Option<&str>,
+    key: Option<&str>,
     columns: &BTreeMap<String, ColumnCard>,
     mistakes: &mut ErrorCollector,
 ) {
     if let Some(person) = person {
         check_required_line(mistakes, "person", person, MAX_NAME_CHARS);
+    }
+    if let Some(key) = key {
+        check_required_line(mistakes, "key", key, MAX_NAME_CHARS);
     }
     mistakes.require(columns.len() <= MAX_COLUMNS, "columns", "at most 500 columns are allowed");
     for (name, column) in columns.iter().take(MAX_COLUMNS) {

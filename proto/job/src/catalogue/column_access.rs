@@ -99,7 +99,8 @@ fn parse_column_pattern(name: &str) -> ColumnRead<'_> {
     }
 }
 
-/// Returns the distinct columns that a job reads, except the person identifier.
+/// Returns the distinct columns that a job reads, except the person identifier and the key. A node accepts only the key
+/// that it has confirmed for that use.
 fn distinct_columns_read<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> {
     let persons = persons.map(fold);
     let is_person_column = |read: &ColumnRead<'_>| {
@@ -107,7 +108,7 @@ fn distinct_columns_read<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<Co
     };
     let mut seen = BTreeSet::new();
     let mut columns = spec.columns_read();
-    columns.retain(|read| !is_person_column(read) && seen.insert(*read));
+    columns.retain(|read| !read.is_key && !is_person_column(read) && seen.insert(*read));
     columns
 }
 

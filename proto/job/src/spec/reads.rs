@@ -19,11 +19,13 @@ pub struct ColumnRead<'a> {
     count: Option<u32>,
     /// Whether the column is read only as the person identifier.
     pub is_person_id: bool,
+    /// Whether the column is read only to decide which records are held out.
+    pub is_key: bool,
 }
 
 impl<'a> ColumnRead<'a> {
     pub(crate) fn one(name: &'a str) -> Self {
-        Self { name, count: None, is_person_id: false }
+        Self { name, count: None, is_person_id: false, is_key: false }
     }
 
     /// Creates an unbounded block, which matches the prefix followed by any number.
@@ -132,11 +134,12 @@ impl DataSpec {
             dates: _,
             text,
             person_column,
+            key_column,
+            refreshable: _,
             max_records_per_person: _,
             max_windows_per_text: _,
             row_account: _,
             secret_split: _,
-            refreshable: _,
             skip_missing_targets: _,
             balance_exposures: _,
             groups,
@@ -167,7 +170,9 @@ impl DataSpec {
         let single = label.chain(text).chain(groups).map(|column| ColumnRead::one(column));
         let person = person_column.iter().map(|column| ColumnRead::person(column));
         let all = features.iter().map(|feature| feature.column_read(self)).chain(single);
-        all.chain(prompts).chain(person).collect()
+        let key = key_column.iter().filter(|_| key_column != person_column);
+        let key = key.map(|column| ColumnRead { is_key: true, ..ColumnRead::one(column) });
+        all.chain(prompts).chain(person).chain(key).collect()
     }
 }
 

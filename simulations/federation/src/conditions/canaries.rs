@@ -219,8 +219,8 @@ fn read_template_row(
     let mut reader = TextTable::open(&file)?;
     let text = job.data.text.as_ref().map_or("", |text| &text.column);
     let text = reader.column_index(text)?;
-    let person =
-        job.data.person_column.as_ref().map(|column| reader.column_index(column)).transpose()?;
+    let identifier = job.data.person_column.as_ref().or(job.data.key_column.as_ref());
+    let person = identifier.map(|column| reader.column_index(column)).transpose()?;
     let columns = Columns { all: reader.names().to_vec(), text, person };
     let row = reader.next()?.map(cells).unwrap_or_else(|| vec![Vec::new(); columns.all.len()]);
     Ok((columns, row))

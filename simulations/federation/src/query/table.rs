@@ -123,7 +123,7 @@ impl AgencyTable {
 
     /// Returns the column descriptions of the card beside the table, which are empty if there is no card.
     pub(super) fn codebook(&self) -> &Codebook {
-        static NONE: Codebook = Codebook { person: None, columns: BTreeMap::new() };
+        static NONE: Codebook = Codebook { person: None, key: None, columns: BTreeMap::new() };
         self.file.card().map_or(&NONE, |card| &card.codebook)
     }
 

@@ -277,7 +277,7 @@ pub fn all_rows(data: &Dataset) -> Vec<u32> {
 
 /// Returns the specification with which test tables are read: it keeps every row of a person.
 fn for_testing(spec: &DataSpec) -> DataSpec {
-    DataSpec { row_account: true, max_records_per_person: None, ..spec.clone() }
+    DataSpec { row_account: true, max_records_per_person: None, key_column: None, ..spec.clone() }
 }
 
 fn load(path: &Path, spec: &DataSpec, assets: &Assets) -> Result<Dataset, SimulationError> {

@@ -61,6 +61,17 @@ impl<'a> TextTable<'a> {
         Ok(Self { nested_fields: nested, ..Self::from_table(file, table, names)? })
     }
 
+    /// Like [`Self::open`], with the names of a folder's files, which a job may use as its key.
+    pub(crate) fn open_for_copy(file: &'a TableFile) -> Result<Self, SimulationError> {
+        let table = Self::open(file)?;
+        if !file.has_file_per_row() {
+            return Ok(table);
+        }
+        let names =
+            table.names.iter().map(String::as_str).chain([tributary_data::source::FILE_NAME]);
+        Self::open_columns(file, &Vec::from_iter(names))
+    }
+
     /// Opens a file and selects only `columns`. An empty selection suffices for counting rows.
     pub fn open_columns(file: &'a TableFile, columns: &[&str]) -> Result<Self, SimulationError> {
         let table = file.open().map_err(|e| file.explain_error(&e))?;

@@ -32,6 +32,7 @@ pub fn run(args: &PrivacyArgs) -> Result<()> {
 
 fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
     let mut job = load_job(path)?;
+    job.choose_simulated_key(|_| None);
     let assumed = || vec![ASSUMED_RECORDS; job.agencies.len()];
     let declared = if args.declared.is_empty() { assumed() } else { args.declared.clone() };
     if args.declared.is_empty() && !args.output.is_json() {

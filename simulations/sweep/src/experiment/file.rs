@@ -145,6 +145,7 @@ impl Sweep {
         if job.secure_aggregation == self.job.secure_aggregation {
             job.secure_aggregation = parsed.job.secure_aggregation;
         }
+        parsed.source.choose_key(&mut job);
         job.validate_simulated().map_err(|e| scenario_error(e.to_string()))?;
         let mut simulated_job = job.clone();
         parsed.conditions.apply_to_job(&mut simulated_job).map_err(scenario_error)?;

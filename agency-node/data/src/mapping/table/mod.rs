@@ -101,7 +101,7 @@ impl<'a> MappedTable<'a> {
         Self { records_unlisted_codes: true, ..self }
     }
 
-    /// Sets the job's person identifier column.
+    /// Sets the job's person identifier column, or else its key.
     pub fn with_person_column(self, column: Option<&str>) -> Self {
         Self { person_column: column.map(|column| column.trim().to_owned()), ..self }
     }

@@ -154,6 +154,10 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     let duration_and_exposure = duration.chain(exposure);
     let person =
         data.person_column.iter().map(|column| format!("{column} (the person identifier)"));
+    let key = data
+        .key_column
+        .iter()
+        .map(|column| format!("{column} (the key, which decides the held-out records)"));
     let groups = data.groups.iter().map(|groups| describe_group_column(spec, groups));
     let features = spec.feature_uses().into_iter().map(feature);
     features
@@ -161,6 +165,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
         .chain(label)
         .chain(duration_and_exposure)
         .chain(person)
+        .chain(key)
         .chain(groups)
         .collect()
 }

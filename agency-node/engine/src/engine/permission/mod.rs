@@ -88,6 +88,7 @@ impl Engine {
         check: &ApprovalCheck<'_>,
     ) -> Result<ApprovalBasis, Deferral> {
         self.check_withdrawn(&check.job.spec().dataset)?;
+        self.check_key(check.job.spec())?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }

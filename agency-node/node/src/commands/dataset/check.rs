@@ -187,6 +187,9 @@ pub(super) async fn store_mapping(
         if *find_dataset(&storage.datasets().await?, name)? != *before {
             anyhow::bail!("another process has just changed {name}; nothing was changed");
         }
+        super::key::check_mapping(&storage, before, &records)
+            .await
+            .with_context(unchanged_context)?;
         let at = context::now(&storage).await?.0;
         let change = Change::Map { dataset: name, mapping: row.source.mapping.as_deref() };
         let reading = NewReading { before, source: &row.source, content: &content };

@@ -10,6 +10,7 @@ mod extremes;
 pub(crate) mod fit;
 pub(super) mod format_detection;
 pub(crate) mod identifiers;
+pub(super) mod key;
 mod list;
 mod new_version;
 mod retire;
@@ -118,6 +119,17 @@ pub enum Dataset {
         #[arg(long, value_name = "COLUMN")]
         person: Option<String>,
     },
+    /// Show, confirm or revoke the key that identifies a dataset's records. The daemon may keep running.
+    ///
+    /// If all of a job's agencies have confirmed the same key, it alone decides which records are held out, and each
+    /// record is charged either for training or for the evaluation. That epsilon holds only if no record's key ever
+    /// changes. The card publishes the column's name, and never its values.
+    Key {
+        #[command(flatten)]
+        dataset: DatasetArgs,
+        #[command(flatten)]
+        action: key::KeyAction,
+    },
     /// Correct the declared number of records after a mistake. The daemon may keep running.
     ///
     /// Refused while a job that uses the old number is running or pending; finished jobs keep the declared number with
@@ -209,6 +221,9 @@ impl Dataset {
                 let (storage, assets) = (dir.storage().await?, dir.assets());
                 let (name, mapping) = (name.as_str(), mapping.as_deref());
                 let unit = format_detection::protected_unit(&dir, name).await?;
+                if mapping.is_none() {
+                    key::KeyedDataset::load(&dir, name).await?.print_counts(None);
+                }
                 let Some(job) = job else {
                     let mut row = find_dataset(&storage.datasets().await?, name)?.clone();
                     if let Some(file) = mapping {
@@ -237,6 +252,9 @@ impl Dataset {
             }
             Self::Map { dataset: DatasetArgs { dir, name }, mapping, .. } => {
                 check::replace_mapping(&dir.open()?, name.as_str(), mapping.as_deref()).await
+            }
+            Self::Key { dataset: DatasetArgs { dir, name }, action } => {
+                action.run(&dir.open()?, name.as_str()).await
             }
             Self::Declare { dataset: DatasetArgs { dir, name }, declared_records } => {
                 declare::declare(&dir.open()?, name.as_str(), declared_records).await

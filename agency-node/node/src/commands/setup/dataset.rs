@@ -30,6 +30,10 @@ pub(super) struct AddedDataset {
     pub(super) name: String,
     /// The column that identifies a person.
     pub(super) person: Option<String>,
+    /// The key that the card or the codebook names, if no column identifies a person.
+    pub(super) key: Option<String>,
+    /// Whether a card was published before this run.
+    pub(super) had_card: bool,
     /// Whether the card has been made from a codebook.
     pub(super) has_codebook_card: bool,
 }
@@ -155,6 +159,8 @@ impl Steps {
         }
         Ok(AddedDataset {
             name: name.clone(),
+            key: own.key.clone().or_else(|| target.key.clone()).filter(|_| choice.person.is_none()),
+            had_card: *is_published,
             person: choice.person,
             has_codebook_card: card.is_some(),
         })

@@ -33,6 +33,7 @@ use self::options::Answers;
 use self::proposal::Proposal;
 use super::budget::copy::{self, BucketArgs};
 use super::dataset::card::codebook;
+use super::dataset::key::KeyedDataset;
 use super::dataset::table_location::TableLocationArgs;
 use super::dataset::{add, unit};
 use super::enrol::{self, Enrol};
@@ -245,7 +246,7 @@ impl Steps {
         self.pin_roster(dir, roster).await
     }
 
-    /// Runs the steps for one dataset: registration, policy, steward and dataset card.
+    /// Runs the steps for one dataset: registration, policy, steward, dataset card and key.
     async fn configure_dataset(
         &mut self,
         dir: &DataDir,
@@ -258,6 +259,10 @@ impl Steps {
                 ensure!(
                     card.is_none() && codebook.is_none() && person.is_none(),
                     "--card, --codebook and --person need --dataset: this node has several datasets"
+                );
+                ensure!(
+                    !self.answers.confirm_key,
+                    "--confirm-key needs --dataset: this node has several datasets"
                 );
                 self.write_policy(dir, BTreeMap::new()).await?;
                 None
@@ -282,12 +287,23 @@ impl Steps {
             }
             None => {}
         }
-        if let Some(dataset) = dataset.filter(|dataset| !dataset.has_codebook_card) {
+        let Some(dataset) = dataset else { return Ok(()) };
+        if !dataset.has_codebook_card {
             if context.cards.contains_key(&dataset.name) {
                 println!("the card of {} is kept", dataset.name);
             } else {
                 self.publish_or_draft(dir, &dataset).await?;
             }
+        }
+        let key = dataset.key.as_deref();
+        if self.answers.confirm_key {
+            KeyedDataset::load(dir, &dataset.name)
+                .await?
+                .confirm(key)
+                .await
+                .context("--confirm-key")?;
+        } else if !dataset.had_card {
+            KeyedDataset::load(dir, &dataset.name).await?.offer(key, self.terminal).await?;
         }
         Ok(())
     }

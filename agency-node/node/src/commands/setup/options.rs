@@ -62,6 +62,10 @@ pub(super) struct Answers {
     /// No person has several rows, so the budget protects single records.
     #[arg(long)]
     pub(super) no_person: bool,
+    /// Confirm that the records' identifier never changes and is not a row number. It is the person column, the `key` of the
+    /// codebook or the card, or the name of each file in a folder. Jobs then need less noise; see `dataset key`.
+    #[arg(long)]
+    pub(super) confirm_key: bool,
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised. A
     /// budget of 4 pays for about 270 queries, or 12 analyses, or 3 models, with default settings. For texts and
     /// pictures, the set-up proposes more.
@@ -167,6 +171,7 @@ impl Answers {
             accept_mapping: self.accept_mapping || file.accept_mapping,
             no_person: self.no_person || (file.no_person && self.person.is_none()),
             person: self.person.or(file.person.filter(|_| !self.no_person)),
+            confirm_key: self.confirm_key || file.confirm_key,
             contact: self.contact.or(file.contact),
             permission: self.permission.or(file.permission),
             epsilon_limit: self.epsilon_limit.or(file.epsilon_limit),

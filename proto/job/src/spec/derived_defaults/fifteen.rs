@@ -89,7 +89,7 @@ impl JobSpec {
             is_open && is_new_training && self.model.has_built_in_target();
     }
 
-    fn inherits_split(&self) -> bool {
+    pub(super) fn inherits_split(&self) -> bool {
         self.open.inherits_split.unwrap_or(self.from_job.is_some())
     }
 

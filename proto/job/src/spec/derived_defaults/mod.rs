@@ -8,6 +8,7 @@
 mod fifteen;
 mod fourteen;
 pub(super) mod heads;
+mod key;
 mod measurements;
 mod networks;
 mod sixteen;
@@ -363,6 +364,8 @@ impl JobSpec {
         if self.open.clip_norm && self.model.has_own_loss() {
             self.privacy.adaptive_clip = self.privacy.adaptive_clip.or(privacy.adaptive_clip);
         }
+        self.data.key_column =
+            self.data.key_column.take().or_else(|| resolved.data.key_column.clone());
         self.data.secret_split |= resolved.data.secret_split;
         self.data.refreshable |= resolved.data.refreshable;
         self.data.skip_missing_targets |= resolved.data.skip_missing_targets;

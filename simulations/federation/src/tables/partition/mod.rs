@@ -245,7 +245,7 @@ impl Partition {
                 "values of {column:?} that differ from the name of their assigned agency: {assignments}"
             ));
         }
-        let mut reader = TextTable::open(&table)?;
+        let mut reader = TextTable::open_for_copy(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
         let mut train_writer = TableWriter::new(paths.collect(), reader.names())?;
         let test_output = match &self.test {

@@ -60,7 +60,7 @@ impl TableWriter {
 
 /// Writes a whole table as comma-separated CSV with one header row. Returns the numbers of rows that it drops.
 pub(crate) fn write_plain(from: &TableFile, to: &Path) -> Result<DroppedRows, SimulationError> {
-    let mut reader = TextTable::open(from)?;
+    let mut reader = TextTable::open_for_copy(from)?;
     let mut writer = TableWriter::new(vec![to.to_owned()], reader.names())?;
     while let Some(row) = reader.next()? {
         writer.add(0, row)?;

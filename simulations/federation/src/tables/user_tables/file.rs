@@ -194,6 +194,8 @@ impl TableFile {
     /// # Errors
     /// If a row does not match the job's data specification.
     pub(super) fn check(&self, spec: &DataSpec, assets: &Assets) -> Result<(), SimulationError> {
+        // A test table needs no key.
+        let spec = &DataSpec { key_column: None, ..spec.clone() };
         let read = |table: Box<dyn Table>| {
             let mut table =
                 self.apply_mapping(table).with_person_column(spec.person_column.as_deref());

@@ -17,6 +17,10 @@ use crate::source::row::{Defect, Row};
 use crate::source::{Table, decode};
 use tributary_settings::nearest::nearest;
 
+/// The column with a file's name without its folders, which stays when the file is edited or gets another label. It serves
+/// as the key, and is not among the table's names, so that nothing proposes it as a feature.
+pub const FILE_NAME: &str = "file_name";
+
 /// Maximum file size in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
@@ -50,6 +54,7 @@ pub enum Content {
 #[derive(Debug, Clone, Copy)]
 enum Column {
     File,
+    FileName,
     Label,
     Text,
     /// The index of one pixel value.
@@ -67,6 +72,13 @@ impl Folder {
         files.extend(unlisted.iter().cloned());
         files.sort();
         Ok(Self { root: root.to_owned(), content, files, unlisted, columns: Vec::new(), next: 0 })
+    }
+
+    /// Returns the column that tells the files apart: their name, or their path if names repeat. The result depends on the
+    /// records, so a node must not use it.
+    pub fn distinct_column(&self) -> &'static str {
+        let names: BTreeSet<_> = self.files.iter().map(|file| file.file_name()).collect();
+        if names.len() == self.files.len() { FILE_NAME } else { "file" }
     }
 
     /// Whether most files are named as PNG or JPEG images.
@@ -119,6 +131,7 @@ impl Folder {
     fn column(&self, name: &str) -> Option<Column> {
         match (name.trim(), self.content) {
             ("file", _) => Some(Column::File),
+            (FILE_NAME, _) => Some(Column::FileName),
             ("label", _) => Some(Column::Label),
             ("text", Content::Texts) => Some(Column::Text),
             (name, Content::Images(shape, _)) => {
@@ -131,12 +144,15 @@ impl Folder {
         }
     }
 
-    /// Sets the `file` and `label` cells, even for an unusable file.
+    /// Sets the cells that come from the path, even for an unusable file.
     fn set_path_cells(&self, file: &Path, row: &mut Row) {
         let name = file.to_string_lossy().replace('\\', "/");
         for (at, column) in self.columns.iter().enumerate() {
             match column {
                 Column::File => row.set_text(at, name.as_bytes()),
+                Column::FileName => {
+                    row.set_text(at, name.rsplit('/').next().unwrap_or_default().as_bytes())
+                }
                 Column::Label => {
                     let label = name.split_once('/').map(|(label, _)| label).unwrap_or_default();
                     row.set_text(at, label.as_bytes());
@@ -177,7 +193,7 @@ impl Folder {
         };
         for (at, column) in self.columns.iter().enumerate() {
             match column {
-                Column::File | Column::Label => {}
+                Column::File | Column::FileName | Column::Label => {}
                 Column::Text => row.set_text(at, &bytes),
                 Column::Pixel(index) => {
                     if let Some(value) = pixels.get(*index) {

@@ -129,7 +129,9 @@ pub(crate) fn merge(
         }
         columns.insert(name.clone(), if stays_hidden { hidden() } else { card.clone() });
     }
-    Codebook { person: own.person.clone(), columns }
+    let is_present = |key: &String| !absent.iter().any(|name| column_key(name) == column_key(key));
+    let key = own.key.clone().or_else(|| shared.key.clone().filter(is_present));
+    Codebook { person: own.person.clone(), key, columns }
 }
 
 /// Names the person column, hides it unless it is described, and hides the undescribed sources of hidden columns.
@@ -166,6 +168,7 @@ pub(crate) fn hidden() -> ColumnCard {
 /// Returns the text of a card with these descriptions in place of its own.
 pub(crate) fn card_text(mut card: Table, codebook: &Codebook) -> anyhow::Result<String> {
     card.remove("person");
+    card.remove("key");
     card.remove("columns");
     card.extend(Table::try_from(codebook)?);
     Ok(toml::to_string(&card)?)

@@ -22,7 +22,7 @@ use tributary_settings::nearest::nearest;
 
 pub(crate) use self::template::toml_key;
 use super::exposure::exposure_warnings;
-use super::fit;
+use super::{fit, key};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::dataset::disclosure;
 use crate::commands::support::context::{self, command_event};
@@ -223,8 +223,25 @@ pub(crate) async fn publish_card(
     card: &DatasetCard,
     now: &Now,
 ) -> anyhow::Result<String> {
+    let published = key::carry_over(storage, card).await?;
+    let outcome = store_card(storage, &published, now).await?;
+    Ok(match card.key.as_ref().filter(|_| published.key.is_none() && card.person.is_none()) {
+        Some(key) => format!(
+            "{outcome}. Jobs use its key {key} only once it is confirmed (`tributary node dataset key`)"
+        ),
+        None => outcome,
+    })
+}
+
+/// Like [`publish_card`], for a card whose key is confirmed.
+pub(super) async fn store_card(
+    storage: &Storage,
+    card: &DatasetCard,
+    now: &Now,
+) -> anyhow::Result<String> {
     let (name, version, text) = (&card.facts.dataset, card.facts.version, card.to_canonical()?);
-    let outcome = format!("{name}: card {version} is published, {}", short_hash(&text));
+    let key_change = key::describe_change(storage, name, card.key.as_deref()).await?;
+    let outcome = format!("{name}: card {version} is published, {}{key_change}", short_hash(&text));
     audit_card_change(storage, outcome.clone(), now).await?;
     let remark = super::new_version::record_card_change(storage, name, Some(card), &now.0).await?;
     storage.publish_card(name, version, &text).await?;
@@ -237,7 +254,8 @@ pub(crate) async fn withdraw_card(
     name: &str,
     now: &Now,
 ) -> anyhow::Result<String> {
-    let outcome = format!("{name} no longer has a card");
+    let key_change = key::describe_change(storage, name, None).await?;
+    let outcome = format!("{name} no longer has a card{key_change}");
     audit_card_change(storage, outcome.clone(), now).await?;
     let remark = super::new_version::record_card_change(storage, name, None, &now.0).await?;
     storage.withdraw_card(name).await?;

@@ -1,0 +1,249 @@
+//! The `tributary node dataset key` command, by which an agency confirms that its records' identifiers never change.
+//!
+//! The confirmation is the `key` of the published card, so it is signed, audited and restored with the card. No other
+//! module adds a key to a card, and no row decides whether it does.
+//!
+//! A job reads its key from the same cells throughout: a mapping cannot move a confirmed key, a job ends when its key is
+//! no longer confirmed, and no key is confirmed until such jobs have ended.
+
+use anyhow::{Context, ensure};
+use tributary_data::source::{FILE_NAME, Table as _};
+use tributary_job::Manifest;
+use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_profile::conformance::count_persons;
+
+use super::card::{self, codebook};
+use super::{fit, unit};
+use crate::commands::support::context::{self, find_dataset};
+use crate::commands::support::terminal::Terminal;
+use crate::data_dir::DataDir;
+use crate::datasets::records::Records;
+use crate::state::storage::{DatasetRow, Storage};
+
+// The options of `dataset key`.
+#[derive(Debug, clap::Args)]
+pub struct KeyAction {
+    /// Confirm that each record keeps its identifier in every export, and that the identifier is not a row number.
+    #[arg(long)]
+    confirm: bool,
+    /// The column to confirm, by the name that jobs use. If left out, it is the person column, the codebook's `key`, or
+    /// `file_name` in a folder of files.
+    #[arg(long, value_name = "COLUMN", requires = "confirm")]
+    column: Option<String>,
+    /// Take the confirmation back. Jobs that use the key end at this node. Do this before the identifiers change.
+    #[arg(long, conflicts_with = "confirm")]
+    revoke: bool,
+}
+
+impl KeyAction {
+    pub(super) async fn run(&self, dir: &DataDir, name: &str) -> anyhow::Result<()> {
+        let dataset = KeyedDataset::load(dir, name).await?;
+        if self.confirm {
+            return dataset.confirm(self.column.as_deref()).await;
+        }
+        match dataset.card.as_ref().zip(dataset.confirmed()) {
+            Some((card, _)) if self.revoke => {
+                dataset.publish(DatasetCard { key: None, ..card.clone() }).await?
+            }
+            Some((_, key)) => println!("{name}: the key {key} is confirmed"),
+            None => println!("{name} has no confirmed key; --confirm confirms one"),
+        }
+        Ok(())
+    }
+}
+
+/// A registered dataset, with the sources that can name its identifier.
+pub(crate) struct KeyedDataset<'a> {
+    dir: &'a DataDir,
+    storage: Storage,
+    row: DatasetRow,
+    records: Records,
+    card: Option<DatasetCard>,
+    person: Option<String>,
+}
+
+impl<'a> KeyedDataset<'a> {
+    pub(crate) async fn load(dir: &'a DataDir, name: &str) -> anyhow::Result<Self> {
+        let storage = dir.storage_unchecked().await?;
+        let row = find_dataset(&storage.datasets().await?, name)?.clone();
+        let records = row.records().map_err(anyhow::Error::msg)?;
+        let card = fit::published_card(&storage, name).await?;
+        let person =
+            unit::person_column(dir, name).await?.or_else(|| card.as_ref()?.person.clone());
+        Ok(Self { dir, storage, row, records, card, person })
+    }
+
+    /// Asks for the confirmation if the dataset has an identifier, or without a terminal says how to give it. `described`
+    /// is the key that the agency's card file or the codebook names.
+    pub(crate) async fn offer(
+        &self,
+        described: Option<&str>,
+        terminal: Option<Terminal>,
+    ) -> anyhow::Result<()> {
+        let is_open = self.card.is_some() && self.confirmed().is_none();
+        let Some(key) = self.identifier(described).filter(|key| is_open && self.check(key).is_ok())
+        else {
+            return Ok(());
+        };
+        let Some(terminal) = terminal else {
+            println!(
+                "note: if the values of {key} never change and are not row numbers, `tributary node dataset key {} --confirm` \
+                 gives models less noise for the same budget",
+                self.row.name
+            );
+            return Ok(());
+        };
+        eprintln!(
+            "\nIf each record keeps its {key} in every export, models get less noise for the same budget. If it can change, \
+             as a\nrow number or a new pseudonym does, jobs would reveal more than their epsilon states. If in doubt, answer no."
+        );
+        if terminal.confirm(
+            &format!("Do you confirm that {key} never changes and is not a row number"),
+            false,
+        )? {
+            self.confirm(Some(&key)).await?;
+        }
+        Ok(())
+    }
+
+    /// Publishes `column`, or else the dataset's identifier, as the confirmed key.
+    pub(crate) async fn confirm(&self, column: Option<&str>) -> anyhow::Result<()> {
+        let name = &self.row.name;
+        let command = format!("tributary node dataset key {name}");
+        let card = self.card.clone().with_context(|| {
+            format!("a key is confirmed on the card, and {name} has none: publish one, and then run `{command} --confirm`")
+        })?;
+        let key = self.identifier(column).with_context(|| {
+            format!("no codebook says what identifies a record of {name}: run `{command} --confirm --column COLUMN`")
+        })?;
+        ensure!(
+            column.is_none_or(|column| column == key),
+            "{key} identifies the persons of {name}, so no other column can be its key"
+        );
+        if let Some(confirmed) = self.confirmed() {
+            ensure!(
+                confirmed == key,
+                "the key of {name} is {confirmed}: first run `{command} --revoke`"
+            );
+            println!("{name}: the key {key} is confirmed");
+            return Ok(());
+        }
+        for job in self.storage.open_jobs().await? {
+            let spec = Manifest::from_canonical(&job.manifest)?.spec;
+            ensure!(
+                spec.dataset != *name || spec.data.key_column.is_none(),
+                "the job {} relies on an earlier confirmation. Try again when the daemon has ended it, or end it with \
+                 `tributary node job abandon`",
+                spec.name
+            );
+        }
+        self.check(&key).with_context(|| format!("{key:?} cannot be the key of {name}"))?;
+        self.print_counts(Some(&key));
+        let mut described = Codebook { key: Some(key), ..card.codebook() }.with_hidden_key()?;
+        if self.person.is_none() {
+            // This also hides the column from which the mapping takes the key.
+            described = codebook::with_person(described, None, &self.records)?;
+        }
+        self.publish(DatasetCard { key: described.key, columns: described.columns, ..card }).await
+    }
+
+    /// Prints how many keys are missing or repeated, unless they are persons. Other checks report an unreadable table.
+    pub(super) fn print_counts(&self, column: Option<&str>) {
+        let Some(key) = self.identifier(column).filter(|_| self.person.is_none()) else { return };
+        let Ok(counts) = count_persons(&self.records, &key) else { return };
+        println!(
+            "key {key} (shown only at this agency): {} missing, {} repeated",
+            counts.missing_rows, counts.repeated_rows
+        );
+        if counts.missing_rows + counts.repeated_rows > 0 {
+            println!(
+                "  A job with this key leaves out rows without it, and holds out rows with the same key together."
+            );
+        }
+    }
+
+    fn confirmed(&self) -> Option<&str> {
+        self.card.as_ref()?.key.as_deref()
+    }
+
+    fn identifier(&self, described: Option<&str>) -> Option<String> {
+        let named = self.person.as_deref().or(described).or(self.confirmed()).map(str::to_owned);
+        named
+            .or_else(|| codebook::received(self.dir, &self.row.name)?.key)
+            .or_else(|| self.records.has_file_per_record().then(|| FILE_NAME.to_owned()))
+    }
+
+    /// Checks, without reading a row, that jobs get a column's cells unchanged.
+    fn check(&self, key: &str) -> anyhow::Result<()> {
+        self.records.mapping().check_person(key)?;
+        Ok(self.records.open_mapped()?.select(&[key.to_owned()])?)
+    }
+
+    async fn publish(&self, card: DatasetCard) -> anyhow::Result<()> {
+        let now = context::now(&self.storage).await?;
+        let facts = card::card_facts(self.dir, &self.storage, &self.row, &now).await?;
+        let name = &self.row.name;
+        ensure!(
+            fit::published_card(&self.storage, name).await? == self.card
+                && self.storage.datasets().await?.contains(&self.row),
+            "another process has just changed {name}; nothing was changed"
+        );
+        println!(
+            "{}",
+            card::store_card(&self.storage, &DatasetCard { facts, ..card }, &now).await?
+        );
+        Ok(())
+    }
+}
+
+/// Returns a dataset's confirmed key. An unreadable card confirms none.
+pub(super) async fn confirmed(storage: &Storage, name: &str) -> anyhow::Result<Option<String>> {
+    Ok(storage
+        .cards()
+        .await?
+        .get(name)
+        .and_then(|text| DatasetCard::from_canonical(text).ok()?.key))
+}
+
+/// Gives a new card the key that is confirmed already, unless it names another identifier. A card file confirms nothing.
+pub(super) async fn carry_over(
+    storage: &Storage,
+    card: &DatasetCard,
+) -> anyhow::Result<DatasetCard> {
+    let described = card.codebook();
+    let key = confirmed(storage, &card.facts.dataset).await?;
+    let key = key.filter(|key| described.identifier().is_none_or(|named| named == key));
+    let Codebook { key, columns, .. } = Codebook { key, ..described }.with_hidden_key()?;
+    Ok(DatasetCard { key, columns, ..card.clone() })
+}
+
+/// Returns the clause with which a card's audit event states that the confirmed key becomes `new`.
+pub(super) async fn describe_change(
+    storage: &Storage,
+    name: &str,
+    new: Option<&str>,
+) -> anyhow::Result<String> {
+    Ok(match (confirmed(storage, name).await?, new) {
+        (None, Some(key)) => format!("; the key {key} is confirmed"),
+        (Some(key), None) => {
+            format!("; the key {key} is no longer confirmed, and jobs that use it end at this node")
+        }
+        _ => String::new(),
+    })
+}
+
+/// Refuses a new mapping that would give records other values of the confirmed key.
+pub(super) async fn check_mapping(
+    storage: &Storage,
+    before: &DatasetRow,
+    new: &Records,
+) -> anyhow::Result<()> {
+    let name = &before.name;
+    let Some(key) = confirmed(storage, name).await? else { return Ok(()) };
+    ensure!(
+        before.records().is_ok_and(|old| old.reads_same_identifiers(new, &key)),
+        "the new mapping reads the confirmed key {key} differently. First run `tributary node dataset key {name} --revoke`, \
+         which ends the jobs that use the key, and confirm it again afterwards"
+    );
+    Ok(())
+}

@@ -1,0 +1,43 @@
+//! The default of `data.key_column`, for submissions and simulations alike. It depends on cards, and never on rows.
+
+use tributary_value::matching::fold;
+
+use super::JobSpec;
+
+impl JobSpec {
+    /// Gives a job that makes a new split the key that all its agencies have confirmed. `confirmed` returns an agency's
+    /// key. A job that protects persons can only get its person column, and no job gets a column whose values it uses.
+    ///
+    /// Returns the agencies that lack the job's key, or else the most common one.
+    pub fn choose_key<'a>(&mut self, confirmed: impl Fn(&str) -> Option<&'a str>) -> Vec<String> {
+        let makes_split = self.splits_records() && !self.inherits_split() && !self.only_evaluates();
+        let is_open = makes_split && self.allows_version_16();
+        if !is_open && self.data.key_column.is_none() {
+            return Vec::new();
+        }
+        let keys: Vec<_> = self.agencies.iter().map(|agency| confirmed(agency)).collect();
+        let count = |key: &&str| keys.iter().filter(|other| **other == Some(*key)).count();
+        let required = self.data.key_column.as_deref().or(self.data.person_column.as_deref());
+        let Some(key) = required.or_else(|| keys.iter().flatten().copied().max_by_key(count))
+        else {
+            return self.agencies.clone();
+        };
+        let lacking = self.agencies.iter().zip(&keys).filter(|(_, own)| **own != Some(key));
+        let lacking: Vec<String> = lacking.map(|(agency, _)| agency.clone()).collect();
+        let uses_values = self
+            .columns_read()
+            .iter()
+            .any(|read| !read.is_person_id && read.matches_key(&fold(key)));
+        if lacking.is_empty() && !uses_values {
+            self.data.key_column = Some(key.to_owned());
+        }
+        lacking
+    }
+
+    /// Like [`Self::choose_key`], for simulated agencies. They count as having confirmed the job's person column, or else
+    /// the identifier that `described` returns for their table.
+    pub fn choose_simulated_key<'a>(&mut self, described: impl Fn(&str) -> Option<&'a str>) {
+        let person = self.data.person_column.clone();
+        self.choose_key(|agency| person.as_deref().or(described(agency)));
+    }
+}
