@@ -281,10 +281,8 @@ impl PlanReport {
             "Epsilon by adversary",
             ["epsilon", "noise shares hidden from adversary", "adversary"],
         );
-        self.split
-            .iter()
-            .cloned()
-            .fold(section, Section::paragraph)
+        section
+            .paragraphs(self.split.clone())
             .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))
             .table(Table { numeric_columns: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
     }

@@ -39,9 +39,8 @@ fn transcript(job: &str, version: u32, source: Source, [before, after]: [&str; 2
         let FromNode::Hello(mut hello) = federation.engines[0].hello("0") else {
             panic!("no hello")
         };
-        // The process has a random identifier, and the model's hash follows from noisy sums.
+        // The process has a random identifier.
         hello.process = Default::default();
-        hello.resume.iter_mut().for_each(|resume| resume.state_hash = Default::default());
         federation.transcript.push(format!("{hello:?}"));
     };
     connect(&mut federation, before);
