@@ -42,7 +42,7 @@ pub fn hello(protocol_version: u32) -> Hello {
     Hello {
         protocol_version,
         software_version: Text::clipped("test"),
-        datasets: vec![Dataset { name, declared_records: 300, card: None }],
+        datasets: vec![Dataset { name, declared_records: 300, card: None, extended_card: None }],
         resume: None,
         manifest_version: 0,
         min_manifest_version: 0,
@@ -54,6 +54,7 @@ pub fn hello(protocol_version: u32) -> Hello {
         // Claim a budget ledger longer than any that the aggregator has seen, so that it does not count as rolled
         // back.
         ledger: Some(LedgerMark { entries: 1_000_000, mark: [1; 32] }),
+        capabilities: Default::default(),
     }
 }
 

@@ -121,6 +121,8 @@ impl Project {
                 bases: Vec::new(),
                 charter: true,
                 asked: creator.clone(),
+                extensions: Default::default(),
+                critical: Vec::new(),
             };
             let text = charter.to_canonical().map_err(|error| error.to_string())?;
             if text.len() > MAX_STUDY_BYTES {

@@ -193,7 +193,7 @@ fn user_holds_an_offered_job_without_losing_an_absent_agency() {
 #[test]
 fn extra_attempts_wait_for_the_upgrade_of_the_agencies_that_they_need() {
     let mut f = running();
-    (0..2).for_each(|node| f.coordinator.set_node_version(NodeIndex(node), 14));
+    (0..2).for_each(|node| f.coordinator.set_can_recover(NodeIndex(node), false));
     stall_two_nodes(&mut f);
     (0..3).for_each(|_| give_up_attempt(&mut f, ReportCode::DiskError));
     (0..5).for_each(|_| f.advance_clock(TIMEOUTS.step));
@@ -201,7 +201,7 @@ fn extra_attempts_wait_for_the_upgrade_of_the_agencies_that_they_need() {
     assert!(progress.is_held() && progress.step.contains("release 0.6.0 at a, b"), "{progress:?}");
     assert!(!f.coordinator.in_attempt() && f.entries(KIND_ABORT).len() == 3);
     for node in 0..2 {
-        f.coordinator.set_node_version(NodeIndex(node), 15);
+        f.coordinator.set_can_recover(NodeIndex(node), true);
     }
     f.connect(0);
     f.connect(1);

@@ -119,7 +119,7 @@ fn up_to_c_agencies_ahead_are_excluded_and_more_halt_the_job() {
     f.run_to_round(1);
     f.restart();
     // Nodes of an older release cannot send their state.
-    (0..2).for_each(|i| f.coordinator.set_node_version(tributary_secagg::NodeIndex(i), 14));
+    (0..2).for_each(|i| f.coordinator.set_can_recover(tributary_secagg::NodeIndex(i), false));
     f.connect_ahead(0, 1);
     f.connect_ahead(1, 4);
     f.run(ALL_EVENTS);

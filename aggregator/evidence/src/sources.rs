@@ -121,6 +121,8 @@ pub(crate) mod tests {
             approval: ApprovalKind::Steward,
             study,
             until: None,
+            extensions: Default::default(),
+            critical: Vec::new(),
         };
         let (statement, signature) = statement.sign(&key(signer)).unwrap();
         let signature = hex::encode(signature);

@@ -227,6 +227,7 @@ fn welcome() -> ToNode {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped(env!("CARGO_PKG_VERSION")),
         unix_seconds: now.as_secs(),
+        capabilities: tributary_wire::Capabilities::own(),
     })
 }
 

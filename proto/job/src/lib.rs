@@ -16,6 +16,7 @@ pub mod calibration;
 pub mod catalogue;
 mod data;
 pub mod evaluation;
+pub mod extensions;
 pub mod fairness;
 pub mod family;
 mod job;

@@ -11,9 +11,13 @@ use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, Identity, NodeIndex, VerifyingKey};
 
 use crate::Job;
+use crate::extensions::Extensions;
 
 /// Format version.
 const VERSION: u32 = 1;
+
+/// The extensions of source statements that this software knows.
+const KNOWN_EXTENSIONS: &[&str] = &[];
 
 /// An agency's statement of which dataset it uses in a job and how it approved the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +45,12 @@ pub struct SourceStatement {
     /// Expiry of the approval in RFC 3339 format; absent if it does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
+    /// Further fields, which a reader preserves even if it does not know them.
+    #[serde(default, skip_serializing_if = "Extensions::is_empty")]
+    pub extensions: Extensions,
+    /// The extensions that a reader must know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub critical: Vec<String>,
 }
 
 /// How an agency approved a job.
@@ -240,6 +250,8 @@ impl SourceStatement {
         if statement.version != VERSION {
             return Err(refuse("has a format version that this software does not support"));
         }
+        let checked = statement.extensions.check(&statement.critical, KNOWN_EXTENSIONS);
+        checked.map_err(|error| SourceError(error.to_string()))?;
         match canonical_json(&statement) {
             Ok(canonical) if canonical == text => Ok(statement),
             _ => Err(refuse("not in canonical form")),
@@ -280,6 +292,10 @@ impl SignedSource {
         let statement = self.verify(key).map_err(|SourceError(problem)| refuse(&problem))?;
         if statement.job != job.hash().to_string() {
             return Err(refuse("signed for another job"));
+        }
+        let is_extended = !(statement.extensions.is_empty() && statement.critical.is_empty());
+        if is_extended && !job.version().has_extensions() {
+            return Err(refuse("has extensions, which the job's manifest version does not allow"));
         }
         if statement.dataset != job.spec().dataset {
             return Err(refuse("names a dataset other than the job's"));
@@ -341,6 +357,8 @@ mod tests {
             approval: ApprovalKind::Study,
             study: Some("77".repeat(32)),
             until: Some("2027-03-01T00:00:00Z".into()),
+            extensions: Default::default(),
+            critical: Vec::new(),
         }
     }
 

@@ -12,6 +12,14 @@ pub(crate) fn array<const N: usize>(
     bytes.try_into().map_err(|_| WireError::Length { field, found, min: N, max: N })
 }
 
+/// Validates an optional field of exactly `N` bytes. An empty field counts as absent.
+pub(crate) fn optional_array<const N: usize>(
+    field: &'static str,
+    bytes: &[u8],
+) -> Result<Option<[u8; N]>, WireError> {
+    if bytes.is_empty() { Ok(None) } else { array(field, bytes).map(Some) }
+}
+
 /// Returns `value` if its length, `found`, is between `min` and `max`.
 pub(crate) fn bounded<T>(
     field: &'static str,

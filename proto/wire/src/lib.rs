@@ -8,6 +8,7 @@
 
 #![warn(clippy::indexing_slicing)]
 
+mod capabilities;
 pub mod control;
 mod convert;
 pub mod delivery;
@@ -25,6 +26,7 @@ pub mod summary;
 pub mod text;
 mod zero_copy;
 
+pub use capabilities::{Capabilities, Capability};
 pub use error::WireError;
 pub use members::{Member, Role};
 pub use names::{AgencyName, DatasetName, PersonName};

@@ -64,7 +64,11 @@ fn invalid_hello_fields_are_named() {
     assert_eq!(rejected_node_field("hello", repeated), "hello.datasets");
     let too_many = with!(N::Hello, |m| {
         m.datasets = (0..=MAX_DATASETS)
-            .map(|i| v1::Dataset { name: format!("d{i}"), declared_records: 1, card: Vec::new() })
+            .map(|i| v1::Dataset {
+                name: format!("d{i}"),
+                declared_records: 1,
+                ..Default::default()
+            })
             .collect();
     });
     assert_eq!(rejected_node_field("hello", too_many), "hello.datasets");

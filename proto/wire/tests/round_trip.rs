@@ -65,6 +65,7 @@ fn hello() -> impl Strategy<Value = Hello> {
                     name: DatasetName::new(name).unwrap(),
                     declared_records,
                     card: (declared_records % 2 == 0).then_some([5; 32]),
+                    extended_card: None,
                 })
                 .collect(),
             resume: resume.map(|(job, next_round, epoch, upload)| Resume {
@@ -75,6 +76,7 @@ fn hello() -> impl Strategy<Value = Hello> {
                 used: UsedNumbers::default(),
                 identifier: None,
             }),
+            capabilities: Default::default(),
         },
     )
 }
@@ -131,7 +133,7 @@ fn from_node() -> impl Strategy<Value = FromNode> {
         (dataset_name(), some_bytes(), vec(any::<u8>(), 64)).prop_map(
             |(dataset, card, signature)| {
                 let signature = signature.try_into().unwrap();
-                FromNode::Card(Card { dataset, card, signature })
+                FromNode::Card(Card { dataset, card, signature, plain_signature: None })
             }
         ),
         (any::<[u8; 32]>(), one_of(StudyAnswer::ALL), 1..=u64::MAX).prop_map(
@@ -187,6 +189,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
             protocol_version,
             software_version,
             unix_seconds: time,
+            capabilities: Default::default(),
         },
     );
     let refused =
@@ -449,7 +452,11 @@ fn catalogue_messages_round_trip_and_invalid_ones_are_rejected() {
     for (words, dataset) in
         [("", "nih"), ("", "nih/a/b"), ("x", "nih/a"), ("a\nb", ""), (long.as_str(), "")]
     {
-        let invalid = v1::CatalogueRequest { words: words.into(), dataset: dataset.into() };
+        let invalid = v1::CatalogueRequest {
+            words: words.into(),
+            dataset: dataset.into(),
+            ..Default::default()
+        };
         assert!(control::CatalogueSearch::try_from(invalid).is_err(), "{words} {dataset}");
     }
     let entry = control::CatalogueEntry {

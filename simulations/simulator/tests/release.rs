@@ -188,6 +188,8 @@ fn source(job: &Job, agency: &str, key: &Identity) -> SignedSource {
         approval: ApprovalKind::Policy,
         study: None,
         until: None,
+        extensions: Default::default(),
+        critical: Vec::new(),
     };
     let (statement, signature) = statement.sign(key).unwrap();
     SignedSource { statement, signature: hex::encode(signature), card: Some(card), from_round: 0 }

@@ -4,7 +4,7 @@ use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_wire::limits::{MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS};
 use tributary_wire::names::DatasetName;
 use tributary_wire::session::{Dataset, FromNode, Hello, Resume, UsedNumbers};
-use tributary_wire::{PROTOCOL_VERSION, Text};
+use tributary_wire::{Capabilities, PROTOCOL_VERSION, Text};
 
 use super::{ActiveJob, Engine};
 use crate::budget_ledger::BudgetLedger;
@@ -45,9 +45,10 @@ impl Engine {
         self.published = Default::default();
         let datasets = self.setup.datasets.iter().filter_map(|(name, source)| {
             self.check_withdrawn(name).ok()?;
-            let (card, declared_records) = (self.card_hash(name), source.declared_records);
+            let (card, declared_records) = (self.card_hash(name, false), source.declared_records);
+            let extended_card = self.card_hash(name, true).filter(|hash| Some(*hash) != card);
             let name = DatasetName::new(name.as_str()).ok()?;
-            Some(Dataset { name, declared_records, card })
+            Some(Dataset { name, declared_records, card, extended_card })
         });
         // The field `resume` reports the most recently active job, and `other_jobs` the remaining training jobs.
         let first = self.jobs.first();
@@ -61,6 +62,7 @@ impl Engine {
             resume: first.map(resume_point),
             manifest_version: MANIFEST_VERSION,
             min_manifest_version: self.min_manifest_version(),
+            capabilities: Capabilities::own(),
             process: self.process_id,
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
             // The daemon's session code sets this field, because it manages the salt with which the budget ledger's

@@ -40,11 +40,11 @@ use tributary_job::spec::DataSpec;
 use tributary_job::{Job, Manifest};
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, ServerMessage, Upload, VerifyingKey};
-use tributary_wire::Text;
 use tributary_wire::reasons::released;
 use tributary_wire::session::{
     self, FromNode, JobReply, Report, ReportCode, Secagg, ToNode, Withdrawal,
 };
+use tributary_wire::{Capabilities, Text};
 
 use crate::audit::Event;
 use crate::budget_ledger::{BudgetError, BudgetLedger};
@@ -166,6 +166,8 @@ pub struct Engine {
     cards: BTreeMap<String, String>,
     /// The same cards in parsed form, because a job's permission is checked against its card at most protocol steps.
     parsed_cards: BTreeMap<String, CardLookup>,
+    /// The capabilities that the aggregator announced in its latest session.
+    aggregator: Capabilities,
     recent_samplers: job::samplers::RecentSamplers,
     sample_seeds: job::sample_seeds::SampleSeeds,
     /// Datasets that no new job may use. Their sources remain available while a running job needs them.
@@ -441,6 +443,7 @@ impl Engine {
             process_id: None,
             cards: BTreeMap::new(),
             parsed_cards: BTreeMap::new(),
+            aggregator: Capabilities::default(),
             recent_samplers: Default::default(),
             sample_seeds: Default::default(),
             retired: BTreeSet::new(),
@@ -588,10 +591,13 @@ impl Engine {
     pub fn handle(&mut self, now: &Now, frame: ToNode) -> Vec<Output> {
         let mut out = Vec::new();
         match frame {
-            ToNode::Welcome(welcome) => out.push(Output::Note(format!(
-                "session with the aggregator is open (aggregator version {})",
-                welcome.software_version
-            ))),
+            ToNode::Welcome(welcome) => {
+                self.aggregator = welcome.capabilities;
+                out.push(Output::Note(format!(
+                    "session with the aggregator is open (aggregator version {})",
+                    welcome.software_version
+                )));
+            }
             ToNode::Refused(refused) => out.push(Output::Note(format!(
                 "the aggregator ended the session: {}: {}",
                 refused.code, refused.text

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
-use tributary_control_plane::api::study_fields;
+use tributary_control_plane::api::released_peers::request_studies;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
@@ -116,7 +116,7 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn studies(&mut self) -> anyhow::Result<Vec<StudyStatus>> {
-        let request = study_fields::request(v1::ListStudiesRequest::default());
+        let request = request_studies(Vec::new());
         let stream = self.client.list_studies(request).await;
         let reports =
             collect_stream(stream.map_err(explain_unsupported(STUDIES_UNSUPPORTED))?.into_inner())
@@ -139,10 +139,10 @@ impl Client {
     /// # Errors
     /// If the call fails.
     pub async fn study_spending(&mut self, hash: &str) -> anyhow::Result<Option<Spending>> {
-        let request = v1::ListStudiesRequest { spending_of: hex::decode(hash)? };
+        let request = request_studies(hex::decode(hash)?);
         let stream = self
             .client
-            .list_studies(study_fields::request(request))
+            .list_studies(request)
             .await
             .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
         let reports = collect_stream(stream.into_inner()).await?;

@@ -93,9 +93,8 @@ impl Codebooks {
         })?;
         let dataset = DatasetName::new(dataset).with_context(in_file)?.to_string();
         let shared = SharedCodebook::from_toml(&tributary_files::read_text(file)?);
-        let text = shared.and_then(|shared| shared.to_toml()).with_context(in_file)?;
-        // Nodes limit the size of the rewritten text, which may be longer than the file.
-        SharedCodebook::from_toml(&text).with_context(in_file)?;
+        let shared = shared.with_context(in_file)?;
+        let text = shared.to_published().and_then(|_| shared.to_toml()).with_context(in_file)?;
         self.texts.insert(dataset.clone(), text);
         ensure!(
             self.texts.len() <= MAX_CODEBOOKS,
@@ -103,6 +102,18 @@ impl Codebooks {
              removes one"
         );
         Ok(dataset)
+    }
+
+    /// Returns each dataset's codebook in the form that invitations carry.
+    pub(super) fn to_published(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        let publish = |(dataset, text): (&String, &String)| {
+            let text = SharedCodebook::from_toml(text).and_then(|shared| shared.to_published());
+            Ok((
+                dataset.clone(),
+                text.with_context(|| format!("{}: {dataset}", self.file.display()))?,
+            ))
+        };
+        self.texts.iter().map(publish).collect()
     }
 
     pub(super) fn save(&self) -> anyhow::Result<()> {

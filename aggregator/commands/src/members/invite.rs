@@ -95,7 +95,7 @@ impl Invite {
             }
             let (command, codebooks) = match member {
                 Member::Agency(_) => {
-                    ("tributary node setup THIS-FILE --data-dir DIR", codebooks.texts.clone())
+                    ("tributary node setup THIS-FILE --data-dir DIR", codebooks.to_published()?)
                 }
                 Member::Person(..) => {
                     ("tributary connect --invitation THIS-FILE --identity DIR", BTreeMap::new())

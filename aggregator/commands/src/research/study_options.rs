@@ -92,6 +92,8 @@ impl StudyOptions {
                 project: None,
                 charter: false,
                 asked: StudyRequester::default(),
+                extensions: Default::default(),
+                critical: Vec::new(),
             };
             let checked = Study::from_toml(&toml::to_string(&study)?, requester.clone());
             studies.push(checked.map_err(|error| anyhow!("{error}"))?);

@@ -15,17 +15,17 @@ use tributary_secagg::Identity;
 use tributary_store::Store;
 use tributary_transport::v1::control_server::Control;
 use tributary_transport::{Member, Role};
-use tributary_wire::Text;
 use tributary_wire::control::{
     AccessRequested, ArrangeJob, CloseStudy, IssueToken, IssuedToken, JobName, ProjectChange,
     ProjectChanged, RequestAccess, Revoke, SubmissionReply, SubmitJob, WaiveModel,
 };
 use tributary_wire::limits::MAX_NOTES;
 use tributary_wire::v1;
+use tributary_wire::{Capabilities, Capability, Text};
 use zeroize::Zeroizing;
 
 use crate::api::caller::Caller;
-use crate::api::long_poll;
+use crate::api::{long_poll, released_peers};
 use crate::audit::{Actor, AuditEvent};
 use crate::data_dir::{DataDir, running};
 use crate::error::OperationError;
@@ -342,8 +342,16 @@ impl Control for ControlService {
         &self,
         request: Request<v1::CatalogueRequest>,
     ) -> Reply<Self::SearchCatalogueStream> {
+        let client = Capabilities::from_names(&request.get_ref().capabilities);
         let (caller, search) = parse_request(request)?;
-        let found = catalogue::find(&self.view(&caller), &search).await?;
+        let mut found = catalogue::find(&self.view(&caller), &search).await?;
+        if !client.has(Capability::Extensions) {
+            for entry in found.iter_mut().filter(|entry| entry.card.is_some()) {
+                released_peers::remove_extensions(&self.store, &mut entry.report)
+                    .await
+                    .map_err(OperationError::from)?;
+            }
+        }
         Ok(stream_items(found.into_iter().map(|entry| entry.report.into()).collect()))
     }
 
@@ -375,11 +383,11 @@ impl Control for ControlService {
         request: Request<v1::ListStudiesRequest>,
     ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::from_request(&request)?);
-        let is_readable = super::study_fields::readable_by(&request);
+        let client = released_peers::read_capabilities(&request);
         let (spending_study_hash, mut items) =
             (hex::encode(request.into_inner().spending_of), Vec::new());
         let all = studies::all(&view).await?;
-        for status in all.into_iter().filter(|status| is_readable(&status.study)) {
+        for status in all.into_iter().filter(|status| studies::can_read(&client, &status.study)) {
             let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
             if status.hash == spending_study_hash {
                 let spending = Spending::for_study(&view, &spending_study_hash).await;

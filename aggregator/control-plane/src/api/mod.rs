@@ -4,4 +4,4 @@ pub mod caller;
 pub mod control;
 pub mod local;
 pub mod long_poll;
-pub mod study_fields;
+pub mod released_peers;

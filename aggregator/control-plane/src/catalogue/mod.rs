@@ -119,7 +119,7 @@ async fn entry_builder(
             signing_key: offered.signing_key,
             card: offered.card.map(|card| (card.text.into_bytes(), card.signature)),
             away: !connected.contains(&offered.agency),
-            manifest_version: version.max(1),
+            manifest_version: version.clamp(1, MANIFEST_VERSION),
             untrusted: untrusted.into_iter().filter_map(|name| name.parse().ok()).collect(),
         }))
     })

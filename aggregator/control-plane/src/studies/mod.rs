@@ -23,9 +23,9 @@ use tributary_settings::nearest::nearest;
 use tributary_store::{Store, StoreError, StoredStudy};
 use tributary_transport::{Member, Role};
 use tributary_value::calendar::format_utc_date;
-use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 use tributary_wire::limits::MAX_STUDY_BYTES;
+use tributary_wire::{Capabilities, Capability, Text};
 
 use self::project_agencies::ProjectAgencies;
 use crate::audit::{Actor, AuditEvent};
@@ -42,6 +42,20 @@ pub use status::{OUTDATED, SHORT_HASH_DIGITS};
 
 /// Minimum length of a study's hash prefix.
 const MIN_HASH_DIGITS: usize = 4;
+
+/// Whether a node or client can read a study. A study has only one form, because its hash identifies it. A critical
+/// extension needs the capability of the same name.
+pub fn can_read(peer: &Capabilities, study: &Study) -> bool {
+    let needs = [
+        (Capability::Studies, true),
+        (Capability::StudyColumns, !study.columns.is_empty()),
+        (Capability::Projects, study.project.is_some()),
+        (Capability::StudyBases, !study.bases.is_empty()),
+        (Capability::Extensions, !study.extensions.is_empty()),
+    ];
+    needs.into_iter().all(|(capability, is_needed)| !is_needed || peer.has(capability))
+        && study.critical.iter().all(|name| peer.names().contains(name))
+}
 
 /// Half a year, in seconds.
 const HALF_A_YEAR: i64 = 182 * 24 * 3600;

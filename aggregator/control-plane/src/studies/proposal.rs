@@ -81,6 +81,8 @@ fn placeholder_study(research: &str) -> Study {
         bases: Vec::new(),
         charter: false,
         asked: StudyRequester { by: String::new(), on: today },
+        extensions: Default::default(),
+        critical: Vec::new(),
     }
 }
 

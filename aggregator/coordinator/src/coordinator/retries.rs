@@ -5,7 +5,7 @@
 //! growing intervals. Nodes enforce the limit on charged attempts themselves.
 
 use tributary_job::spec::MAX_ATTEMPTS;
-use tributary_job::{AttemptKind, OperationPlan, Version};
+use tributary_job::{AttemptKind, OperationPlan};
 use tributary_secagg::{Abort, NodeIndex};
 use tributary_wire::session::ReportCode;
 
@@ -44,10 +44,10 @@ pub(super) struct Retries {
 }
 
 impl Coordinator {
-    /// Records the newest manifest version that a connecting node supports.
-    pub fn set_node_version(&mut self, node: NodeIndex, manifest_version: u32) {
+    /// Records whether a connecting node has the capability `recovery`.
+    pub fn set_can_recover(&mut self, node: NodeIndex, can_recover: bool) {
         if let Some(member) = self.members.get_mut(usize::from(node.0)) {
-            member.is_older_release = Version::shared_with(manifest_version).predates_release_0_6();
+            member.is_older_release = !can_recover;
         }
     }
 

@@ -36,7 +36,8 @@ pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])
     let hash = card_digest(&text).0;
     let offer = Offer { dataset: "flights".into(), records: 300, card: Some(hash) };
     store.put_offers(agency, &[offer]).await.unwrap();
-    let card = SignedCard { text: String::from_utf8(text).unwrap(), signature };
+    let card =
+        SignedCard { text: String::from_utf8(text).unwrap(), signature, plain_signature: None };
     assert!(store.put_card(agency, "flights", &hash, &card).await.unwrap());
 }
 

@@ -228,7 +228,10 @@ async fn call(
         "ListStudies" => {
             streaming!(
                 list_studies,
-                v1::ListStudiesRequest { spending_of: hex::decode(study).unwrap() }
+                v1::ListStudiesRequest {
+                    spending_of: hex::decode(study).unwrap(),
+                    ..Default::default()
+                }
             )
         }
         "CloseStudy" => {

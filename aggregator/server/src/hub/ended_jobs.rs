@@ -182,6 +182,7 @@ mod tests {
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 ledger: None,
+                capabilities: Default::default(),
             };
             let (frames, mut sent) = mpsc::channel(9);
             hub.notify_ended_waiting_jobs(&hello, &frames).await.unwrap();

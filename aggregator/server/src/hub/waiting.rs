@@ -135,7 +135,12 @@ mod tests {
         let hello = Hello {
             protocol_version: tributary_wire::PROTOCOL_VERSION,
             software_version: Text::clipped("test"),
-            datasets: vec![Dataset { name, declared_records: 300, card: None }],
+            datasets: vec![Dataset {
+                name,
+                declared_records: 300,
+                card: None,
+                extended_card: None,
+            }],
             resume: None,
             manifest_version: tributary_job::manifest::MANIFEST_VERSION,
             min_manifest_version: 0,
@@ -145,6 +150,7 @@ mod tests {
             other_jobs: Vec::new(),
             withdrawals: Vec::new(),
             ledger: None,
+            capabilities: Default::default(),
         };
         Session { id: 1, hello, frames: mpsc::channel(1).0, _close_guard: oneshot::channel().0 }
     }

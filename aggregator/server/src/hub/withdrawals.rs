@@ -141,6 +141,7 @@ mod tests {
             other_jobs: Vec::new(),
             withdrawals,
             ledger: None,
+            capabilities: Default::default(),
         }
     }
 

@@ -209,7 +209,8 @@ impl Runner {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
         };
-        self.coordinator.set_node_version(node, link.hello.manifest_version);
+        self.coordinator
+            .set_can_recover(node, link.hello.supports(tributary_wire::Capability::Recovery));
         let resume = if self.is_query() {
             self.bridge.resume_query(&link.hello, self.coordinator.epoch())
         } else {

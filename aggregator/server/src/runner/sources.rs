@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
 use tributary_control_plane::models::lineage::sources::{find_card, parse_statement};
-use tributary_job::catalogue::card_digest;
+use tributary_job::catalogue::find_card_form;
 use tributary_job::source::{SignedSource, SourceStatement};
 use tributary_job::{Version, canonical_json};
 use tributary_store::{Store, StoredSource};
@@ -76,14 +76,15 @@ impl Sources {
     /// Queues a statement for storage again, now with the dataset card that it references. The card is stored with the
     /// statement because the catalogue keeps only an agency's newest version of the card.
     pub(super) fn add_card(&mut self, agency: &str, card: &str) {
-        let hash = card_digest(card.as_bytes()).to_string();
-        let latest = self.latest.as_mut().and_then(|latest| latest.get_mut(agency));
-        let Some(latest) = latest.filter(|latest| latest.awaited_card.as_ref() == Some(&hash))
+        let Some(latest) = self.latest.as_mut().and_then(|latest| latest.get_mut(agency)) else {
+            return;
+        };
+        let Some(card) = latest.awaited_card.as_ref().and_then(|hash| find_card_form(card, hash))
         else {
             return;
         };
         latest.awaited_card = None;
-        let source = SignedSource { card: Some(card.to_owned()), ..latest.source.clone() };
+        let source = SignedSource { card: Some(card), ..latest.source.clone() };
         self.pending.extend(source_row(agency, &source).ok());
     }
 }

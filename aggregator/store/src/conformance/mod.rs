@@ -319,7 +319,11 @@ async fn catalogue_lists_the_datasets_last_advertised(store: &Store) {
         records,
         card: card.map(|byte| [byte; 32]),
     };
-    let card = |text: &str| SignedCard { text: text.to_owned(), signature: [5; 64] };
+    let card = |text: &str| SignedCard {
+        text: text.to_owned(),
+        signature: [5; 64],
+        plain_signature: None,
+    };
     let card_text = async |dataset: &str| {
         let card = store.card("nih", dataset).await.unwrap();
         card.map(|card| card.text)

@@ -44,6 +44,7 @@ pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (220, "agency limits", include_str!("../../migrations/0220_agency_limits.sql")),
     (221, "notifications", include_str!("../../migrations/0221_notifications.sql")),
     (240, "person details", include_str!("../../migrations/0240_person_details.sql")),
+    (260, "plain card", include_str!("../../migrations/0260_plain_card.sql")),
 ];
 
 pub(crate) fn sqlite_migrator() -> Migrator {

@@ -10,6 +10,7 @@ use tributary_value::calendar::Moment;
 
 use super::codebook::collect_column_mistakes;
 use super::{CardError, Codebook, ColumnCard, Terms};
+use crate::extensions::{Extensions, extension_fields, plain_form};
 use crate::serde_defaults::is_default;
 use crate::spec::{ErrorCollector, check_line, check_name};
 use tributary_settings::SettingsError;
@@ -72,6 +73,14 @@ pub struct DatasetCard {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub facts: RegistrationFacts,
+    /// Further fields, which a reader preserves even if it does not know them.
+    #[serde(default, skip_serializing_if = "Extensions::is_empty")]
+    #[schemars(skip)]
+    pub extensions: Extensions,
+    /// The extensions that a reader must know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub critical: Vec<String>,
 }
 
 /// The contact for questions about a dataset.
@@ -102,24 +111,27 @@ pub struct RegistrationFacts {
     pub date: String,
 }
 
+extension_fields!(DatasetCard {});
+
 impl DatasetCard {
     /// Parses and validates a card file, and adds the registration details.
     ///
     /// # Errors
     /// All mistakes in the file, with a suggestion for each unknown key.
     pub fn from_toml(text: &str, facts: RegistrationFacts) -> Result<Self, CardError> {
-        let (card, mut collected_mistakes) = match tributary_settings::via_json::parse::<Self>(text)
-        {
-            Ok(card) => (Some(card), ErrorCollector::default()),
-            Err(SettingsError { mistakes, repaired: mut table }) => {
-                fill_missing_fields(&mut table);
-                (
-                    tributary_settings::via_json::from_table::<Self>(&table).ok(),
-                    ErrorCollector::new(mistakes),
-                )
-            }
-        };
-        if let Some(card) = &card {
+        let (mut card, mut collected_mistakes) =
+            match tributary_settings::via_json::parse::<Self>(text) {
+                Ok(card) => (Some(card), ErrorCollector::default()),
+                Err(SettingsError { mistakes, repaired: mut table }) => {
+                    fill_missing_fields(&mut table);
+                    (
+                        tributary_settings::via_json::from_table::<Self>(&table).ok(),
+                        ErrorCollector::new(mistakes),
+                    )
+                }
+            };
+        if let Some(card) = &mut card {
+            card.unfold_extensions().map_err(CardError::in_extensions("card"))?;
             card.collect_mistakes(&mut collected_mistakes);
             let problem = "is set automatically: remove it from the file";
             collected_mistakes.require(is_default(&card.facts), "facts", problem);
@@ -158,6 +170,7 @@ impl DatasetCard {
     /// If it exceeds [`MAX_CARD_BYTES`].
     pub fn to_canonical(&self) -> Result<String, CardError> {
         let mut published = self.clone();
+        published.fold_extensions().map_err(CardError::in_extensions("card"))?;
         published.columns.values_mut().for_each(ColumnCard::fold_array);
         let text = canonical_json(&published);
         let text = text.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
@@ -177,6 +190,7 @@ impl DatasetCard {
         let card = serde_json::from_str::<Self>(text);
         let mut card =
             card.map_err(|error| CardError::new("card", "the card", error.to_string()))?;
+        card.unfold_extensions().map_err(CardError::in_extensions("card"))?;
         card.columns.values_mut().for_each(ColumnCard::unfold_array);
         if card.to_canonical()? != text {
             return Err(CardError::new("card", "the card", "not in canonical form"));
@@ -259,6 +273,13 @@ impl RegistrationFacts {
 /// it connects.
 pub fn card_digest(canonical: &[u8]) -> Digest {
     tributary_secagg::hash("tributary/card/v1", &[canonical])
+}
+
+/// Returns a card's canonical JSON or its plain form, whichever has this hexadecimal hash.
+#[must_use]
+pub fn find_card_form(canonical: &str, hash: &str) -> Option<String> {
+    let forms = [canonical.into(), plain_form(canonical)];
+    forms.into_iter().find(|form| card_digest(form.as_bytes()).to_string() == hash).map(Into::into)
 }
 
 /// Checks that a text is a non-empty printable line within the length limit.

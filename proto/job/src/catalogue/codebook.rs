@@ -12,7 +12,7 @@ use tributary_value::matching::fold;
 
 use super::card::check_required_line;
 use super::column::MAX_NAME_CHARS;
-use super::{CardError, ColumnCard, MAX_COLUMNS};
+use super::{CardError, ColumnCard, MAX_COLUMNS, SharedCodebook};
 use crate::spec::ErrorCollector;
 
 /// The end of the name of a card file that lies beside its table, as in `visits.card.toml`.
@@ -58,39 +58,14 @@ impl Codebook {
     /// # Errors
     /// All mistakes in the file, with a suggestion for each unknown key.
     pub fn from_toml(text: &str) -> Result<Self, CardError> {
-        let table = text.strip_prefix('\u{feff}').unwrap_or(text).parse::<toml::Table>();
-        let mut table =
-            table.map_err(|error| CardError::new("card", "the file", error.to_string()))?;
+        Ok(SharedCodebook::parse_columns(text)?.codebook)
+    }
+
+    /// Reads a card file's column descriptions without validating them.
+    pub(super) fn from_table(mut table: toml::Table) -> Result<Self, CardError> {
         table.retain(|key, _| !OTHER_CARD_KEYS.contains(&key));
-        let codebook = tributary_settings::via_json::parse::<Self>(&table.to_string())
-            .map_err(|error| CardError::from_card_mistakes(error.mistakes))?;
-        codebook.with_hidden_key()
-    }
-
-    /// Returns the column that gives a record its identity: the person if there is one, and otherwise the key.
-    #[must_use]
-    pub fn identifier(&self) -> Option<&str> {
-        self.person.as_deref().or(self.key.as_deref())
-    }
-
-    /// Lists the key as a hidden column, so that mappings carry it and no query or drafted job reads its values.
-    ///
-    /// # Errors
-    /// If the codebook describes the key's values, or has another mistake.
-    pub fn with_hidden_key(mut self) -> Result<Self, CardError> {
-        if let Some(key) = self.key.as_deref().filter(|_| self.key != self.person) {
-            let name = self.column(key).map_or(key, |(listed, _)| listed).to_owned();
-            let column = self.columns.entry(name).or_default();
-            if column.has_type() && !column.hidden {
-                let problem = format!(
-                    "{key:?} identifies records, so its values cannot be described: give that column only `hidden = true`"
-                );
-                return Err(CardError::new("card", "key", problem));
-            }
-            column.hidden = true;
-        }
-        self.check()?;
-        Ok(self)
+        tributary_settings::via_json::parse::<Self>(&table.to_string())
+            .map_err(|error| CardError::from_card_mistakes(error.mistakes))
     }
 
     /// Serialises the codebook as an editable file.

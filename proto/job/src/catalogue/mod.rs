@@ -21,10 +21,13 @@ mod terms;
 mod tests;
 mod wide_column;
 
+use crate::extensions::ExtensionError;
 use crate::spec::ErrorCollector;
 use tributary_settings::{SettingError, format_mistakes};
 
-pub use card::{Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest};
+pub use card::{
+    Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest, find_card_form,
+};
 pub use codebook::{CARD_FILE_SUFFIX, Codebook, FROM_RECORDS_KEY, card_path};
 pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, NumberCard};
 pub use column_access::UnpublishedColumns;
@@ -53,6 +56,11 @@ impl CardError {
             what,
             vec![SettingError { field: field.to_owned(), problem: problem.into() }],
         )
+    }
+
+    /// Returns the conversion of an error in a document's extensions.
+    fn in_extensions(what: &'static str) -> impl Fn(ExtensionError) -> Self {
+        move |error| Self::new(what, "extensions", error.to_string())
     }
 
     /// Creates a dataset card error from at least one mistake.

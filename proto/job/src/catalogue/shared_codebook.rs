@@ -9,7 +9,12 @@ use tributary_value::terminal::printable;
 
 use super::card::{MAX_DESCRIPTION_CHARS, MAX_TITLE_CHARS};
 use super::{CARD_FILE_SUFFIX, CardError, Codebook, FROM_RECORDS_KEY, MAX_CARD_BYTES};
+use crate::extensions::{Extensions, extension_fields};
 use crate::spec::{ErrorCollector, check_line};
+
+/// Makes a comment of a published codebook's first line, which has its extensions. The writer of an invitation cannot ask
+/// for its reader's capabilities, and releases up to 0.6.0 refuse unknown keys.
+const EXTENSIONS_MARK: &str = "#tributary ";
 
 /// A published codebook. All of its texts are printable lines.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -20,7 +25,13 @@ pub struct SharedCodebook {
     pub description: String,
     /// The descriptions of the columns.
     pub codebook: Codebook,
+    /// Further fields, which a reader preserves even if it does not know them.
+    pub extensions: Extensions,
+    /// The extensions that a reader must know.
+    pub critical: Vec<String>,
 }
+
+extension_fields!(SharedCodebook {});
 
 impl SharedCodebook {
     /// Parses and validates a codebook. Of a whole dataset card, it takes the title, the description and the columns.
@@ -48,7 +59,31 @@ impl SharedCodebook {
             .into_iter()
             .filter(|(_, text)| !text.is_empty())
             .map(|(key, text)| format!("{key} = {}\n", toml::Value::from(text.as_str())));
-        Ok(format!("{}{}", lines.collect::<String>(), self.codebook.to_toml()?))
+        let mut text = String::new();
+        if !self.extensions.is_empty() {
+            let value = toml::Value::try_from(&self.extensions)
+                .map_err(|error| CardError::new("codebook", "extensions", error.to_string()))?;
+            text += &format!("extensions = {value}\n");
+        }
+        if !self.critical.is_empty() {
+            text += &format!("critical = {}\n", toml::Value::from(self.critical.clone()));
+        }
+        text.extend(lines);
+        Ok(text + &self.codebook.to_toml()?)
+    }
+
+    /// Serialises the codebook for an invitation. Older software reads it too, unless an extension is critical.
+    ///
+    /// # Errors
+    /// If it cannot be expressed in TOML, or a node could not read the result.
+    pub fn to_published(&self) -> Result<String, CardError> {
+        let mut published = self.clone();
+        published.fold_extensions().map_err(CardError::in_extensions("codebook"))?;
+        let mark = if published.extensions.is_empty() { "" } else { EXTENSIONS_MARK };
+        let text = format!("{mark}{}", published.to_toml()?);
+        // Nodes limit the size of this text, which may be longer than the file.
+        Self::from_toml(&text)?;
+        Ok(text)
     }
 
     /// Returns the dataset that a codebook's file name states, such as `visits` for `visits.card.toml`.
@@ -57,13 +92,36 @@ impl SharedCodebook {
         path.file_name()?.to_str()?.strip_suffix(CARD_FILE_SUFFIX)
     }
 
+    /// Reads everything but the title and the description.
+    pub(super) fn parse_columns(text: &str) -> Result<Self, CardError> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let unmarked =
+            text.strip_prefix(EXTENSIONS_MARK).filter(|rest| rest.starts_with("extensions = "));
+        let in_field = |field: &'static str| {
+            move |error: toml::de::Error| CardError::new("card", field, error.to_string())
+        };
+        let mut table: toml::Table =
+            unmarked.unwrap_or(text).parse().map_err(in_field("the file"))?;
+        let mut shared = Self::default();
+        if let Some(value) = table.remove("extensions") {
+            shared.extensions = value.try_into().map_err(in_field("extensions"))?;
+        }
+        if let Some(value) = table.remove("critical") {
+            shared.critical = value.try_into().map_err(in_field("critical"))?;
+        }
+        shared.codebook = Codebook::from_table(table)?;
+        shared.unfold_extensions().map_err(CardError::in_extensions("card"))?;
+        shared.codebook.check()?;
+        Ok(shared)
+    }
+
     fn parse(text: &str) -> Result<Self, CardError> {
         if text.len() > MAX_CARD_BYTES {
             let problem =
                 format!("has {} bytes, but at most {MAX_CARD_BYTES} are allowed", text.len());
             return Err(CardError::new("codebook", "the file", problem));
         }
-        let codebook = Codebook::from_toml(text)?;
+        let shared = Self::parse_columns(text)?;
         let table: toml::Table = text.trim_start_matches('\u{feff}').parse().unwrap_or_default();
         let mut mistakes = ErrorCollector::default();
         mistakes.require(
@@ -80,9 +138,9 @@ impl SharedCodebook {
         };
         let title = read_line("title", MAX_TITLE_CHARS);
         let description = read_line("description", MAX_DESCRIPTION_CHARS);
-        mistakes.require(!codebook.columns.is_empty(), "columns", "must describe a column");
+        mistakes.require(!shared.codebook.columns.is_empty(), "columns", "must describe a column");
         CardError::ensure_none("codebook", mistakes)?;
-        Ok(Self { title, description, codebook })
+        Ok(Self { title, description, ..shared })
     }
 }
 

@@ -16,10 +16,14 @@ use super::CardError;
 use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_iso_date};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
+use crate::extensions::Extensions;
 use crate::family::{Encoder, Graph};
 use crate::serde_defaults::is_default;
 use crate::spec::{ErrorCollector, ModelSpec, check_line, check_name};
 use tributary_settings::SettingsError;
+
+/// The extensions of studies that this software knows.
+const KNOWN_EXTENSIONS: &[&str] = &[];
 
 /// Maximum number of agencies in a study.
 const MAX_AGENCIES: usize = 1000;
@@ -85,6 +89,14 @@ pub struct Study {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(skip)]
     pub asked: StudyRequester,
+    /// Further fields, which a reader preserves even if it does not know them.
+    #[serde(default, skip_serializing_if = "Extensions::is_empty")]
+    #[schemars(skip)]
+    pub extensions: Extensions,
+    /// The extensions that a reader must know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub critical: Vec<String>,
 }
 
 /// The requester and submission date of a study.
@@ -202,6 +214,9 @@ impl Study {
     }
 
     fn collect_mistakes(&self, mistakes: &mut ErrorCollector) {
+        if let Err(error) = self.extensions.check(&self.critical, KNOWN_EXTENSIONS) {
+            mistakes.require(false, "extensions", &error.to_string());
+        }
         check_required_line(mistakes, "title", &self.title, MAX_TITLE_CHARS);
         check_required_line(mistakes, "purpose", &self.purpose, MAX_DESCRIPTION_CHARS);
         mistakes.check(check_name("dataset", &self.dataset));

@@ -38,8 +38,8 @@ impl ArrayCard {
         FeatureSpec::Array { column: column.to_owned(), shape, min, max }
     }
 
-    /// Appends this description to a column's `about`. Cards are published in that form, because releases before 0.6.0
-    /// reject a whole card that has an unknown key.
+    /// Appends this description to a column's `about`. Release 0.6.0 signed and stored cards in that form, so it is
+    /// frozen. Newer fields are [extensions](crate::extensions).
     pub(super) fn append_to(&self, about: &str) -> String {
         let (Self { shape, min, max }, space) = (self, if about.is_empty() { "" } else { " " });
         format!("{about}{space}{ARRAY_MARK}{shape:?} from {min:?} to {max:?}]")

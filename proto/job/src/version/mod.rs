@@ -78,15 +78,8 @@ impl Version {
     /// [`Self::has_tight_query_sensitivity`].
     pub const WITH_DATES: Self = Self(10);
 
-    /// The first version whose software can read a study that lists its columns. Jobs under such a study need no later
-    /// version than other jobs.
-    pub const WITH_STUDY_COLUMNS: Self = Self(10);
-
     /// The version for jobs with a target epsilon; see [`Self::accountant`].
     pub const WITH_LOSS_ACCOUNTANT: Self = Self(11);
-
-    /// The first version whose software can read a study that belongs to a project.
-    pub const WITH_PROJECTS: Self = Self(12);
 
     /// The first version whose queries have a row account.
     pub const WITH_ROW_ACCOUNTS: Self = Self(14);

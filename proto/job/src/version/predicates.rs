@@ -36,6 +36,12 @@ impl Version {
         self < Self::THIRTEEN
     }
 
+    /// Whether all software that can verify the job reads extensions, so that its source statements and cards may have them.
+    #[must_use]
+    pub fn has_extensions(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether a job can hold records out by a secret of each node (`data.secret_split`).
     #[must_use]
     pub fn supports_secret_split(self) -> bool {

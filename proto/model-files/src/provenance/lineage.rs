@@ -304,11 +304,14 @@ struct VerifiedSource {
 impl VerifiedSource {
     fn verify(source: &SignedSource, job: &Job) -> Result<Self, ProvenanceError> {
         let statement = source.verify_in(job)?;
+        let invalid =
+            |problem: String| ProvenanceError::Card { agency: statement.agency.clone(), problem };
         let card = source.card.as_deref().map(DatasetCard::from_canonical).transpose();
-        let card = card.map_err(|problem| ProvenanceError::Card {
-            agency: statement.agency.clone(),
-            problem: problem.to_string(),
-        })?;
+        let mut card = card.map_err(|problem| invalid(problem.to_string()))?;
+        if let Some(card) = &mut card {
+            // A lineage must be the same whichever extensions its writer knows.
+            card.fold_extensions().map_err(|problem| invalid(problem.to_string()))?;
+        }
         Ok(Self { from_round: source.from_round, statement, card })
     }
 }

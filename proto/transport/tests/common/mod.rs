@@ -222,6 +222,7 @@ impl Federation for Echo {
             protocol_version: PROTOCOL_VERSION,
             software_version: Text::clipped(format!("{agency} {key_exchange}")),
             unix_seconds: 0,
+            capabilities: Default::default(),
         });
         tokio::spawn(async move {
             if sender.send(Ok(welcome.into())).await.is_err() {

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use super::parse_ledger_mark;
 use super::server::parse_state_chunk;
+use crate::capabilities::Capabilities;
 use crate::error::WireError;
-use crate::fields::{array, bounded, bytes, optional};
+use crate::fields::{array, bounded, bytes, optional, optional_array};
 use crate::limits::{
     MAX_CARD_BYTES, MAX_DATASETS, MAX_LIMITS_BYTES, MAX_SECAGG_BYTES, MAX_SOURCE_BYTES,
     MAX_STATE_CHUNK_BYTES, MAX_TRAINING_JOBS, MAX_WAITING_JOBS, MAX_WITHDRAWALS,
@@ -68,6 +69,7 @@ impl From<FromNode> for v1::NodeFrame {
                 // is sent as 0, the protobuf default, which `parse_hello` reads as 1.
                 training_jobs: if m.training_jobs > 1 { m.training_jobs } else { 0 },
                 other_jobs: m.other_jobs.into_iter().map(Into::into).collect(),
+                capabilities: m.capabilities.names(),
             }),
             FromNode::JobReply(m) => Frame::JobReply(v1::JobReply {
                 job_hash: m.job.to_vec(),
@@ -95,6 +97,7 @@ impl From<FromNode> for v1::NodeFrame {
                 dataset: m.dataset.into(),
                 card: m.card,
                 signature: m.signature.to_vec(),
+                plain_signature: m.plain_signature.map(Vec::from).unwrap_or_default(),
             }),
             FromNode::HeldState(m) => Frame::HeldState(v1::HeldState {
                 job_hash: m.job.to_vec(),
@@ -134,8 +137,9 @@ impl From<Secagg> for v1::Secagg {
 
 impl From<Dataset> for v1::Dataset {
     fn from(m: Dataset) -> Self {
-        let card = m.card.map(|hash| hash.to_vec()).unwrap_or_default();
-        Self { name: m.name.into(), declared_records: m.declared_records, card }
+        let [card, extended_card] =
+            [m.card, m.extended_card].map(|hash| hash.map(Vec::from).unwrap_or_default());
+        Self { name: m.name.into(), declared_records: m.declared_records, card, extended_card }
     }
 }
 
@@ -216,6 +220,7 @@ fn parse_hello(m: v1::Hello) -> Result<Hello, WireError> {
         // rejecting the frame.
         training_jobs: m.training_jobs.clamp(1, MAX_TRAINING_JOBS),
         other_jobs,
+        capabilities: Capabilities::from_names(&m.capabilities),
     })
 }
 
@@ -261,8 +266,9 @@ fn parse_dataset(m: v1::Dataset) -> Result<Dataset, WireError> {
         return Err(WireError::Invalid { field, problem: "must be at least 1" });
     }
     let name = DatasetName::parse("hello.datasets.name", m.name)?;
-    let card = if m.card.is_empty() { None } else { Some(array("hello.datasets.card", &m.card)?) };
-    Ok(Dataset { name, declared_records: m.declared_records, card })
+    let card = optional_array("hello.datasets.card", &m.card)?;
+    let extended_card = optional_array("hello.datasets.extended_card", &m.extended_card)?;
+    Ok(Dataset { name, declared_records: m.declared_records, card, extended_card })
 }
 
 fn parse_card(m: v1::Card) -> Result<Card, WireError> {
@@ -270,6 +276,7 @@ fn parse_card(m: v1::Card) -> Result<Card, WireError> {
         dataset: DatasetName::parse("card.dataset", m.dataset)?,
         card: bytes("card.card", m.card, MAX_CARD_BYTES)?,
         signature: array("card.signature", &m.signature)?,
+        plain_signature: optional_array("card.plain_signature", &m.plain_signature)?,
     })
 }
 

@@ -1,6 +1,7 @@
 //! Protobuf conversions of the aggregator's frames. The protobuf schema calls the privacy budget ledger `book`.
 
 use super::parse_ledger_mark;
+use crate::capabilities::Capabilities;
 use crate::error::WireError;
 use crate::fields::{array, bounded, bytes, optional};
 use crate::limits::{
@@ -60,6 +61,7 @@ impl From<ToNode> for v1::ServerFrame {
                 protocol_version: m.protocol_version,
                 software_version: m.software_version.into_string(),
                 unix_seconds: m.unix_seconds,
+                capabilities: m.capabilities.names(),
             }),
             ToNode::Refused(m) => {
                 Frame::Refused(v1::Refused { code: m.code.to_wire(), text: m.text.into_string() })
@@ -115,6 +117,7 @@ fn parse_welcome(m: v1::Welcome) -> Result<Welcome, WireError> {
         protocol_version: m.protocol_version,
         software_version: Text::parse("welcome.software_version", m.software_version)?,
         unix_seconds: m.unix_seconds,
+        capabilities: Capabilities::from_names(&m.capabilities),
     })
 }
 

@@ -244,6 +244,9 @@ pub struct CatalogueRequest {
     /// The agency and the dataset's name, as in `nih/flights`.
     #[prost(string, tag = "2")]
     pub dataset: ::prost::alloc::string::String,
+    /// The names of the client's capabilities.
+    #[prost(string, repeated, tag = "70")]
+    pub capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A dataset that an agency has on offer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -276,9 +279,12 @@ pub struct CatalogueEntry {
     /// The agencies with this dataset whose keys this agency's node says that it would refuse.
     #[prost(string, repeated, tag = "10")]
     pub untrusted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether the aggregator supports manifest version 15. Release 0.5.0 reports versions that it cannot run itself.
+    /// How release 0.6.0, which has no `capabilities`, states that the aggregator supports manifest version 15.
     #[prost(bool, tag = "11")]
     pub has_version_15: bool,
+    /// The names of the aggregator's capabilities.
+    #[prost(string, repeated, tag = "70")]
+    pub capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Creates a study (a data access request).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -302,6 +308,9 @@ pub struct ListStudiesRequest {
     /// Hash of a study whose report is to include `spending_json`, 32 bytes, or empty.
     #[prost(bytes = "vec", tag = "1")]
     pub spending_of: ::prost::alloc::vec::Vec<u8>,
+    /// The names of the client's capabilities.
+    #[prost(string, repeated, tag = "70")]
+    pub capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseStudyRequest {
@@ -518,6 +527,9 @@ pub struct Hello {
     /// The oldest manifest version that the agency's policy accepts. Older nodes omit it.
     #[prost(uint32, tag = "60")]
     pub min_manifest_version: u32,
+    /// The names of the node's capabilities.
+    #[prost(string, repeated, tag = "70")]
+    pub capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An agency's signed withdrawal of a dataset.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -542,6 +554,9 @@ pub struct Dataset {
     /// Hash of the dataset card, 32 bytes; empty if the dataset has no card.
     #[prost(bytes = "vec", tag = "3")]
     pub card: ::prost::alloc::vec::Vec<u8>,
+    /// Hash of the card with its extensions, 32 bytes, if `card` is that of its plain form; otherwise empty.
+    #[prost(bytes = "vec", tag = "70")]
+    pub extended_card: ::prost::alloc::vec::Vec<u8>,
 }
 /// A node's progress in a job, from which it resumes after it reconnects.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -671,6 +686,9 @@ pub struct Card {
     /// Ed25519 signature over the card's hash, 64 bytes.
     #[prost(bytes = "vec", tag = "3")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
+    /// The signature of the card's plain form, 64 bytes, if that differs from `card`; otherwise empty.
+    #[prost(bytes = "vec", tag = "70")]
+    pub plain_signature: ::prost::alloc::vec::Vec<u8>,
 }
 /// An agency's decision on a study (a data access request). It is sent again whenever the decision changes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -699,6 +717,9 @@ pub struct Welcome {
     /// The aggregator's clock, so that the node can report clock skew.
     #[prost(uint64, tag = "3")]
     pub unix_seconds: u64,
+    /// The names of the aggregator's capabilities.
+    #[prost(string, repeated, tag = "70")]
+    pub capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The aggregator ends the session.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

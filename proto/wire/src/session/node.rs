@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::codes::{RefusalCode, RefusalDetail, ReportCode, StudyAnswer};
 use super::{LedgerMark, Secagg, StateChunk, short_hash};
+use crate::capabilities::{Capabilities, Capability};
 use crate::names::DatasetName;
 use crate::text::Text;
 
@@ -93,6 +94,22 @@ pub struct Hello {
     /// The node's training jobs other than the one in `resume`, without duplicates. Together with the job in `resume`,
     /// there are at most [`crate::limits::MAX_TRAINING_JOBS`]. The total may exceed the current `training_jobs`.
     pub other_jobs: Vec<Resume>,
+    /// The capabilities that the node has announced. Ask [`Self::supports`], which also covers older software.
+    pub capabilities: Capabilities,
+}
+
+impl Hello {
+    /// Returns the capabilities that the node has announced, and those that its manifest version implies.
+    #[must_use]
+    pub fn all_capabilities(&self) -> Capabilities {
+        self.capabilities.clone().with_implied(self.manifest_version)
+    }
+
+    /// Whether the node has this capability.
+    #[must_use]
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.all_capabilities().has(capability)
+    }
 }
 
 /// A dataset that an agency has withdrawn.
@@ -138,6 +155,9 @@ pub struct Dataset {
     pub declared_records: u64,
     /// The hash of the dataset card, or `None` if there is no card or the node's software predates dataset cards.
     pub card: Option<[u8; 32]>,
+    /// The hash of the card with its extensions, if `card` is that of its plain form. The node sends both, because it does
+    /// not know the aggregator's capabilities yet.
+    pub extended_card: Option<[u8; 32]>,
 }
 
 /// An agency's signed dataset card.
@@ -149,6 +169,8 @@ pub struct Card {
     pub card: Vec<u8>,
     /// The agency's Ed25519 signature over the hash of `card`.
     pub signature: [u8; 64],
+    /// The signature of the card's plain form, if that differs. The aggregator needs it for older clients.
+    pub plain_signature: Option<[u8; 64]>,
 }
 
 /// A node's progress in a job, from which the node resumes after it reconnects.

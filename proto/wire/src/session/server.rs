@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::codes::{JobOutcome, SessionRefusalCode};
 use super::{LedgerMark, Secagg, short_hash};
+use crate::capabilities::Capabilities;
 use crate::names::DatasetName;
 use crate::text::Text;
 
@@ -101,6 +102,8 @@ pub struct Welcome {
     pub software_version: Text,
     /// The aggregator's clock in Unix seconds, so that the node can report clock skew.
     pub unix_seconds: u64,
+    /// The aggregator's capabilities. Releases up to 0.6.0 announce none.
+    pub capabilities: Capabilities,
 }
 
 /// The reason why the aggregator ends a session.

@@ -14,6 +14,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
         name: DatasetName::new(name).unwrap(),
         declared_records,
         card: None,
+        extended_card: None,
     };
     vec![
         (
@@ -38,6 +39,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 ledger: None,
+                capabilities: Default::default(),
             }),
         ),
         (
@@ -62,6 +64,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 ledger: None,
+                capabilities: Default::default(),
             }),
         ),
         (
@@ -107,6 +110,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 ledger: None,
+                capabilities: Default::default(),
             }),
         ),
         (
@@ -115,6 +119,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 dataset: DatasetName::new("b").unwrap(),
                 card: b"{}".to_vec(),
                 signature: [9; 64],
+                plain_signature: None,
             }),
         ),
         (
@@ -141,6 +146,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
                 ledger: Some(LedgerMark { entries: 40, mark: [7; 32] }),
+                capabilities: Default::default(),
             }),
         ),
         (
@@ -164,6 +170,7 @@ pub fn server_frames() -> Vec<(&'static str, ToNode)> {
                 protocol_version: 1,
                 software_version: Text::clipped("0.1.0"),
                 unix_seconds: 1_900_000_000,
+                capabilities: Default::default(),
             }),
         ),
         (

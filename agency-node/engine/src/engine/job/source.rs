@@ -39,11 +39,15 @@ impl Engine {
             job: job.hash_hex(),
             agency: self.setup.agency.clone(),
             dataset: spec.dataset.clone(),
-            card: self.card_hash(&spec.dataset).map(hex::encode),
+            card: self
+                .card_hash(&spec.dataset, job.job.version().has_extensions())
+                .map(hex::encode),
             dataset_version: job.dataset_version.clone(),
             approval,
             study,
             until: until.cloned(),
+            extensions: Default::default(),
+            critical: Vec::new(),
         };
         let problem = match statement.sign(&self.setup.identity) {
             Ok((text, signature)) if text.len() <= MAX_SOURCE_BYTES => {

@@ -131,6 +131,7 @@ fn study_is_stored_once_and_answered_on_each_status_change() {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped(""),
         unix_seconds: 0,
+        capabilities: Default::default(),
     };
     assert_eq!(fixture.federation.deliver_frame(0, ToNode::Welcome(welcome)), []);
     let sent = offer(&mut fixture, &Study { dataset: "e".into(), ..study });

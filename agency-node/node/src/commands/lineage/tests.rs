@@ -20,6 +20,8 @@ fn source(version: &str, card: &str) -> SignedSource {
         approval: ApprovalKind::Steward,
         study: None,
         until: None,
+        extensions: Default::default(),
+        critical: Vec::new(),
     };
     let key = tributary_secagg::Identity::generate().unwrap();
     let (statement, signature) = statement.sign(&key).unwrap();

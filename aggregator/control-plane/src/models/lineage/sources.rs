@@ -2,7 +2,7 @@
 //! the withdrawals of the job's datasets.
 
 use tributary_job::Job;
-use tributary_job::catalogue::card_digest;
+use tributary_job::catalogue::find_card_form;
 use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement, Withheld};
 use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 
@@ -98,6 +98,5 @@ pub async fn find_card(
 ) -> Result<Option<String>, StoreError> {
     let Some(card_hash) = &statement.card else { return Ok(None) };
     let card = store.card(&statement.agency, &statement.dataset).await?;
-    let card = card.filter(|card| card_digest(card.text.as_bytes()).to_string() == *card_hash);
-    Ok(card.map(|card| card.text))
+    Ok(card.and_then(|card| find_card_form(&card.text, card_hash)))
 }

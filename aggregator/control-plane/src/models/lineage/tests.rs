@@ -111,6 +111,8 @@ fn source_statement(job: &Planned, card: &[u8]) -> StoredSource {
         approval: ApprovalKind::Steward,
         study: None,
         until: None,
+        extensions: Default::default(),
+        critical: Vec::new(),
     };
     let (statement, signature) = statement.sign(&key(0)).unwrap();
     let signature = hex::encode(signature);
@@ -130,7 +132,8 @@ async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
     let hash = card_digest(&card).0;
     let offer = Offer { dataset: "toy".into(), records: 100, card: Some(hash) };
     store.put_offers("north", &[offer]).await.unwrap();
-    let card = SignedCard { text: String::from_utf8(card).unwrap(), signature };
+    let card =
+        SignedCard { text: String::from_utf8(card).unwrap(), signature, plain_signature: None };
     assert!(store.put_card("north", "toy", &hash, &card).await.unwrap());
 
     let subject = LineageSubject::JobHash(job.hash().0);

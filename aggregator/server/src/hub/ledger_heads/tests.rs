@@ -42,6 +42,7 @@ async fn open_session(
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         ledger: head,
+        capabilities: Default::default(),
     };
     let (frames, received) = mpsc::channel(8);
     let (agency, address) = ("nih".to_owned(), format!("10.0.0.{process}"));

@@ -11,10 +11,10 @@ mod requesters;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use tributary_control_plane::audit::{Actor, AuditEvent, SERVICE};
-use tributary_control_plane::studies::{OUTDATED, is_over};
+use tributary_control_plane::studies::{OUTDATED, can_read, is_over};
 use tributary_control_plane::unix_now;
+use tributary_job::JobSpec;
 use tributary_job::catalogue::{Study, study_digest};
-use tributary_job::{JobSpec, Version};
 use tributary_store::{StoreError, StoredAnswer};
 use tributary_value::calendar::format_utc_date;
 use tributary_value::terminal::printable;
@@ -147,26 +147,13 @@ impl KnownStudies {
 impl KnownStudy {
     /// Returns whether the study should be offered to an agency.
     fn should_be_offered_to(&self, agency: &str, hello: &Hello) -> bool {
-        self.applies_to(agency, hello) && self.can_be_read(hello)
-    }
-
-    /// Returns whether the node's software can parse the study. Older software rejects unknown fields.
-    fn can_be_read(&self, hello: &Hello) -> bool {
-        let min_version = if self.study.project.is_some() {
-            Version::WITH_PROJECTS
-        } else if self.study.columns.is_empty() {
-            Version::WITH_STUDY
-        } else {
-            Version::WITH_STUDY_COLUMNS
-        };
-        hello.manifest_version >= min_version.number()
+        self.applies_to(agency, hello) && can_read(&hello.all_capabilities(), &self.study)
     }
 
     /// Records `OUTDATED` as the answer of an agency whose software is too old for the study, and returns whether its
-    /// answer changed. Does nothing unless the study lists columns or belongs to a project.
+    /// answer changed.
     fn mark_if_outdated(&mut self, agency: &str, hello: &Hello) -> bool {
-        let has_only_basic_fields = self.study.columns.is_empty() && self.study.project.is_none();
-        if has_only_basic_fields || self.can_be_read(hello) || !self.applies_to(agency, hello) {
+        if !self.applies_to(agency, hello) || can_read(&hello.all_capabilities(), &self.study) {
             return false;
         }
         let (answer, at) = (OUTDATED.to_owned(), unix_now());

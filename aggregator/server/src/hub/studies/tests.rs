@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 use tributary_coordinator::{Capacity, Timeouts};
+use tributary_job::Version;
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_secagg::Identity;
 use tributary_store::StoredStudy;
@@ -40,7 +41,7 @@ async fn open_session_with_dataset(
     let hello = Hello {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped("test"),
-        datasets: vec![Dataset { name, declared_records: 300, card: None }],
+        datasets: vec![Dataset { name, declared_records: 300, card: None, extended_card: None }],
         resume: None,
         manifest_version,
         min_manifest_version: 0,
@@ -50,6 +51,7 @@ async fn open_session_with_dataset(
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
         ledger: None,
+        capabilities: Default::default(),
     };
     let (frames, received) = mpsc::channel(64);
     let (agency, address, close_guard) = ("nih".to_owned(), "?".to_owned(), oneshot::channel().0);
@@ -214,14 +216,14 @@ async fn answer_changes_are_rate_limited_per_hour() {
     assert_eq!(hub.studies.unstored_answers.len(), 1);
 }
 
-/// A node older than `Version::WITH_STUDY_COLUMNS` would reject the study's unknown fields without a visible reason.
+/// A node older than manifest version 10 would reject the study's unknown fields without a visible reason.
 #[tokio::test]
 async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     let (_dir, mut hub) = hub().await;
     let columns = vec!["dep_delay".to_owned()];
     let hash = request_study(&hub, &Study { columns, title: "named".into(), ..study() }).await;
     request_study(&hub, &Study { title: "any".into(), ..study() }).await;
-    let min_version = Version::WITH_STUDY_COLUMNS.number();
+    let min_version = 10;
     for (id, version, sent) in
         [(1, min_version - 1, &["any"][..]), (2, min_version, &["any", "named"])]
     {
@@ -233,6 +235,17 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     }
     send_answer(&mut hub, 2, hash, StudyAnswer::Waits).await;
     assert_eq!(answers(&hub, hash).await, ["waits"]);
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_read_bases_is_marked_as_outdated() {
+    let (_dir, mut hub) = hub().await;
+    let hash = request_study(&hub, &Study { bases: vec!["made-up/tiny".into()], ..study() }).await;
+    for (id, version, offers) in [(1, 14, 0), (2, 15, 1)] {
+        let mut received = open_session(&mut hub, id, version).await;
+        assert_eq!(titles(&hub, &mut received).len(), offers);
+        assert_eq!(answers(&hub, hash).await, ["outdated"]);
+    }
 }
 
 /// Returns the end reason of each study that was sent to the node, or `open` for a study that has not ended.

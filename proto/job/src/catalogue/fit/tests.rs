@@ -22,6 +22,8 @@ fn study(research: &str) -> Study {
         bases: Vec::new(),
         charter: false,
         asked: StudyRequester { by: "researcher/ada".into(), on: "2026-12-21".into() },
+        extensions: Default::default(),
+        critical: Vec::new(),
     }
 }
 

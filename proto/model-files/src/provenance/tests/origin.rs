@@ -59,6 +59,8 @@ fn signed_source(
         approval: ApprovalKind::Steward,
         study: None,
         until: Some("2027-03-01T00:00:00Z".into()),
+        extensions: Default::default(),
+        critical: Vec::new(),
     };
     sign(&statement, agency, from_round, card)
 }

@@ -61,6 +61,8 @@ fn every_acceptance_carries_a_signed_source_statement() {
             approval: ApprovalKind::Policy,
             study: None,
             until: None,
+            extensions: Default::default(),
+            critical: Vec::new(),
         };
         assert_eq!(offer(federation, i), expected);
     };

@@ -128,5 +128,6 @@ fn welcome() -> ToNode {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped("secagg-bench"),
         unix_seconds: now.as_secs(),
+        capabilities: Default::default(),
     })
 }
