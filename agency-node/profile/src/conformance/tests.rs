@@ -232,7 +232,7 @@ fn identifiers_that_differ_only_in_spelling_are_counted_and_never_quoted() {
         assert_eq!(text.contains("only in spelling"), variants > 0, "{text}");
         assert!(!text.contains("1001"), "{text}");
     }
-    let rare = PersonCounts { identifiers: 1000, variants: 1, placeholder_rows: 0 };
+    let rare = PersonCounts { identifiers: 1000, variants: 1, ..PersonCounts::default() };
     assert!(!rare.find_variants("patient").unwrap().is_serious);
 }
 

@@ -87,9 +87,10 @@ impl<'a> KeyedDataset<'a> {
         };
         let Some(terminal) = terminal else {
             println!(
-                "note: if the values of {key} never change and are not row numbers, `tributary node dataset key {} --confirm` \
-                 gives models less noise for the same budget",
-                self.row.name
+                "note: if the values of {key} never change and are not row numbers, `tributary node dataset key {} --confirm \
+                 --column {}` gives models less noise for the same budget",
+                self.row.name,
+                tributary_process::shell::quoted(&key)
             );
             return Ok(());
         };

@@ -101,6 +101,8 @@ impl JobSpec {
         // The split depends on whether a record's missing cells are imputed.
         self.data.skip_missing_targets |= earlier.is_some_and(|data| data.skip_missing_targets);
         self.open.inherits_split = Some(earlier.is_some());
+        self.open.earlier_key =
+            earlier.and_then(|data| data.key_column.as_deref()).map(super::key::hash_name);
     }
 }
 

@@ -5,17 +5,23 @@ use tributary_value::matching::fold;
 use super::JobSpec;
 
 impl JobSpec {
-    /// Gives a job that makes a new split the key that all its agencies have confirmed. `confirmed` returns an agency's
-    /// key. A job that protects persons can only get its person column, and no job gets a column whose values it uses.
+    /// Gives a job that trains and holds out records the key that all its agencies have confirmed. `confirmed` returns an
+    /// agency's key. A job that protects persons can only get its person column, one that inherits its split only the
+    /// earlier job's key, and no job gets a column whose values it uses.
     ///
     /// Returns the agencies that lack the job's key, or else the most common one.
     pub fn choose_key<'a>(&mut self, confirmed: impl Fn(&str) -> Option<&'a str>) -> Vec<String> {
-        let makes_split = self.splits_records() && !self.inherits_split() && !self.only_evaluates();
-        let is_open = makes_split && self.allows_version_16();
+        let earlier = self.open.earlier_key.filter(|_| self.data.key_column.is_none());
+        let is_open = self.splits_records()
+            && !self.only_evaluates()
+            && self.allows_version_16()
+            && (earlier.is_some() || !self.inherits_split());
         if !is_open && self.data.key_column.is_none() {
             return Vec::new();
         }
-        let keys: Vec<_> = self.agencies.iter().map(|agency| confirmed(agency)).collect();
+        let keeps_split = |key: &&str| earlier.is_none_or(|hash| hash == hash_name(key));
+        let keys: Vec<_> =
+            self.agencies.iter().map(|agency| confirmed(agency).filter(keeps_split)).collect();
         let count = |key: &&str| keys.iter().filter(|other| **other == Some(*key)).count();
         let required = self.data.key_column.as_deref().or(self.data.person_column.as_deref());
         let Some(key) = required.or_else(|| keys.iter().flatten().copied().max_by_key(count))
@@ -40,4 +46,8 @@ impl JobSpec {
         let person = self.data.person_column.clone();
         self.choose_key(|agency| person.as_deref().or(described(agency)));
     }
+}
+
+pub(super) fn hash_name(column: &str) -> [u8; 32] {
+    tributary_secagg::hash("tributary/key-column/v1", &[column.as_bytes()]).0
 }

@@ -93,6 +93,8 @@ pub struct OmittedSettings {
     before_sixteen: bool,
     /// Whether an earlier job has decided how records are held out. By default, the job in `from_job` has.
     inherits_split: Option<bool>,
+    /// The hash of that job's `data.key_column`, which keeps this type `Copy`.
+    earlier_key: Option<[u8; 32]>,
 }
 
 /// The comparison is always true, so that jobs with equal settings are equal, whether the settings were explicit or
@@ -131,6 +133,7 @@ impl OmittedSettings {
             before_fifteen: false,
             before_sixteen: false,
             inherits_split: None,
+            earlier_key: None,
         }
     }
 

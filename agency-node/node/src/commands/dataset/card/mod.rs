@@ -227,7 +227,9 @@ pub(crate) async fn publish_card(
     let outcome = store_card(storage, &published, now).await?;
     Ok(match card.key.as_ref().filter(|_| published.key.is_none() && card.person.is_none()) {
         Some(key) => format!(
-            "{outcome}. Jobs use its key {key} only once it is confirmed (`tributary node dataset key`)"
+            "{outcome}. Jobs use its key only once it is confirmed (`tributary node dataset key {} --confirm --column {}`)",
+            card.facts.dataset,
+            tributary_process::shell::quoted(key)
         ),
         None => outcome,
     })
