@@ -39,7 +39,6 @@ const VISITS: Dataset = Dataset {
     card: "tests/tests/clients/card.toml",
     options: &["--epsilon-limit", "20"],
     person: None,
-    extended_card: None,
 };
 
 /// The data of the notebook's study. Its nodes refuse to spend more than epsilon 4 on a person.
@@ -50,7 +49,6 @@ const NAFLD: Dataset = Dataset {
     card: "python/notebooks/nafld.card.toml",
     options: &["--epsilon-limit", "4", "--unit", "person"],
     person: Some("id"),
-    extended_card: None,
 };
 
 #[test]

@@ -111,7 +111,7 @@ pub struct RegistrationFacts {
     pub date: String,
 }
 
-extension_fields!(DatasetCard {});
+extension_fields!(DatasetCard { "key" => key });
 
 impl DatasetCard {
     /// Parses and validates a card file, and adds the registration details.

@@ -31,7 +31,7 @@ pub struct SharedCodebook {
     pub critical: Vec<String>,
 }
 
-extension_fields!(SharedCodebook {});
+extension_fields!(SharedCodebook { "key" => codebook.key });
 
 impl SharedCodebook {
     /// Parses and validates a codebook. Of a whole dataset card, it takes the title, the description and the columns.
