@@ -5,6 +5,7 @@
 //! a defective row rather than an error, so that no single file can make reading the folder fail.
 
 mod image;
+mod markup;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -79,6 +80,11 @@ impl Folder {
     pub fn distinct_column(&self) -> &'static str {
         let names: BTreeSet<_> = self.files.iter().map(|file| file.file_name()).collect();
         if names.len() == self.files.len() { FILE_NAME } else { "file" }
+    }
+
+    /// Whether a file is named like a document that needs conversion, such as a PDF or Word file.
+    pub fn has_document_names(&self) -> bool {
+        self.files.iter().any(|file| markup::has_document_name(file))
     }
 
     /// Whether most files are named as PNG or JPEG images.
@@ -177,10 +183,7 @@ impl Folder {
         }
         if self.columns.iter().any(|column| matches!(column, Column::Text)) {
             bytes = decode::normalise_text(bytes);
-            // Some of these files are valid UTF-8.
-            if bytes.starts_with(b"%PDF-") {
-                return Err("is a PDF file: extract its text");
-            }
+            markup::check_plain(file, &bytes)?;
             if bytes.contains(&0) && std::str::from_utf8(&bytes).is_err() {
                 return Err("is not a text file");
             }
