@@ -6,6 +6,7 @@
 mod codebook;
 pub(crate) mod helpers;
 mod pki;
+mod record_keys;
 pub(crate) mod remedies;
 mod renewal;
 mod revocation;

@@ -14,6 +14,7 @@ keywords = []
 # changed = ""                            # how the records were processed after collection
 # limits = ""                             # what the records lack, and what they cannot be used for
 # marking = "CUI//SP-PRVCY"               # your agency's sensitivity label for the dataset
+# key = "visit_id"                        # the column that identifies a record; `dataset key` confirms that it never changes
 
 [contact]
 name = ""
