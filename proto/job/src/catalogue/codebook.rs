@@ -68,6 +68,32 @@ impl Codebook {
             .map_err(|error| CardError::from_card_mistakes(error.mistakes))
     }
 
+    /// Returns the column that gives a record its identity: the person if there is one, and otherwise the key.
+    #[must_use]
+    pub fn identifier(&self) -> Option<&str> {
+        self.person.as_deref().or(self.key.as_deref())
+    }
+
+    /// Lists the key as a hidden column, so that mappings carry it and no query or drafted job reads its values.
+    ///
+    /// # Errors
+    /// If the codebook describes the key's values, or has another mistake.
+    pub fn with_hidden_key(mut self) -> Result<Self, CardError> {
+        if let Some(key) = self.key.as_deref().filter(|_| self.key != self.person) {
+            let name = self.column(key).map_or(key, |(listed, _)| listed).to_owned();
+            let column = self.columns.entry(name).or_default();
+            if column.has_type() && !column.hidden {
+                let problem = format!(
+                    "{key:?} identifies records, so its values cannot be described: give that column only `hidden = true`"
+                );
+                return Err(CardError::new("card", "key", problem));
+            }
+            column.hidden = true;
+        }
+        self.check()?;
+        Ok(self)
+    }
+
     /// Serialises the codebook as an editable file.
     ///
     /// # Errors

@@ -111,7 +111,7 @@ impl SharedCodebook {
         }
         shared.codebook = Codebook::from_table(table)?;
         shared.unfold_extensions().map_err(CardError::in_extensions("card"))?;
-        shared.codebook.check()?;
+        shared.codebook = shared.codebook.with_hidden_key()?;
         Ok(shared)
     }
 
