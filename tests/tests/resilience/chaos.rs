@@ -62,6 +62,12 @@ fn a_job_finishes_despite_maintenance() {
 }
 
 #[test]
+fn a_job_learns_from_tables_that_keep_changing() {
+    let summary = run_chaos(&["--refreshes", "1", "--seed", "1"]);
+    assert_eq!(summary["passed"], 1, "{summary}");
+}
+
+#[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn many_jobs_finish_despite_maintenance() {
     // The eighth job tunes a language model.

@@ -3,7 +3,7 @@
 //!
 //! Two jobs run concurrently at the same agencies. At seeded random times, one or all processes get SIGKILL and are
 //! restarted, and a cluster's object store fails. Afterwards the evidence and every budget ledger are audited through
-//! the programs' command-line interfaces, without calling their library code. With `--steps` or `--jobs`, the
+//! the programs' command-line interfaces, without calling their library code. With `--steps`, `--jobs` or `--refreshes`, the
 //! command runs the events of a federation's life instead (module `life`).
 
 mod draw;
@@ -93,6 +93,10 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
     if args.jobs.jobs.is_some() {
         ui::heading("Maintenance during training jobs");
         return life::run_jobs(repo.root(), &programs, &out, args.seed, &args.jobs);
+    }
+    if args.jobs.refreshes.is_some() {
+        ui::heading("Tables that change during training jobs");
+        return life::run_refreshes(&programs, &out, args.seed, &args.jobs);
     }
     if args.aggregators > 1 {
         crate::setup::apt::install_s3_server(repo.root());

@@ -45,6 +45,12 @@ pub(super) enum Purpose {
     Queries,
     TableModel,
     LanguageModel,
+    /// Training on a source that the caller maintains in the federation's folder: `card.toml`, with `AGENCY.csv` or a
+    /// database's `AGENCY.toml`.
+    Refreshes {
+        has_key: bool,
+        is_database: bool,
+    },
 }
 
 /// How a daemon is stopped.
@@ -150,22 +156,25 @@ impl Agency {
         rng: &mut ChaosRng,
     ) -> Result<()> {
         files::make_folder(&self.home)?;
-        let note = if self.purpose == Purpose::LanguageModel { NOTE_COLUMN } else { "" };
-        files::write(&self.home.join("card.toml"), format!("{CARD}{note}"))?;
-        self.refresh_table(rng)?;
+        let source = self.prepare_source(rng)?;
         let (preset, limit) = match self.purpose {
             Purpose::Queries => ("standard", EPSILON_LIMITS[rng.below(4) as usize]),
+            Purpose::Refreshes { .. } => ("standard --min-survivors 3", 8.0),
             Purpose::TableModel => ("standard", 4.0),
             Purpose::LanguageModel => ("models --min-survivors 3 --fetch-bases false", 14.0),
         };
         let options = format!(
-            "--no-input --no-serve --path table.csv --dataset {DATASET} --card card.toml --preset {preset} \
-             --declared-records 1000 --epsilon-limit {limit} --ledger-copy copy --steward steward0 \
+            "--no-input --no-serve {source} --dataset {DATASET} --preset {preset} \
+             --epsilon-limit {limit} --ledger-copy copy --steward steward0 \
              --steward-key steward0.key --no-passphrase"
         );
         call(self.command(&format!("setup {options}")).arg(invitation), &self.log("-cli"))?;
         let backoff = [("max_backoff_seconds = 30", "max_backoff_seconds = 1")];
         edit_config(&self.home.join("node/node.toml"), &[&backoff[..], settings].concat())?;
+        if matches!(self.purpose, Purpose::Refreshes { .. }) {
+            let reread = [("database_reread_seconds = 3600", "database_reread_seconds = 1")];
+            return edit_config(&self.home.join("node/node.toml"), &reread);
+        }
         if self.purpose == Purpose::Queries && rng.below(4) > 0 {
             let by_default = format!("max_rounds = 1\nmax_epsilon_per_year = {:?}", limit / 2.0);
             let generous = format!("max_rounds = 64\nmax_epsilon_per_year = {limit:?}");
@@ -361,6 +370,22 @@ impl Agency {
     /// Runs a command from words that contain no spaces, and returns its output.
     pub(super) fn call(&self, words: &str) -> Result<String> {
         call(&mut self.command(words), &self.log("-cli"))
+    }
+
+    /// Writes the table and its card unless the caller maintains them, and returns the options of `setup` for them.
+    fn prepare_source(&mut self, rng: &mut ChaosRng) -> Result<String> {
+        if let Purpose::Refreshes { has_key, is_database } = self.purpose {
+            let format = if is_database { "toml --file-format postgres" } else { "csv" };
+            let key = if has_key { "--confirm-key" } else { "" };
+            return Ok(format!(
+                "--path ../{}.{format} --card ../card.toml --no-person {key}",
+                self.name
+            ));
+        }
+        let note = if self.purpose == Purpose::LanguageModel { NOTE_COLUMN } else { "" };
+        files::write(&self.home.join("card.toml"), format!("{CARD}{note}"))?;
+        self.refresh_table(rng)?;
+        Ok("--path table.csv --card card.toml --declared-records 1000".to_owned())
     }
 
     fn draw_row(&self, rng: &mut ChaosRng) -> String {

@@ -26,6 +26,7 @@ use self::agency::Purpose;
 use self::federation::Federation;
 use super::draw::ChaosRng;
 
+pub(super) use self::jobs::refreshes::run as run_refreshes;
 pub(super) use self::jobs::{JobsArgs, run as run_jobs};
 
 /// The number of agencies at the start.

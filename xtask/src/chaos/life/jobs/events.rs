@@ -51,6 +51,10 @@ impl fmt::Display for Event {
 }
 
 impl Event {
+    pub(super) fn changes_table(self) -> bool {
+        matches!(self, Self::LateSteward | Self::Refresh | Self::RefreshAndRestart)
+    }
+
     /// Makes the event happen.
     pub(super) fn perform(self, training: &mut Training, rng: &mut ChaosRng) -> Result<()> {
         let agencies = rng.shuffled(training.federation.agencies.keys().copied());

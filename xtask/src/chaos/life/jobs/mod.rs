@@ -5,6 +5,8 @@
 
 mod events;
 mod outcome;
+pub(super) mod refreshes;
+mod stays;
 mod training;
 
 use std::collections::BTreeMap;
@@ -30,16 +32,21 @@ const MIN_EVENTS: usize = 5;
 /// The events that are drawn for a job. The last one aims at the job's final rounds, and may come too late.
 const DRAWN_EVENTS: usize = MIN_EVENTS + 1;
 
-/// The options of `cargo xtask chaos --jobs`.
+/// The options of `cargo xtask chaos --jobs` and `--refreshes`.
 #[derive(Debug, Args)]
 pub struct JobsArgs {
     /// Instead of killing processes at random, run N private training jobs with consecutive seeds. Each must finish
     /// despite at least five events such as outages, restarts, refreshed tables and restores. A job whose seed is a
     /// multiple of 8 tunes a language model, which needs the libtorch trainer among the programs.
-    #[arg(long, value_name = "N", conflicts_with_all = ["kills", "steps", "aggregators", "rounds"])]
+    #[arg(long, value_name = "N", group = "seeds", conflicts_with_all = ["kills", "steps", "aggregators", "rounds"])]
     pub jobs: Option<u64>,
-    /// With --jobs, the number of jobs that run side by side.
-    #[arg(long, value_name = "N", default_value_t = 4, requires = "jobs", value_parser = clap::value_parser!(u8).range(1..))]
+    /// Instead of killing processes, run N jobs with consecutive seeds in which every agency's table changes every few
+    /// rounds, and compare their models with those of undisturbed jobs. Odd seeds have a key column. The seeds 2, 3, 6,
+    /// 7 and so on read PostgreSQL, which must be installed, and the others read files.
+    #[arg(long, value_name = "N", group = "seeds", conflicts_with_all = ["kills", "steps", "aggregators", "rounds"])]
+    pub refreshes: Option<u64>,
+    /// With --jobs or --refreshes, the number of jobs that run side by side.
+    #[arg(long, value_name = "N", default_value_t = 4, requires = "seeds", value_parser = clap::value_parser!(u8).range(1..))]
     at_once: u8,
     /// With --jobs, draw only these events.
     #[arg(long, value_enum, value_delimiter = ',', requires = "jobs")]
@@ -94,20 +101,8 @@ pub fn run(
     args: &JobsArgs,
 ) -> Result<()> {
     let run = Run { repository, programs: std::path::absolute(programs)?, out, args };
-    let (count, started) = (args.jobs.unwrap_or_default(), AtomicU64::new(0));
-    let work = || -> Vec<JobSummary> {
-        let numbers = std::iter::repeat_with(|| started.fetch_add(1, Ordering::Relaxed));
-        let numbers = numbers.take_while(|number| *number < count && interrupt::check().is_ok());
-        numbers.map(|number| run.job(first_seed.wrapping_add(number))).collect()
-    };
-    let finished: Result<Vec<_>> = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..args.at_once).map(|_| scope.spawn(work)).collect();
-        let results = threads.into_iter().map(|thread| thread.join());
-        results.map(|result| result.map_err(|_| anyhow!("a job's thread panicked"))).collect()
-    });
-    interrupt::check()?;
-    let mut jobs: Vec<JobSummary> = finished?.into_iter().flatten().collect();
-    jobs.sort_by_key(|job| job.seed);
+    let count = args.jobs.unwrap_or_default();
+    let jobs = run_seeds(first_seed, count, args.at_once, |seed| run.job(seed))?;
     let mut events = BTreeMap::new();
     for name in jobs.iter().flat_map(|job| &job.events) {
         *events.entry(name.clone()).or_default() += 1;
@@ -123,6 +118,29 @@ pub fn run(
         work.display()
     );
     files::remove_folder(&work)
+}
+
+/// Calls `run` for `count` consecutive seeds on `at_once` threads, and returns the results in the order of the seeds.
+fn run_seeds<T: Send>(
+    first_seed: u64,
+    count: u64,
+    at_once: u8,
+    run: impl Fn(u64) -> T + Sync,
+) -> Result<Vec<T>> {
+    let started = AtomicU64::new(0);
+    let work = || -> Vec<(u64, T)> {
+        let numbers = std::iter::repeat_with(|| started.fetch_add(1, Ordering::Relaxed));
+        let numbers = numbers.take_while(|number| *number < count && interrupt::check().is_ok());
+        numbers.map(|number| (number, run(first_seed.wrapping_add(number)))).collect()
+    };
+    let finished: Result<Vec<_>> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..at_once).map(|_| scope.spawn(work)).collect();
+        let results = threads.into_iter().map(|thread| thread.join());
+        results.map(|result| result.map_err(|_| anyhow!("a job's thread panicked"))).collect()
+    });
+    interrupt::check()?;
+    let results: BTreeMap<_, _> = finished?.into_iter().flatten().collect();
+    Ok(results.into_values().collect())
 }
 
 impl Run<'_> {
@@ -175,6 +193,13 @@ impl Run<'_> {
         }
         let kinds =
             if self.args.events.is_empty() { Event::value_variants() } else { &self.args.events };
+        // A job of an earlier release is held for good if a table changes.
+        let kinds: Vec<Event> =
+            kinds.iter().copied().filter(|kind| is_current || !kind.changes_table()).collect();
+        ensure!(
+            !kinds.is_empty(),
+            "a job that begins with an upgrade needs --events that change no table"
+        );
         for left in (1..=DRAWN_EVENTS).rev() {
             training.events_left = left as u32;
             if left == 1 {
@@ -193,6 +218,12 @@ impl Run<'_> {
         training.events_left = 0;
         training.wait_until("done", |_| false)?;
         let rounds = outcome::check(&mut training, needed)?;
+        // An outage may leave the round of the evaluation empty, but a refresh must not spoil it.
+        if purpose == Purpose::TableModel
+            && rounds.last().is_some_and(|last| last.attempt_kind != "empty")
+        {
+            outcome::check_evaluation(&work.join("release"))?;
+        }
         summary.rounds = rounds.len();
         let count = |kind: &str| rounds.iter().filter(|round| round.attempt_kind == kind).count();
         (summary.empty_rounds, summary.recovered_rounds) = (count("empty"), count(LOST));

@@ -1,6 +1,8 @@
 //! The checks of a finished job: its evidence verifies, every agency holds the signed release, and no budget ledger is too
 //! low or above the job's plan.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tributary_flights::files;
@@ -55,4 +57,15 @@ pub(super) fn check(training: &mut Training, min_survivors: usize) -> Result<Vec
     }
     ensure!(rounds.len() == status.rounds as usize, "the job log has {} rounds", rounds.len());
     Ok(rounds)
+}
+
+/// Checks that the card in the folder of a release has metrics of the released model.
+pub(super) fn check_evaluation(release: &Path) -> Result<()> {
+    let card: Value = serde_json::from_str(&files::read_text(&release.join("model-card.json"))?)?;
+    let quality = &card["quality"];
+    ensure!(
+        quality["of_released"] == true && quality["figures"][0].is_object(),
+        "the model has no evaluation: {quality}"
+    );
+    Ok(())
 }

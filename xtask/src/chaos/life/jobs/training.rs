@@ -19,7 +19,7 @@ use crate::chaos::life::federation::Federation;
 pub(super) const EPSILON: f64 = 2.0;
 
 /// The number of training rounds, and the additional ones of a job that begins with an upgrade.
-const ROUNDS: u32 = 30;
+pub(super) const ROUNDS: u32 = 30;
 const UPGRADE_ROUNDS: u32 = 20;
 
 /// The refusal codes on which an agency's staff act.
@@ -57,6 +57,8 @@ pub(super) struct Training {
     pub(super) id: String,
     /// The events that are still to happen. The job is slowed so that it lasts for them.
     pub(super) events_left: u32,
+    /// The link's shortest delay in milliseconds.
+    pub(super) min_delay: u64,
     /// The agency whose data steward is away.
     pub(super) late_steward: Option<&'static str>,
     /// The agencies that may need an approval. Any other must keep the one that it has.
@@ -157,7 +159,12 @@ impl Training {
             );
             submit += &format!(" --study {}", as_researcher(&federation, &request)?);
         }
-        let output = as_researcher(&federation, &submit)?;
+        Self::start(federation, &submit)
+    }
+
+    /// Runs the command `submit`, and follows the job that it prints.
+    pub(super) fn start(federation: Federation, submit: &str) -> Result<Self> {
+        let output = as_researcher(&federation, submit)?;
         let id = output.lines().last().context("`job submit` printed nothing")?.to_owned();
         let may_need_approval = federation.agencies.keys().copied().collect();
         let reserved = BTreeMap::new();
@@ -165,6 +172,7 @@ impl Training {
             federation,
             id,
             events_left: 0,
+            min_delay: 0,
             late_steward: None,
             may_need_approval,
             reserved,
@@ -210,7 +218,7 @@ impl Training {
         let rounds_per_event = rounds_left.checked_div(self.events_left);
         let slow = SLOW_DELAY.max(DELAY_PER_REQUEST * asked.elapsed().as_millis() as u64);
         let delay = rounds_per_event.map_or(0, |rounds| slow / u64::from(rounds.max(1)).pow(2));
-        self.federation.relay.set_delay(delay.min(MAX_DELAY));
+        self.federation.relay.set_delay(delay.clamp(self.min_delay, MAX_DELAY));
         Ok(status)
     }
 
