@@ -6,6 +6,7 @@ mod clock;
 mod cluster;
 mod competing_jobs;
 mod copies;
+mod exports;
 mod hold;
 mod lost_disk;
 mod lost_node;

@@ -1,15 +1,18 @@
 //! Tests of reloading a dataset that changes during a job, including temporary read failures.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 
+use tributary_data::Dataset;
 use tributary_job::spec::DataSpec;
-use tributary_wire::session::{JobDecision, RefusalCode};
+use tributary_secagg::NodeSet;
+use tributary_wire::session::{FromNode, JobDecision, RefusalCode, RefusalDetail};
 
 use super::{ConsentFixture, only_answer, refusal_code_of, time_at};
 use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::{DatasetProblem, DatasetSource, Engine, StateChange};
+use crate::fixtures::{Federation, JOB, TABLE, stored_jobs};
 
 #[test]
 fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
@@ -100,4 +103,130 @@ fn dataset_replaced_during_loading_needs_a_new_approval() {
     assert_eq!(fixture.federation.reconsider(0), []);
     fixture.approve_version("v2", "2026-01-31T00:00:00Z");
     assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
+}
+
+/// A database whose rows a test controls.
+#[derive(Default)]
+struct Database {
+    /// `None` while the server is down.
+    rows: Mutex<Option<&'static str>>,
+    /// The number of records of each load.
+    loads: Mutex<Vec<usize>>,
+}
+
+/// Restarts agency 0 on a database that it rereads every hour.
+fn restart_on_database(federation: &mut Federation, rows: Option<&'static str>) -> Arc<Database> {
+    let database = Arc::new(Database { rows: Mutex::new(rows), ..Database::default() });
+    let (mut setup, read, observed) = (federation.setup(0), database.clone(), database.clone());
+    setup.reread_interval = std::time::Duration::from_secs(3600);
+    setup.on_table_loaded =
+        Box::new(move |_, data| observed.loads.lock().unwrap().push(data.len()));
+    let source = setup.datasets.get_mut("d").unwrap();
+    source.is_database = true;
+    source.load = Box::new(move |spec| {
+        let rows = read.rows.lock().unwrap().ok_or(DatasetProblem::Unreadable("down".into()))?;
+        Ok(Dataset::read_tolerant(rows.as_bytes(), spec)?.0)
+    });
+    let mut engine =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
+    engine.resume(&stored_jobs(&federation.persisted[0])[0]).unwrap();
+    federation.engines[0] = engine;
+    database
+}
+
+fn reconsider_at(federation: &mut Federation, time: &str) -> Vec<FromNode> {
+    federation.time = time_at(&format!("2026-01-01T{time}Z"));
+    federation.reconsider(0)
+}
+
+fn expect_unreadable(answer: &JobDecision) {
+    let detail = Some(RefusalDetail::DatasetUnreadable);
+    assert!(
+        matches!(answer, JobDecision::Refused { code, detail: found, .. } if code.is_temporary() && *found == detail),
+        "{answer:?}"
+    );
+}
+
+fn expect_full_attempt(federation: &mut Federation) {
+    let (facts, everybody) = (federation.agree_keys(1), NodeSet::full(5));
+    assert_eq!(federation.attempt(0, &facts, everybody.clone()).survivors(), Some(&everybody));
+}
+
+#[test]
+fn database_is_reread_on_schedule_and_the_frames_do_not_depend_on_its_rows() {
+    let [same, shorter, empty] =
+        [(TABLE, 4), ("x,y\n1,0\n", 1), ("x,y\n", 0)].map(|(rows, records)| {
+            let mut federation = Federation::new(JOB).accepted();
+            let database = restart_on_database(&mut federation, Some(TABLE));
+            *database.rows.lock().unwrap() = Some(rows);
+            let schedule = [
+                ("00:00:00", 1),
+                ("00:59:59", 1),
+                ("01:00:00", 2),
+                ("01:00:01", 2),
+                ("02:00:01", 3),
+            ];
+            schedule.map(|(time, loads)| {
+                let sent = reconsider_at(&mut federation, time);
+                assert_eq!(
+                    *database.loads.lock().unwrap(),
+                    [4, records, records][..loads],
+                    "{time}"
+                );
+                sent
+            })
+        });
+    assert_eq!((&shorter, &empty), (&same, &same));
+}
+
+#[test]
+fn job_that_needs_an_unchanged_table_has_no_scheduled_reread() {
+    for (version, loads) in [(15, 1), (16, 2)] {
+        let (job, tables) = (format!("{JOB}\n[evaluation]\n"), vec![TABLE.to_owned(); 5]);
+        let mut federation = Federation::with_manifest_version(&job, tables, version).accepted();
+        let database = restart_on_database(&mut federation, Some(TABLE));
+        reconsider_at(&mut federation, "00:00:00");
+        reconsider_at(&mut federation, "09:00:00");
+        assert_eq!(database.loads.lock().unwrap().len(), loads, "{version}");
+    }
+}
+
+#[test]
+fn job_waits_for_a_database_that_is_down_at_a_restart_or_a_reread() {
+    let mut federation = Federation::new(JOB).accepted();
+    let database = restart_on_database(&mut federation, None);
+    for hour in ["00", "02"] {
+        *database.rows.lock().unwrap() = None;
+        expect_unreadable(&only_answer(&reconsider_at(&mut federation, &format!("{hour}:00:00"))));
+        *database.rows.lock().unwrap() = Some(TABLE);
+        assert_eq!(reconsider_at(&mut federation, &format!("{hour}:01:00")), []);
+        assert_eq!(federation.engines[0].load_failures().len(), 1);
+        assert_eq!(
+            only_answer(&reconsider_at(&mut federation, &format!("{hour}:02:00"))),
+            JobDecision::Accepted
+        );
+        assert_eq!(reconsider_at(&mut federation, &format!("{hour}:03:00")), []);
+        assert!(federation.engines[0].load_failures().is_empty());
+    }
+    expect_full_attempt(&mut federation);
+}
+
+#[test]
+fn table_that_is_mounted_after_a_restart_resumes_the_job_at_once() {
+    let mut federation = Federation::new(JOB).accepted();
+    *federation.versions[0].lock().unwrap() = Err("not mounted".into());
+    federation.restart(0);
+    expect_unreadable(&federation.answer(0));
+    assert_eq!(federation.reconsider(0), []);
+    *federation.versions[0].lock().unwrap() = Ok("v1".into());
+    assert_eq!(only_answer(&federation.reconsider(0)), JobDecision::Accepted);
+    expect_full_attempt(&mut federation);
+}
+
+#[test]
+fn table_that_changes_just_before_a_round_costs_no_attempt() {
+    let mut federation = Federation::new(JOB).accepted();
+    *federation.versions[0].lock().unwrap() = Ok("v2".into());
+    expect_full_attempt(&mut federation);
+    assert_eq!(federation.engines[0].job().unwrap().dataset_version, "v2");
 }
