@@ -108,7 +108,10 @@ impl Engine {
         let is_due = if job.is_loaded() {
             let is_scheduled = source.is_database && !is_query && !job.needs_unchanged_table();
             let is_old = age.is_some_and(|age| age >= self.setup.reread_interval);
-            version != job.dataset_version || (is_scheduled && is_old && is_in_hours)
+            // A round without noise can be repeated only with the same vector.
+            let may_repeat = job.cost.is_none()
+                && self.ledger.is_round_charged(&job.hash_hex(), job.state.completed);
+            version != job.dataset_version || (is_scheduled && is_old && is_in_hours && !may_repeat)
         } else {
             has_failed || (is_round_start && is_in_hours)
         };

@@ -80,9 +80,7 @@ pub enum Dataset {
     /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
     ///
     /// The new mapping must fit the dataset's file; otherwise the old mapping stays. The daemon may keep running. A job
-    /// in progress keeps its records in memory, so it sees the new mapping only after the node restarts. As after a
-    /// change to the dataset's file, the job may then need a new approval. If the job uses both differential privacy
-    /// and evaluation rounds, it ends at this node when its records change.
+    /// in progress treats the new mapping like a change to the dataset's file, and may need a new approval.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
