@@ -1,5 +1,5 @@
 //! Withdraws access when a user's membership ends. Losing a role invalidates the user's certificates and sessions for
-//! that role, and losing a role or leaving a project ends the user's open work (unfinished jobs and studies).
+//! that role, and losing a role or leaving a project stops the user's open work (unfinished jobs and studies).
 //!
 //! The checks compare the stored state with the `[sign_in]` settings and are not triggered by events. They therefore
 //! also repair inconsistencies left by a crash, a concurrent submission or an earlier software version.
@@ -16,7 +16,7 @@ use tributary_transport::{Member, Role};
 use crate::audit::{Actor, AuditEvent};
 use crate::config::SignInConfig;
 use crate::error::OperationError;
-use crate::jobs::cancellation;
+use crate::jobs::{cancellation, departure};
 use crate::view::View;
 use crate::{studies, unix_now};
 
@@ -71,7 +71,7 @@ pub async fn current_roles(
     Ok(settings.roles_of_person(&account.subject, &account.email, &groups))
 }
 
-/// Cancels the jobs and closes the studies of people who have lost their role or their project membership. A failure is
+/// Holds or cancels the jobs and closes the studies of people who have lost their role or their project membership. A failure is
 /// logged, and the next check tries again.
 pub async fn end_lost_work(store: &Store, settings: Option<&SignInConfig>, service: &Actor) {
     // The work is read before the membership, so that a new member's work is never checked against a member list from
@@ -178,6 +178,9 @@ async fn end_work_of(
         };
         match id {
             WorkId::Job(job) => {
+                if departure::hold_if_started(store, &job, service).await? {
+                    continue;
+                }
                 match cancellation::cancel(store, &job, &cause, None, service).await {
                     // Cancellation is refused if the job has ended meanwhile, which is not a failure.
                     Ok(()) | Err(OperationError::Refused(_)) => {}

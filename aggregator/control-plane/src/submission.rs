@@ -195,6 +195,16 @@ pub async fn preview(
             Err(error) => refusals.extend(error.to_string().lines().map(str::to_owned)),
         }
     }
+    if let Some(hash) = &spec.study {
+        let study = studies::status(view, hash).await?.study;
+        let declared = declared_records(spec, &entries).unwrap_or_default();
+        notes.extend(studies::deadline::deadline_warning(
+            &study,
+            (spec, &plan),
+            &declared,
+            unix_now(),
+        ));
+    }
     notes.extend(learning_warning(spec, &entries));
     refusals.extend(wide_columns::picture_refusals(spec, &entries));
     if let Some(parent_job) = from_job {

@@ -32,6 +32,9 @@ pub struct AttemptPolicy {
     is_paid: bool,
     /// The number of empty training rounds so far.
     empty_rounds: u32,
+    /// The value of `empty_rounds` when the job was last held because of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    empty_at_hold: Option<u32>,
     /// The number of consecutive empty rounds immediately before the current one.
     empty_in_a_row: u16,
     /// The value to which a dropout resets `calm_rounds_needed`. It doubles with each failed whole-cohort attempt.
@@ -62,6 +65,12 @@ pub enum AttemptError {
          failed after agencies had charged privacy budget for it"
     )]
     SpareAttemptsSpent(u32),
+    /// The plan's number of empty rounds has been reached since the job began or was last held for this reason. The job
+    /// goes on if a user resumes it.
+    #[error(
+        "{0} training rounds left the model unchanged, and one more failed after agencies had paid for it"
+    )]
+    TooManyEmptyRounds(u32),
     /// This many consecutive charged attempts failed.
     #[error(
         "training failed {0} times in a row after agencies had charged privacy budget for the attempt"
@@ -81,13 +90,18 @@ impl AttemptPolicy {
         let plan = job.plan();
         // A lost evaluation leaves the model without metrics, and is no reason to end the job.
         let loses_training = self.is_paid && next.operation.operation.is_training();
-        if loses_training && self.empty_rounds >= plan.max_empty_rounds {
-            return Err(AttemptError::SpareAttemptsSpent(plan.max_empty_rounds));
+        if loses_training && self.empty_rounds >= job.max_total_empty_rounds() {
+            return Err(AttemptError::SpareAttemptsSpent(self.empty_rounds));
         }
         // A persistent failure, such as model parameters that become non-finite, ends the job once charged attempts
         // have failed in `max_attempts` consecutive rounds.
         if loses_training && self.empty_in_a_row + 1 >= plan.max_attempts {
             return Err(AttemptError::FailsRepeatedly(self.empty_in_a_row + 1));
+        }
+        let since_hold = self.empty_rounds.saturating_sub(self.empty_at_hold.unwrap_or(0));
+        if loses_training && since_hold >= plan.max_empty_rounds {
+            self.empty_at_hold = Some(self.empty_rounds);
+            return Err(AttemptError::TooManyEmptyRounds(self.empty_rounds));
         }
         let attempt = plan.attempt(next.operation, self.choose(job, next), next.cohort_size)?;
         self.is_paid = plan.pays_once(next.operation);

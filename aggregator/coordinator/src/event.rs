@@ -153,6 +153,8 @@ pub struct DurableUpdate {
     pub recovered: Option<RecoveredSums>,
     /// The progress that `status` shows.
     pub progress: Option<Progress>,
+    /// Whether the job has put itself on hold until a user resumes it.
+    pub has_own_hold: bool,
     /// Set when the job has ended: whether all rounds are certified, and the reason.
     pub finished: Option<(bool, String)>,
     /// The typed reason that belongs to `finished`.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tributary_ledger::Head;
+use tributary_wire::reasons::HoldCause;
 
 use crate::attempts::AttemptPolicy;
 use crate::record::AbortEntry;
@@ -53,6 +54,9 @@ pub struct Snapshot {
     /// When a time limit passed and the job was held, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_since: Option<i64>,
+    /// The cause and description of a hold that the job has raised itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_hold: Option<(HoldCause, String)>,
     /// Whether a restore has lost rounds of the job log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_rounds: bool,

@@ -176,6 +176,8 @@ pub struct Commit<V = Vec<u8>> {
     pub log_entries: Vec<(u64, String)>,
     /// A round's number and its published sum.
     pub sum: Option<(u32, V)>,
+    /// Whether to put the job on hold.
+    pub holds: bool,
     /// Further sums by round, which are small enough for one row each.
     pub small_sums: Vec<(u32, Vec<u8>)>,
     /// The newest certified model state.
@@ -198,6 +200,7 @@ impl<V> Default for Commit<V> {
             log_entries,
             sum,
             small_sums: Vec::new(),
+            holds: false,
             certified,
             sources,
         }

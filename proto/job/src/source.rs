@@ -300,11 +300,21 @@ impl SignedSource {
         if statement.dataset != job.spec().dataset {
             return Err(refuse("names a dataset other than the job's"));
         }
-        if statement.study.is_some() && statement.study != job.spec().study {
+        if statement.study.as_ref().is_some_and(|study| !may_name_study(job, study)) {
             return Err(refuse("names a study other than the job's"));
         }
         Ok(statement)
     }
+}
+
+/// Returns whether a statement may name this study. From manifest version 16 on, that may be a study which has
+/// succeeded the job's own.
+#[must_use]
+pub fn may_name_study(job: &Job, study: &str) -> bool {
+    job.spec()
+        .study
+        .as_ref()
+        .is_some_and(|own| own == study || job.version() >= crate::Version::SIXTEEN)
 }
 
 impl SignedWithdrawal {

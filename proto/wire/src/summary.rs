@@ -117,6 +117,7 @@ causes! {
     AgencyRevoked = "agency-revoked", Some(AggregatorOperator), "an operator, because the membership of {} is revoked";
     SubmitterLeft = "submitter-left", Some(AggregatorOperator), "a decision, because its submitter has lost access";
     EmptyRounds = "empty-rounds", Some(Submitter), "a user to resume it, because too many rounds have stayed empty";
+    RecordCount = "record-count", Some(Submitter), "a user to resume it, because the count of usable records has collapsed";
     Held = "held", Some(Submitter), "a user to resume it, because it is on hold";
     Halted = "halted", Some(AggregatorOperator), "an operator, because the aggregator has halted it";
     Storage = "storage", Some(AggregatorOperator), "the aggregator's storage to accept writes";

@@ -99,7 +99,7 @@ pub enum JobCommand {
     Cancel(JobArg),
     /// Pause a job until you run `job resume`. A running job first finishes its current attempt, and keeps its approvals.
     Hold(JobArg),
-    /// Undo `job hold`, so that the job can start or go on.
+    /// Let a held job start or go on, such as after `job hold` or too many empty rounds.
     #[command(alias = "release")]
     Resume(JobArg),
     /// Finish a training job that has failed or was cancelled. Prints the new job's identifier as the last line.

@@ -17,7 +17,7 @@ use tributary_wire::reasons::EndReason;
 use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
 use crate::identity::sign_in::people;
-use crate::jobs::reasons;
+use crate::jobs::{departure, reasons};
 use crate::text::join_truncated;
 use crate::unix_now;
 
@@ -118,8 +118,8 @@ pub async fn name_reuse_warnings(
     Ok(notes.iter().map(Text::clipped).collect())
 }
 
-/// Revokes a member or a certificate. A revoked user's studies end, and so do their jobs unless `keep_jobs` is set. A
-/// single sign-on user is revoked in all roles.
+/// Revokes a member or a certificate. A revoked user's studies end, and their jobs are held or end unless `keep_jobs`
+/// is set. A single sign-on user is revoked in all roles.
 ///
 /// # Errors
 /// [`OperationError::Unknown`] if there is no such member or certificate.
@@ -155,6 +155,15 @@ async fn revoke_one(
             let why = format!("{name}, who submitted the job, no longer has access");
             let code = reasons::encode(&EndReason::Other).unwrap_or_default();
             let end_jobs = (!keep_jobs).then_some((why.as_str(), code.as_str()));
+            let mut held = Vec::new();
+            for job in store.queue().await? {
+                if !keep_jobs
+                    && job.submitter == name
+                    && departure::hold_if_started(store, &job.id, actor).await?
+                {
+                    held.push(job.id);
+                }
+            }
             let Some(affected) = store.revoke(&name, end_jobs, now).await? else {
                 let (kind, list_command) = match member {
                     Member::Agency(_) => ("agency", "node list"),
@@ -170,7 +179,12 @@ async fn revoke_one(
                 all_certificates.iter().filter(|c| c.certificate.member == name);
             let count = member_certificates.filter(|c| c.certificate.ends_at > now).count() as u64;
             log_ended_work(store, &affected, *keep_jobs, actor).await?;
-            (name, count, describe_affected_work(&affected, *keep_jobs))
+            let mut notes = describe_affected_work(&affected, *keep_jobs);
+            let held = join_truncated(held.into_iter(), MAX_NAMES_PER_NOTE);
+            notes.extend(
+                held.map(|jobs| Text::clipped(format!("{}: {jobs}", departure::HELD_JOBS))),
+            );
+            (name, count, notes)
         }
         Revoke::Certificate(serial) => {
             let count = store.revoke_certificate(serial.as_str(), now).await?;
@@ -214,7 +228,7 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
     let (outcome, hint) = if keep_jobs {
         ("keep running", "`tributary job cancel` ends a job")
     } else {
-        ("have ended", "`tributary job submit --from-job` continues from such a job's model")
+        ("have ended", "another user can submit them again")
     };
     let jobs = join_truncated(affected.jobs.iter().map(job), MAX_NAMES_PER_NOTE);
     let jobs = jobs.map(|jobs| format!("jobs that {outcome}: {jobs}; {hint}"));

@@ -2,6 +2,7 @@
 
 pub mod archived;
 pub mod cancellation;
+pub(crate) mod departure;
 pub mod job_list;
 pub mod job_names;
 pub mod older_software;

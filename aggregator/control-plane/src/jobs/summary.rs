@@ -65,6 +65,7 @@ impl JobStatus {
         let cause = match self.pause_reason {
             _ if is_detached(&self.submitter) => Cause::SubmitterLeft,
             Some(PauseReason::EmptyRounds) => Cause::EmptyRounds,
+            Some(PauseReason::RecordCount) => Cause::RecordCount,
             _ => Cause::Held,
         };
         [vec![wait(cause, &[])], group(self.deferral_causes())].concat()
@@ -100,7 +101,9 @@ impl JobStatus {
             Some(PauseReason::StoreUnavailable) => return vec![wait(Cause::Storage, &[])],
             Some(PauseReason::Damaged) => return vec![wait(Cause::Damaged, &[])],
             // The hold is out of date, because the job has just been resumed.
-            Some(PauseReason::Held | PauseReason::EmptyRounds) => return Vec::new(),
+            Some(PauseReason::Held | PauseReason::EmptyRounds | PauseReason::RecordCount) => {
+                return Vec::new();
+            }
             // An older aggregator reports deferrals without a reason for the pause.
             None => return group(self.deferral_causes()),
         };

@@ -220,6 +220,7 @@ fn wait_event(
                 | PauseReason::NextAttempt
                 | PauseReason::Handover
                 | PauseReason::EmptyRounds
+                | PauseReason::RecordCount
                 | PauseReason::Held,
             )
             | None,

@@ -1,23 +1,23 @@
-//! Tells a job's submitter, and the contacts of the agencies that must act, that a time limit has held the job. Each is
-//! told once for each stoppage.
+//! Tells a job's submitter, and the contacts of the agencies that must act, that the job is held, unless a user held it.
+//! Each is told once for each stoppage.
 
 use std::collections::BTreeSet;
 
 use tributary_coordinator::Progress;
-use tributary_store::Store;
 use tributary_store::notifications::Notification;
+use tributary_store::{JobState, Store};
 use tributary_wire::summary::{JobSummary, Wait};
 
 use super::{CONTACT_PREFIX, has_access, recipient};
 use crate::catalogue;
 use crate::config::Config;
 use crate::error::OperationError;
-use crate::jobs::status::JobStatus;
+use crate::jobs::queue;
 use crate::unix_now;
 use crate::view::View;
 
 /// Ends each notification.
-const OUTLOOK: &str = "The job keeps its approvals, and then continues by itself";
+const OUTLOOK: &str = "The job keeps its progress";
 
 /// Creates the notifications about held jobs. `handled` has the identifiers of those that this process has created, which
 /// spares the store a write at each poll.
@@ -27,7 +27,11 @@ pub(super) async fn collect(
     handled: &mut BTreeSet<String>,
 ) -> Result<(), OperationError> {
     let mut current = BTreeSet::new();
-    for job in store.unheld_jobs().await? {
+    for queued in store.queue().await? {
+        if queued.state != JobState::Training {
+            continue;
+        }
+        let Some(job) = View::unrestricted(store).job(&queued.id).await? else { continue };
         let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
         let Some(since) = progress.held_since.filter(|_| progress.is_held()) else { continue };
         let parts = [job.id.as_bytes(), &since.to_be_bytes()];
@@ -44,9 +48,9 @@ pub(super) async fn collect(
 async fn notify(store: &Store, config: &Config, job: &str, id: &str) -> Result<(), OperationError> {
     let view = View::unrestricted(store);
     let Some(stored) = view.job(job).await? else { return Ok(()) };
-    let (status, submitter) = (JobStatus::from_job(&stored), &stored.submitter);
-    let mut summary = status.summary();
-    if summary.held_since.take().is_none() {
+    let (status, submitter) = (queue::status_of(&view, &stored).await?, &stored.submitter);
+    let summary = JobSummary { held_since: None, ..status.summary() };
+    if status.held_since.is_none() || (status.held && !summary.stands_still) {
         return Ok(());
     }
     let to_submitter = Notification {

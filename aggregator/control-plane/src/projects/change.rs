@@ -12,6 +12,7 @@ use super::ending::{MembershipChange, end_work};
 use super::{charter_submitter, status};
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
+use crate::jobs::departure::HELD_JOBS;
 use crate::project_file::{GROUP_PREFIX, Project, ProjectDefinition, check_members};
 use crate::unix_now;
 use crate::view::View;
@@ -133,8 +134,12 @@ async fn change_members(
     store.change_members(name, &added, &removed).await?;
     let ended_after_change = end_work(store, name, Some(&leaving), &cancelled_by, actor).await?;
     ended.jobs.extend(ended_after_change.jobs);
+    ended.held.extend(ended_after_change.held);
     ended.studies.extend(ended_after_change.studies);
     let mut notes: Vec<String> = unknown_members_note(store, &added).await?.into_iter().collect();
+    if !ended.held.is_empty() {
+        notes.push(format!("note: {HELD_JOBS}: {}", ended.held.join(", ")));
+    }
     for (work_kind, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
         if !all.is_empty() {
             let all = all.join(", ");

@@ -7,7 +7,7 @@ use tributary_transport::{Member, Role};
 
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
-use crate::jobs::cancellation;
+use crate::jobs::{cancellation, departure};
 use crate::project_file::GROUP_PREFIX;
 use crate::{studies, unix_now};
 
@@ -21,6 +21,8 @@ pub(super) struct MembershipChange<'a> {
 #[derive(Default)]
 pub(super) struct EndedWork {
     pub(super) jobs: Vec<String>,
+    /// The started training jobs of removed members, which are held instead.
+    pub(super) held: Vec<String>,
     pub(super) studies: Vec<String>,
 }
 
@@ -54,6 +56,10 @@ pub(super) async fn end_work(
         let is_open = matches!(job.state, JobState::Waiting | JobState::Training);
         let is_in_project = projects.get(&job.id).is_some_and(|project| project == name);
         if is_open && is_in_project && is_affected(store, leaving, &job.submitter).await? {
+            if leaving.is_some() && departure::hold_if_started(store, &job.id, actor).await? {
+                ended.held.push(job.id);
+                continue;
+            }
             match cancellation::cancel(store, &job.id, who, None, actor).await {
                 Ok(()) => ended.jobs.push(job.id),
                 // The job finished in the meantime.

@@ -6,6 +6,7 @@
 
 pub mod catalogue_text;
 mod close;
+pub(crate) mod deadline;
 mod job;
 mod project_agencies;
 pub mod proposal;

@@ -100,7 +100,7 @@ impl Coordinator {
             let text = format!("key agreement failed in {MAX_EPOCHS} epochs");
             return self.end(now, EndReason::Other, text, effects);
         }
-        if self.lacks_turn || self.hold.is_requested {
+        if self.lacks_turn || self.hold.awaits_user() {
             return;
         }
         self.hold.since = None;

@@ -268,6 +268,7 @@ impl Coordinator {
         coordinator.retries.uncounted = snapshot.uncounted_attempts;
         coordinator.retries.interrupted.clone_from(&snapshot.unpaid_attempt);
         coordinator.hold.since = snapshot.held_since;
+        coordinator.hold.own.clone_from(&snapshot.own_hold);
         coordinator.recovery.has_lost_rounds = snapshot.has_lost_rounds;
         coordinator.total_attempts = snapshot.spent;
         coordinator.attempt_policy = snapshot.attempt_policy;
@@ -426,7 +427,7 @@ impl Coordinator {
         }
         let complete = end == EndReason::Completed;
         self.stage = Stage::Ended { end: end.clone(), reason: reason.clone() };
-        self.hold.since = None;
+        (self.hold.since, self.hold.own) = (None, None);
         let mut update = DurableUpdate::default();
         self.log_interrupted_attempt(&mut update, now);
         let body = serde_json::json!({"complete": complete, "reason": reason,
@@ -490,10 +491,12 @@ impl Coordinator {
             uncounted_attempts: self.retries.uncounted,
             unpaid_attempt: self.retries.interrupted.clone(),
             held_since: self.hold.since,
+            own_hold: self.hold.own.clone(),
             has_lost_rounds: self.recovery.has_lost_rounds,
         };
         self.describe_unpaid_attempt(&mut snapshot);
         update.snapshot = serde_json::to_vec(&snapshot).ok();
+        update.has_own_hold = self.hold.own.is_some();
         update.progress = Some(self.progress());
     }
 }

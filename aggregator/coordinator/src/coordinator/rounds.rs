@@ -8,10 +8,10 @@ use tributary_secagg::{
     Digest, Fault, Limits, NodeIndex, NodeMessage, NodeSet, PackedSum, Party, ResultQc, RoundView,
     ServerOutput, ServerPhase, ServerRound,
 };
-use tributary_wire::reasons::EndReason;
+use tributary_wire::reasons::{EndReason, HoldCause};
 
 use super::{Attempt, Coordinator, Retries, Stage, UploadTurns};
-use crate::attempts::NextAttempt;
+use crate::attempts::{AttemptError, NextAttempt};
 use crate::event::{CertifiedOutcome, DurableUpdate, Effect, Now};
 use crate::record::{KIND_ROUND, RoundEntry};
 
@@ -29,6 +29,9 @@ impl Coordinator {
             };
             return self.end(now, EndReason::Completed, reason, effects);
         };
+        if let Some((_, why)) = self.hold.own.clone().filter(|_| !self.hold.is_patient) {
+            return self.end(now, EndReason::Other, why, effects);
+        }
         if self.draining || self.halted.is_some() {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
@@ -63,7 +66,7 @@ impl Coordinator {
         if cohort.len() < usize::from(self.job.plan().thresholds.u_min) && !needs_new_keys {
             return self.wait_for_agencies(now, effects);
         }
-        if self.lacks_turn || self.hold.is_requested {
+        if self.lacks_turn || self.hold.awaits_user() {
             self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
             return;
         }
@@ -98,6 +101,16 @@ impl Coordinator {
             .begin(&self.job, next)
         {
             Ok(chosen) => chosen,
+            Err(error @ AttemptError::TooManyEmptyRounds(_)) if self.hold.is_patient => {
+                self.hold_until_resumed(
+                    now,
+                    HoldCause::EmptyRounds,
+                    self.with_last_failure(&error),
+                    effects,
+                );
+                self.stage = Stage::Waiting { deadline: u64::MAX, not_before: u64::MAX };
+                return effects.push(self.persist(DurableUpdate::default()));
+            }
             Err(error) => {
                 return self.end(now, EndReason::Other, self.with_last_failure(&error), effects);
             }

@@ -33,7 +33,8 @@ impl Coordinator {
                 ..
             }
         );
-        let waits_for_agencies = awaited_agencies.is_some() || ended_by_agencies;
+        let waits_for_agencies =
+            awaited_agencies.is_some() || ended_by_agencies || self.lacks_consent();
         let (phase, step, waiting_for, attempt) = match &self.stage {
             Stage::Offering { .. } => {
                 (JobPhase::Offering, pause_text(), awaited_agencies.unwrap_or_default(), 0)
@@ -76,7 +77,7 @@ impl Coordinator {
         Some(match &self.stage {
             Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => return None,
             _ if self.halted.is_some() => PauseReason::Halted,
-            _ if self.hold.is_requested => PauseReason::Held,
+            _ if self.hold.awaits_user() => self.hold_cause().map_or(PauseReason::Held, Into::into),
             Stage::Offering { .. } if self.all_accepted() => PauseReason::Turn,
             Stage::Offering { .. } => {
                 let agencies = self.members_where(has_yet_to_accept);
@@ -154,10 +155,9 @@ impl Coordinator {
                 self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
             }
             PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
-            PauseReason::EmptyRounds => format!(
-                "on hold after {} empty rounds; check the agencies' links before `tributary job resume`",
-                self.attempt_policy.empty_rounds()
-            ),
+            PauseReason::EmptyRounds | PauseReason::RecordCount => {
+                self.hold.own.as_ref().map(|(_, why)| why.clone()).unwrap_or_default()
+            }
             PauseReason::NextAttempt if self.is_backing_off() => {
                 format!("{}; it is tried again automatically", self.describe_failures())
             }

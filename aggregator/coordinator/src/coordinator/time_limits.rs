@@ -60,9 +60,12 @@ impl Coordinator {
 
     /// Applies the time limits of a job that waits for agencies. None applies while a user holds the job.
     pub(super) fn check_time_limits(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.hold.is_requested {
+        if self.hold.awaits_user() {
             self.absence.since = None;
             return;
+        }
+        if self.hold.is_patient && self.lacks_consent() {
+            self.begin_hold(now, &self.with_deferrals("it needs a new approval"), effects);
         }
         self.check_absent_nodes(now, effects);
         match self.stage {

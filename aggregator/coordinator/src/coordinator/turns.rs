@@ -56,7 +56,7 @@ impl Coordinator {
         match &self.stage {
             Stage::Keying { .. } | Stage::Running(_) => TurnReadiness::Running,
             Stage::Ended { .. } => TurnReadiness::Blocked,
-            _ if self.halted.is_some() || self.hold.is_requested => TurnReadiness::Blocked,
+            _ if self.halted.is_some() || self.hold.awaits_user() => TurnReadiness::Blocked,
             _ if self.is_backing_off() => TurnReadiness::Blocked,
             Stage::Offering { .. } if self.all_accepted() => TurnReadiness::Ready,
             Stage::Waiting { .. } if self.has_enough_agencies() => TurnReadiness::Ready,

@@ -1,7 +1,8 @@
 //! Announces studies that ended early because the requester closed them or lost access. Otherwise a data steward might
 //! treat such a study as open. Only agencies that have received the study are notified, once per session.
 //!
-//! The announcement waits until no running or waiting job names the study.
+//! The announcement waits until no running or waiting job names the study, except a job that is held because its
+//! submitter has left.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -52,7 +53,7 @@ impl Hub {
         if !self.studies.all.iter().any(|known| known.delivery.ended.is_some()) {
             return;
         }
-        let running = self.jobs.iter().map(|job| &job.spec);
+        let running = self.jobs.iter().filter(|job| !job.has_lost_submitter).map(|job| &job.spec);
         let waiting = self.waiting.values().map(|waiting| waiting.gathering.spec());
         let in_use = running.chain(waiting).filter_map(|spec| spec.study.clone());
         let in_use: BTreeSet<String> = in_use.collect();

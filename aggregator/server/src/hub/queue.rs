@@ -29,15 +29,13 @@ impl Hub {
             self.metrics.job_paused(&id, None);
         }
         self.interrupted_jobs.retain(|id| unfinished_ids.contains(id.as_str()));
-        let held_ids: HashSet<&String> =
-            queue.iter().filter(|job| job.held).map(|job| &job.id).collect();
         for job in &mut self.jobs {
-            let is_open = unfinished_ids.contains(job.id.as_str());
+            let queued = queue.iter().find(|queued| queued.id == job.id);
             // A held job that was cancelled must end without another attempt.
-            if is_open {
-                job.set_held(held_ids.contains(&job.id));
+            if let Some(queued) = queued {
+                job.set_held(queued);
             }
-            job.tick(is_open);
+            job.tick(queued.is_some());
         }
         // A process that is shutting down starts and resumes no jobs.
         if self.draining {

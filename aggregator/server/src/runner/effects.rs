@@ -72,7 +72,9 @@ impl Runner {
         let is_recovery = update.recovered.is_some();
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
         let (certified, finished) = (update.certified.is_some(), update.finished.clone());
+        let was_held = std::mem::replace(&mut self.is_own_hold_stored, update.has_own_hold);
         let commit = Commit {
+            holds: update.has_own_hold && !was_held,
             sources: std::mem::take(&mut self.sources.pending),
             ..commit_from_update(update)?
         };

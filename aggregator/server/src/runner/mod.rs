@@ -6,6 +6,7 @@
 
 mod clock;
 mod effects;
+mod holds;
 pub(crate) mod messages;
 mod refusals;
 pub(crate) mod scratch;
@@ -55,6 +56,11 @@ struct Runner {
     is_over: bool,
     /// Whether the task exits as soon as no attempt is running, to hand the job over to another process.
     is_leaving: bool,
+    /// Whether the store has the hold that the job has raised itself. It is written once, so that no later write undoes
+    /// a user's resumption.
+    is_own_hold_stored: bool,
+    /// Whether the job has stopped for a lapse of consent, and has not had enough agencies since.
+    has_lacked_consent: bool,
 }
 
 /// Runs a job until it ends or the hub drops its command channel.
@@ -99,6 +105,7 @@ impl Runner {
             offered_rank: coordinator.offer_rank(context.rank),
             id,
             context,
+            is_own_hold_stored: coordinator.hold_cause().is_some(),
             coordinator,
             bridge,
             clock: Clock::default(),
@@ -113,6 +120,7 @@ impl Runner {
             progress_stored_at: now,
             is_over: false,
             is_leaving: false,
+            has_lacked_consent: false,
         }
     }
 
@@ -139,6 +147,7 @@ impl Runner {
                 if !is_open {
                     self.check_cancelled().await?;
                 }
+                self.review_hold().await?;
                 self.handle_event(Event::Tick).await?;
                 self.store_progress().await
             }

@@ -55,8 +55,7 @@ pub(crate) async fn detach_member(
     let studies = map_rows(&studies, |(hash,)| array(hash, "study.hash"))?;
     let end_studies = "UPDATE study SET ended_at = $1 WHERE submitter = $2 AND ended_at IS NULL";
     query(end_studies).bind(now).bind(member).execute(&mut *tx).await?;
-    let day = OffsetDateTime::from_unix_timestamp(now).unwrap_or(OffsetDateTime::UNIX_EPOCH).date();
-    let revoked_name = format!("{member}{REVOKED_SUFFIX}{day})");
+    let revoked_name = detached_name(member, now);
     for rename in [
         "UPDATE study SET submitter = $1 WHERE submitter = $2",
         "UPDATE job SET submitter = $1 WHERE submitter = $2",
@@ -69,6 +68,12 @@ pub(crate) async fn detach_member(
     crate::projects::remove_from_all_projects(tx, member).await?;
     crate::notifications::delete_for_member(tx, member).await?;
     Ok(OrphanedWork { jobs, studies })
+}
+
+/// Returns the name that replaces a submitter who loses access at the Unix time `now`.
+pub(crate) fn detached_name(submitter: &str, now: i64) -> String {
+    let day = OffsetDateTime::from_unix_timestamp(now).unwrap_or(OffsetDateTime::UNIX_EPOCH).date();
+    format!("{}{REVOKED_SUFFIX}{day})", member_of(submitter))
 }
 
 /// Returns whether a submitter has lost access to the job or study.

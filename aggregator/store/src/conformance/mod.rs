@@ -207,6 +207,7 @@ async fn job_commits_are_atomic(store: &Store) {
         log_entries: vec![(0, "zero".into()), (1, "one".into())],
         sum: Some((1, vec![1, 2])),
         small_sums: vec![(0, vec![7])],
+        holds: false,
         certified: Some(state(1, 3, 4)),
         snapshot: Some(vec![5]),
         reason_code: Some("begun".into()),

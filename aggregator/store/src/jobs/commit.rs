@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use crate::Store;
 use crate::jobs::origins;
+use crate::jobs::queue::SET_HELD;
 use crate::model::{CertifiedState, Commit, StoreError};
 use crate::sql::{Transaction, query};
 use crate::values::parts::LargeValue;
@@ -52,6 +53,9 @@ impl Store {
         let mut tx = self.pool.begin_with_row_locks().await?;
         self.check_upload_age(upload_started_at)?;
         update_job(&mut tx, job, commit).await?;
+        if commit.holds {
+            query(SET_HELD).bind(true).bind(job).execute(&mut tx).await?;
+        }
         for (sequence, line) in &commit.log_entries {
             let sequence =
                 i64::try_from(*sequence).map_err(|_| StoreError::Corrupt("record.sequence"))?;

@@ -16,6 +16,10 @@ const SELECT_QUEUE: &str =
      WHERE job.state IN ('waiting', 'training')
      ORDER BY coalesce(arrangement.place, 0), job.submitted_at, job.id";
 
+pub(super) const SET_HELD: &str = "INSERT INTO arrangement (job, held)
+     SELECT id, $1 FROM job WHERE id = $2 AND state IN ('waiting', 'training')
+     ON CONFLICT (job) DO UPDATE SET held = excluded.held";
+
 /// An unfinished job in the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuedJob {
@@ -58,16 +62,26 @@ impl Store {
 
     /// Puts an unfinished job on hold, or releases the hold. Returns false if no such job has this identifier.
     pub async fn hold(&self, job: &str, held: bool) -> Result<bool, StoreError> {
-        let result = query(
-            "INSERT INTO arrangement (job, held)
-             SELECT id, $1 FROM job WHERE id = $2 AND state IN ('waiting', 'training')
-             ON CONFLICT (job) DO UPDATE SET held = excluded.held",
-        )
-        .bind(held)
-        .bind(job)
-        .execute(&self.pool)
-        .await?;
+        let result = query(SET_HELD).bind(held).bind(job).execute(&self.pool).await?;
         Ok(result.rows_affected() > 0)
+    }
+
+    /// Puts an unfinished job on hold and detaches it from its submitter, who has lost access. Returns false if the job
+    /// has ended.
+    pub async fn hold_and_detach(
+        &self,
+        job: &str,
+        submitter: &str,
+        now: i64,
+    ) -> Result<bool, StoreError> {
+        let mut tx = self.pool.begin().await?;
+        let rename =
+            "UPDATE job SET submitter = $1 WHERE id = $2 AND state IN ('waiting', 'training')";
+        let name = crate::access::revoked_members::detached_name(submitter, now);
+        query(rename).bind(&name).bind(job).execute(&mut tx).await?;
+        let held = query(SET_HELD).bind(true).bind(job).execute(&mut tx).await?;
+        tx.commit().await?;
+        Ok(held.rows_affected() > 0)
     }
 
     /// Moves a waiting job to the front of the queue. Returns false if no such job is waiting.

@@ -148,6 +148,7 @@ impl DatasetUse {
         let mut text = match self.approval {
             Some(ApprovalKind::Policy) => "the agency's policy".to_owned(),
             Some(ApprovalKind::Steward) => "a steward".to_owned(),
+            Some(ApprovalKind::Study) if study.is_empty() => "a later study".to_owned(),
             Some(ApprovalKind::Study) => format!("study {}", short_hash(study)),
             None if self.together.is_some() => {
                 "withheld: the job does not permit naming agencies".to_owned()

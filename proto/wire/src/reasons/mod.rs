@@ -67,6 +67,8 @@ pub enum PauseReason {
     Held,
     /// Too many rounds have stayed empty, and the job is held until a user resumes it.
     EmptyRounds,
+    /// The noisy count of usable records has collapsed, and the job is held until a user resumes it.
+    RecordCount,
     /// Enough agencies take part, and the next attempt begins after a short delay.
     NextAttempt,
     /// The aggregator process that runs the job is stopping, or handing the job over to another process.
@@ -89,11 +91,31 @@ impl PauseReason {
             Self::TooFewAgencies { .. } => "too-few-agencies",
             Self::Held => "held",
             Self::EmptyRounds => "empty-rounds",
+            Self::RecordCount => "record-count",
             Self::NextAttempt => "next-attempt",
             Self::Handover => "handover",
             Self::Halted => "halted",
             Self::StoreUnavailable => "store-unavailable",
             Self::Damaged => "damaged",
+        }
+    }
+}
+
+/// Why a job has put itself on hold until a user resumes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HoldCause {
+    /// See [`PauseReason::EmptyRounds`].
+    EmptyRounds,
+    /// See [`PauseReason::RecordCount`].
+    RecordCount,
+}
+
+impl From<HoldCause> for PauseReason {
+    fn from(cause: HoldCause) -> Self {
+        match cause {
+            HoldCause::EmptyRounds => Self::EmptyRounds,
+            HoldCause::RecordCount => Self::RecordCount,
         }
     }
 }

@@ -10,6 +10,7 @@ use tokio::task::{AbortHandle, Id, JoinError};
 use tributary_coordinator::precedence::{self, Claim};
 use tributary_job::JobSpec;
 use tributary_store::QueuedJob;
+use tributary_store::access::revoked_members::is_detached;
 
 pub(super) use self::deadlock::SuspectedDeadlock;
 pub(super) use self::set_aside::{SetAside, is_store_unavailable};
@@ -31,6 +32,8 @@ pub(super) struct RunningJob {
     task: AbortHandle,
     /// Whether the task has been told that a user holds the job.
     is_hold_requested: bool,
+    /// Whether the job has been held because its submitter has lost access.
+    pub(super) has_lost_submitter: bool,
     /// Number of commands sent, counting startup as one. The next two fields hold the sequence numbers of the latest
     /// scheduling command (see [`Command::affects_turn`]) and the latest tick.
     commands_sent: u64,
@@ -70,7 +73,9 @@ impl RunningJob {
     }
 
     /// Tells the task when a user has held or resumed the job.
-    pub(super) fn set_held(&mut self, is_held: bool) {
+    pub(super) fn set_held(&mut self, queued: &QueuedJob) {
+        let is_held = queued.held;
+        self.has_lost_submitter |= is_held && is_detached(&queued.submitter);
         if std::mem::replace(&mut self.is_hold_requested, is_held) != is_held {
             self.send(Command::SetHeld(is_held));
         }
@@ -128,11 +133,12 @@ impl Hub {
             view,
             task,
             is_hold_requested: false,
+            has_lost_submitter: false,
             commands_sent,
             last_turn_command,
             last_tick_command,
         };
-        job.set_held(queued.held);
+        job.set_held(queued);
         self.jobs.push(job);
         for agency in agencies {
             self.attach_session(self.jobs.len() - 1, &agency);

@@ -162,6 +162,20 @@ impl Plan {
     }
 }
 
+impl crate::Job {
+    /// Returns the most training rounds that may stay empty in the whole job. From manifest version 16 on, a user may
+    /// resume the job after every [`Plan::max_empty_rounds`] of them, which costs no privacy budget.
+    #[must_use]
+    pub fn max_total_empty_rounds(&self) -> u32 {
+        let planned = self.plan().max_empty_rounds;
+        if planned > 0 && self.version() >= Version::SIXTEEN {
+            self.spec().training.rounds - 1
+        } else {
+            planned
+        }
+    }
+}
+
 /// Returns how many training rounds may be left empty after a failed attempt; 0 if the job instead reserves budget for
 /// spare attempts.
 ///

@@ -1,0 +1,67 @@
+//! Warns a submitter whose study ends before the job is expected to. The estimate uses only public numbers.
+
+use tributary_job::catalogue::Study;
+use tributary_job::plan::TuningTime;
+use tributary_job::{JobSpec, Plan};
+use tributary_value::calendar::format_utc_date;
+
+use super::is_over;
+
+/// The assumed time for a round's messages and durable writes between distant agencies.
+const SECONDS_PER_ROUND: f64 = 2.0;
+
+/// Returns a warning if a training job that begins at the Unix time `now` would outlast its study. `declared` has the
+/// agencies' declared records, if they are known.
+pub(crate) fn deadline_warning(
+    study: &Study,
+    (spec, plan): (&JobSpec, &Plan),
+    declared: &[u64],
+    now: i64,
+) -> Option<String> {
+    if spec.is_query() || is_over(study, now) {
+        return None;
+    }
+    let seconds =
+        SECONDS_PER_ROUND * f64::from(plan.rounds) + tuning_seconds(spec, declared).unwrap_or(0.0);
+    // The conversion saturates, which keeps the date within the calendar.
+    let end = now.saturating_add((seconds as u32).into());
+    is_over(study, end).then(|| {
+        format!(
+            "warning: the study's last day is {} (UTC), but the job may run until {}; it would be held until stewards \
+             approve it again. To avoid that, use a longer study (`tributary study request --until`)",
+            study.until,
+            format_utc_date(end)
+        )
+    })
+}
+
+/// Estimates how long the largest agency computes to fine-tune a pretrained model, if its texts are long.
+fn tuning_seconds(spec: &JobSpec, declared: &[u64]) -> Option<f64> {
+    let largest = declared.iter().copied().max().filter(|_| spec.model.tunes_language_model())?;
+    let plan = Plan::expected(spec, declared, false).ok()?;
+    let time = TuningTime::new(spec, &plan)?;
+    let [_, long_texts] = time.assumed_tables(largest);
+    Some(time.node_seconds_per_round(long_texts) * f64::from(plan.schedule.training))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_job_that_outlasts_its_study_gets_a_warning() {
+        let study =
+            Study { until: "1970-01-02".into(), ..crate::fixtures::studies::approved(&[]).study };
+        let warning = |job: &str, seconds_left: i64| {
+            let spec = JobSpec::from_toml(job).unwrap();
+            let declared = vec![10_000; spec.agencies.len()];
+            let plan = Plan::expected(&spec, &declared, false).unwrap();
+            deadline_warning(&study, (&spec, &plan), &declared, 2 * 86_400 - seconds_left)
+        };
+        let small = include_str!("../../../../simulations/scenarios/toy-job.toml");
+        let large = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        assert!(warning(small, 3).unwrap().contains("may run until 1970-01-03"));
+        assert_eq!((warning(small, 86_400), warning(small, 0)), (None, None));
+        assert!(warning(large, 86_400).is_some());
+    }
+}

@@ -1,0 +1,38 @@
+//! Keeps the stored hold of a job consistent with its coordinator. This module must stay independent of why a job
+//! holds itself.
+
+use tributary_control_plane::audit::AuditEvent;
+use tributary_store::access::revoked_members::is_detached;
+
+use super::Runner;
+use crate::blocking;
+
+impl Runner {
+    /// Lifts the job's own hold once a user has resumed the job. Also resumes a job whose submitter has left, once its
+    /// agencies have approved it anew. A failure of the store is retried at the next tick.
+    ///
+    /// The store is read here, after this task's own writes, because the hub may miss a short hold.
+    pub(super) async fn review_hold(&mut self) -> anyhow::Result<()> {
+        self.has_lacked_consent |= self.coordinator.lacks_consent();
+        let is_approved_anew = self.has_lacked_consent && !self.coordinator.lacks_agencies();
+        let has_own_hold = self.coordinator.hold_cause().is_some();
+        if !has_own_hold && !is_approved_anew {
+            return Ok(());
+        }
+        let store = self.context.writer.store.clone();
+        let queue = store.queue().await.unwrap_or_default();
+        let Some(job) = queue.into_iter().find(|job| job.id == self.id) else { return Ok(()) };
+        if !job.held {
+            let now = self.clock.now();
+            let effects = blocking(|| self.coordinator.lift_own_hold(now));
+            self.apply_effects(effects).await?;
+        } else if !has_own_hold && is_detached(&job.submitter) {
+            if store.hold(&job.id, false).await.is_err() {
+                return Ok(());
+            }
+            self.audit(AuditEvent::JobArranged { job: job.id, how: "released" }).await?;
+        }
+        self.has_lacked_consent = false;
+        Ok(())
+    }
+}
