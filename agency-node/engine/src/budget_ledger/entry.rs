@@ -94,6 +94,15 @@ pub enum BudgetEntry {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         by_steward: bool,
     },
+    /// An open job continues under another study. Its whole cost counts towards both the earlier study and this one.
+    Reassigned {
+        /// The dataset.
+        dataset: String,
+        /// The job's hash, hex.
+        job: String,
+        /// The new study's hash, hex.
+        study: String,
+    },
     /// A reservation as version 0.1 wrote it. Later versions write `Granted`.
     Reserved {
         /// The dataset.
@@ -213,6 +222,7 @@ impl BudgetEntry {
             Self::Shared { .. } => "budget-shared",
             Self::Joined { .. } => "budget-joined",
             Self::Granted { .. } => "budget-granted",
+            Self::Reassigned { .. } => "budget-reassigned",
             Self::Reserved { .. } => "budget-reserved",
             Self::Unprotected { .. } => "budget-unprotected",
             Self::Charged { .. } => CHARGED,

@@ -500,6 +500,9 @@ impl BudgetLedger {
                 account.grant(dataset, (job, scope_keys.collect()), grant)?;
                 account.set_by_steward(job, *by_steward);
             }
+            BudgetEntry::Reassigned { dataset, job, study } => {
+                self.account_mut(dataset)?.reassign(job, study)?;
+            }
             BudgetEntry::Reserved { dataset, job, rdp, statistics, training } => {
                 let attempt_counts =
                     [("statistics", *statistics), ("training", *training)].into_iter();

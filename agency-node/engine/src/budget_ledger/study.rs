@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_dp::account::Spent;
+use tributary_job::JobSpec;
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
@@ -65,6 +66,29 @@ impl BudgetLedger {
         opened.map_err(|error| self.with_advice(dataset, cost, error))
     }
 
+    /// Lets an open job continue under another study. The caller has checked the study's epsilon limit.
+    ///
+    /// # Errors
+    /// [`BudgetError::NotReserved`] if the job has no reservation.
+    pub fn reassign(
+        &mut self,
+        dataset: &str,
+        (job, study): (&str, &str),
+        timestamp: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let [dataset, job, study] = [dataset, job, study].map(str::to_owned);
+        self.write(BudgetEntry::Reassigned { dataset, job, study }, timestamp, identity)
+    }
+
+    /// Returns the hash of the study under which a job runs: the latest to which it was reassigned, or the one that it names.
+    pub fn study_of<'a>(&'a self, job: &str, spec: &'a JobSpec) -> Option<&'a str> {
+        let (named, project) = (spec.study.as_ref()?, spec.project.as_deref().map(project_key));
+        let open = self.account(&spec.dataset).and_then(|account| account.open.get(job));
+        let latest = open.and_then(|open| open.scope_keys.last());
+        Some(latest.filter(|key| Some(*key) != project.as_ref()).unwrap_or(named))
+    }
+
     /// Returns the epsilon that a study's jobs have spent or reserved on a dataset, or `None` if the dataset has no
     /// account.
     pub fn committed_by_study(&self, dataset: &str, study: &str) -> Option<f64> {
@@ -72,8 +96,8 @@ impl BudgetLedger {
         Some(account.limit.epsilon_at(&account.committed_by(study)))
     }
 
-    /// Returns a study's committed epsilon including a new job, or `None` if the job is not new (the account lists it
-    /// as open or closed), the dataset has no account, or the cost is invalid.
+    /// Returns a study's committed epsilon including a job, or `None` if the job already counts towards the study
+    /// or has ended, the dataset has no account, or the cost is invalid.
     pub fn study_epsilon_with_job(
         &self,
         dataset: &str,
@@ -82,13 +106,26 @@ impl BudgetLedger {
         cost: &JobCost,
     ) -> Option<f64> {
         let account = self.account(dataset)?;
-        let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
-        let additional = cost.grant(&account.limit).filter(|_| is_new)?.reserved();
+        let additional = match account.open.get(job) {
+            Some(open) if open.scope_keys.iter().any(|key| key == study) => return None,
+            Some(open) => open.reserved(),
+            None if account.closed.contains(job) => return None,
+            None => cost.grant(&account.limit)?.reserved(),
+        };
         Some(account.limit.epsilon_at(&account.committed_by(study).plus(additional)))
     }
 }
 
 impl BudgetAccount {
+    /// Counts an open job towards a further study, whose key becomes the last one.
+    pub(super) fn reassign(&mut self, job: &str, study: &str) -> Result<(), BudgetError> {
+        let open =
+            self.open.get_mut(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
+        open.scope_keys.retain(|key| key != study);
+        open.scope_keys.push(study.to_owned());
+        Ok(())
+    }
+
     /// Adds an ended job's charges to the total of the study or project with this `key`.
     pub(super) fn settle_study(&mut self, key: &str, spent: Spent) {
         let sum = self.studies.entry(key.to_owned()).or_default();

@@ -9,6 +9,7 @@ pub mod brief;
 pub mod columns;
 mod error;
 pub mod judge;
+pub mod lapse;
 pub mod passkey;
 pub mod pins;
 pub mod projects;
@@ -53,7 +54,8 @@ pub struct Consent {
     pub passkeys: BTreeMap<String, Passkey>,
     /// The newest decision about each job and each study, by its hash in hex.
     pub decisions: BTreeMap<String, Decision>,
-    /// The latest refusal (a denial or revocation), by job or study hash. A refusal ends a job permanently. A study's
+    /// The latest refusal (a denial or revocation), by job or study hash. A refusal ends a job, unless it is a [`lapse`].
+    /// A study's
     /// refusal is kept even if the study is approved later: the study's jobs then need as many stewards' approvals as
     /// the policy requires, and automatic approval no longer applies.
     pub refusals: BTreeMap<String, Decision>,

@@ -1,7 +1,7 @@
 //! Decides whether a job may run now: by a steward's decision, by the policy's bounds for automatic approval, or
 //! because no approval is required.
 //!
-//! The verdict is a pure function of its inputs. A refusal by any one steward ends a job, and an approval that fails
+//! The verdict is a pure function of its inputs. A refusal by any one steward stops a job, and an approval that fails
 //! any check is treated as absent.
 
 use time::OffsetDateTime;
@@ -10,6 +10,7 @@ use tributary_job::{JobSpec, Operation};
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck, with_derived_columns};
 use super::error::{ApprovalError, VersionError};
+use super::lapse::Lapse;
 use super::statement::SignedApproval;
 use super::studies::{self, JobAccess};
 use super::validity::{ApprovalLapse, ApprovalSubject, SubjectKind};
@@ -24,6 +25,8 @@ pub struct JobCase<'a> {
     pub job: &'a str,
     /// The job.
     pub spec: &'a JobSpec,
+    /// The hash of the study under which the job runs: the one that it names, or a successor.
+    pub study: Option<&'a str>,
     /// The operations, such as training or evaluation, whose results the job sends out of the agency.
     pub releases: &'a [Operation],
     /// The planned epsilon. `None` in privacy mode `none`.
@@ -44,7 +47,7 @@ pub struct JobCase<'a> {
     /// The dataset's card.
     pub card: &'a dyn Fn() -> CardLookup,
     /// Given the ledger key of a study or project, returns its charged and reserved epsilon including this job, or
-    /// `None` if the job is already in the budget ledger. Called only for known studies and projects.
+    /// `None` if the budget ledger already counts the job there. Called only for known studies and projects.
     pub study_epsilon: &'a dyn Fn(&str) -> Option<f64>,
 }
 
@@ -220,7 +223,7 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
 }
 
 /// Returns the verdict that follows from the stewards' approvals of this very job, or `None` if there are none.
-fn stewards_verdict(
+pub(super) fn stewards_verdict(
     subject: &ApprovalSubject<'_>,
     rules: &policy::Approval,
     consent: &Consent,
@@ -239,8 +242,9 @@ fn stewards_verdict(
 fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict {
     // The verdict to return if none of the grounds for approval below applies.
     let mut fallback_verdict = None;
-    // A refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
-    if let Some(refusal) = consent.refusal(case.job) {
+    let lapse = Lapse::find(consent, case);
+    // Any other refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
+    if let Some(refusal) = consent.refusal(case.job).filter(|_| lapse.is_none()) {
         return Verdict::Refused(refusal);
     }
     // The project's restrictions apply regardless of any approval.
@@ -252,6 +256,11 @@ fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict
     // No approval lets a query read a hidden column, because the answer directly reveals the column's contents.
     if let Some(hidden) = columns.describe_hidden().filter(|_| is_query && card.is_ok()) {
         return Verdict::HiddenColumn(hidden);
+    }
+    if let Some(lapse) = lapse {
+        return studies::exclusion(consent, case, &card).unwrap_or_else(|| {
+            lapse.judge(policy, consent, &case.subject(columns.hidden_names()))
+        });
     }
     // `by_policy` is whether the policy alone may authorise the job. `by_steward`, if set, is the approval of the job's
     // study or the verdict with which the job waits.

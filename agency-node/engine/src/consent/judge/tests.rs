@@ -77,6 +77,7 @@ impl ApprovalFixture {
             epsilon: Some(epsilon),
             rounds: 4,
             colluders: 1,
+            study: self.spec.study.as_deref(),
             is_admitted: self.yearly_epsilon.is_none(),
             yearly_epsilon: &yearly_epsilon,
             now: self.now,

@@ -146,11 +146,7 @@ pub fn study_status(
     // Terms of use apply to the studies and jobs of a project, not to its charter.
     let fit = if study.charter { TermsMatch::Permitted } else { fit_to_terms(case.terms, study) };
     if let TermsMatch::Excluded(codes) = &fit {
-        let codes = codes.join("; ");
-        return StudyStatus::Excluded(format!(
-            "the terms of use of {} exclude the study: {codes}",
-            study.dataset
-        ));
+        return StudyStatus::Excluded(describe_exclusion(study, codes));
     }
     if let Some(restricted_status) = projects::study_restriction(policy, consent, case) {
         return restricted_status;
@@ -201,7 +197,7 @@ pub(super) fn check_access(
         Ok(card) => Ok(card.as_ref().map(|card| card.terms.clone())),
         Err(problem) => Err(problem.clone()),
     };
-    let Some(hash) = &case.spec.study else {
+    let Some(hash) = case.study else {
         let reason = match policy.terms {
             TermsRule::Enforce => terms_restriction(&terms, dataset),
             TermsRule::Advise => None,
@@ -298,6 +294,21 @@ pub(super) fn check_access(
         && fit_to_terms(&terms, study) == TermsMatch::Permitted
         && columns.describe_outside_study(study).is_none();
     Ok(JobAccess { by_policy, by_steward: Some(by_steward) })
+}
+
+/// Returns a verdict if the terms of use exclude the purpose of a job's study, even if the study has lapsed.
+pub(super) fn exclusion(
+    consent: &Consent,
+    case: &JobCase<'_>,
+    card: &CardLookup,
+) -> Option<Verdict> {
+    let (study, card) = (consent.studies.get(case.study?)?, card.as_ref().ok()?.as_ref()?);
+    let TermsMatch::Excluded(codes) = fit(&card.terms, study) else { return None };
+    Some(Verdict::Excluded(describe_exclusion(study, &codes)))
+}
+
+fn describe_exclusion(study: &Study, codes: &[String]) -> String {
+    format!("the terms of use of {} exclude the study: {}", study.dataset, codes.join("; "))
 }
 
 /// Evaluates a study against the terms of use. Unreadable terms require a steward's review.

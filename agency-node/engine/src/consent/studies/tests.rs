@@ -102,6 +102,7 @@ impl StudyFixture {
             epsilon: Some(0.5),
             rounds: 4,
             colluders: 1,
+            study: self.spec.study.as_deref(),
             is_admitted: false,
             yearly_epsilon: &|| None,
             now: parse_time(self.now),

@@ -30,8 +30,10 @@ impl Engine {
         let (approval, study, until) = match basis {
             ApprovalBasis::Policy | ApprovalBasis::Automatic => (ApprovalKind::Policy, None, None),
             ApprovalBasis::Steward { expires, .. } => (ApprovalKind::Steward, None, Some(expires)),
-            ApprovalBasis::Study { expires, .. } => {
-                (ApprovalKind::Study, spec.study.clone(), Some(expires))
+            ApprovalBasis::Study { expires, study, .. } => {
+                let study =
+                    tributary_job::source::may_name_study(&job.job, study).then(|| study.clone());
+                (ApprovalKind::Study, study, Some(expires))
             }
         };
         let statement = SourceStatement {

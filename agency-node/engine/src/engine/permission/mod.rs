@@ -3,6 +3,7 @@
 //! checked before every privacy budget charge, so a round that began within the permitted hours may finish.
 
 mod reload;
+mod renewal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +93,17 @@ impl Engine {
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
-        let ApprovalCheck { job, epsilon, cost, loaded_version } = *check;
+        self.with_case(now, check, |case| self.judge(case, check.loaded_version))
+    }
+
+    /// Calls `evaluate` with the facts on which a job's verdict depends.
+    fn with_case<T>(
+        &self,
+        now: &Now,
+        check: &ApprovalCheck<'_>,
+        evaluate: impl FnOnce(&JobCase<'_>) -> T,
+    ) -> T {
+        let ApprovalCheck { job, epsilon, cost, .. } = *check;
         let spec = job.spec();
         let version = || {
             let version = self.dataset_version(&spec.dataset);
@@ -107,6 +118,7 @@ impl Engine {
             agency: &self.setup.agency,
             job: &hash,
             spec,
+            study: self.ledger.study_of(&hash, spec),
             releases: &job.plan().kinds_to_permit(),
             epsilon,
             rounds: job.plan().rounds_to_permit(),
@@ -118,8 +130,17 @@ impl Engine {
             card: &|| self.card(&spec.dataset),
             study_epsilon: &study_epsilon,
         };
+        evaluate(&case)
+    }
+
+    fn judge(
+        &self,
+        case: &JobCase<'_>,
+        loaded_version: Option<&str>,
+    ) -> Result<ApprovalBasis, Deferral> {
+        let spec = case.spec;
         let deferral = |code, local| Deferral { local, ..Refusal::new(code, "").into() };
-        Err(match judge_job(&self.setup.policy, &self.consent, &case) {
+        Err(match judge_job(&self.setup.policy, &self.consent, case) {
             Verdict::Granted(grounds) => match (loaded_version, grounds.approved_version()) {
                 (Some(loaded_version), Some((_, version))) if loaded_version != version => {
                     Deferral::unreadable(format!(
@@ -131,11 +152,11 @@ impl Engine {
                 _ => return Ok(grounds),
             },
             Verdict::Pending(local) => {
-                Deferral { needs_steward: true, ..deferral(RefusalCode::NotApproved, local) }
+                Deferral { local, needs_steward: true, ..self.pending_refusal(case).into() }
             }
             Verdict::Unreadable(local) => Deferral::unreadable(local),
             Verdict::Refused(local) => {
-                let message = self.consent.refusal_message(&hash);
+                let message = self.consent.refusal_message(case.job);
                 Deferral { local, ..Refusal::new(RefusalCode::ApprovalRefused, message).into() }
             }
             Verdict::Excluded(local) => deferral(RefusalCode::PolicyTerms, local),
@@ -243,6 +264,7 @@ impl Engine {
         self.reconsider_offers(now, &mut out);
         let active_jobs: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
         for hash in &active_jobs {
+            self.reassign_study(now, hash, &mut out);
             self.refresh_table(now, hash, false, &mut out);
             self.reconsider_job(now, hash, &mut out);
         }

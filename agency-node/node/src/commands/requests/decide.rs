@@ -4,7 +4,7 @@
 
 use anyhow::{bail, ensure};
 use time::Duration;
-use tributary_job::{Job, JobSpec, Manifest};
+use tributary_job::{Job, Manifest};
 use tributary_value::terminal::printable;
 
 use super::approval::{ApprovalReceipt, ApprovalTerms, Effect, Submission, draft, store};
@@ -112,7 +112,7 @@ pub(crate) async fn approve(
     submit_for_job(context, &job, Submission::with_key(approval, key)?).await
 }
 
-/// Returns the job with this hash prefix. Fails if the job has ended, was denied or revoked, or violates the policy.
+/// Returns the job with this hash prefix. Fails if the job has ended, was finally refused, or violates the policy.
 async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Result<Job> {
     let request = context.request(prefix).await?;
     let requested_job = context.parse_job(&request)?;
@@ -121,7 +121,7 @@ async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Resul
             "this job has ended at this node ({outcome}); the same work has to be submitted as a new job"
         );
     }
-    if let Some(prior_refusal) = context.consent.refusal(&request.job) {
+    if let Some(prior_refusal) = context.final_refusal(&requested_job) {
         bail!(
             "{prior_refusal}. The job has therefore ended permanently at this node; the same work has to be submitted \
              as a new job"
@@ -231,7 +231,7 @@ pub(crate) async fn refuse_as(
         valid.count() >= context.policy.approval.people as usize
     };
     let decision = if revoke {
-        // Revoking is the emergency stop, so it also ends a job that needed no approval of its own because the policy
+        // Revoking is the emergency stop, so it also stops a job that needed no approval of its own because the policy
         // or its study authorised it.
         let is_auto_authorised =
             !has_approvals && study.is_none() && is_granted(context, &job).await?;
@@ -246,21 +246,24 @@ pub(crate) async fn refuse_as(
     };
     store_refusal(&context.storage, &job, study.is_some(), &decision).await?;
     if let Some(study) = study {
-        end_study_jobs(context, &study, by).await?;
+        stop_study_jobs(context, &study, by, revoke).await?;
     }
     Ok(match (revoke, request_kind) {
         (false, _) if has_message => {
             "denied; the message goes to the requester through the aggregator"
         }
         (true, _) if has_message => {
-            "revoked; running jobs end at this node before they spend more budget, and the message goes to the \
+            "revoked; running jobs stop at this node before they spend more budget, and the message goes to the \
              requester through the aggregator"
         }
         (false, _) => "denied; the aggregator gets a refusal code, not the reason",
-        (true, "job") => {
-            "revoked; if the job is running, it ends at this node before it spends more budget"
+        (true, "project") => {
+            "revoked; its running jobs end at this node before they spend more budget"
         }
-        (true, _) => "revoked; its running jobs end at this node before they spend more budget",
+        (true, _) => {
+            "revoked; the work stops at this node before it spends more budget. An accepted training job waits: \
+             `study approve` resumes it, and `study deny` ends it and frees its reserved budget"
+        }
     })
 }
 
@@ -309,30 +312,47 @@ pub(crate) async fn withdraw_approval(
     Ok(format!("the approval by {steward} is revoked; {consequence}"))
 }
 
-/// Ends the running jobs of a study or project by revoking each job. The jobs therefore end even if the study or
-/// project is approved again before the daemon notices that it was denied or revoked.
-async fn end_study_jobs(
+/// Applies the refusal of a study or project to each of its running jobs, so that it has effect even if a new approval
+/// arrives before the daemon notices. A revoked study's training jobs only lose their own approvals; other jobs end.
+async fn stop_study_jobs(
     context: &CommandContext,
     offered: &OfferedStudy,
     by: String,
+    is_revocation: bool,
 ) -> anyhow::Result<()> {
     let (study, hash) = (&offered.study, offered.hash.as_str());
-    let belongs_to_study = |spec: JobSpec| {
+    let reason = format!("its {} {hash:.12} was refused", study.noun());
+    let facts = || (by.clone(), context.now.0.clone(), reason.clone());
+    for open in context.storage.open_jobs().await? {
+        let Ok(Manifest { spec, .. }) = Manifest::from_canonical(&open.manifest) else { continue };
+        let job = hex::encode(open.hash());
         // A charter is the study that an agency approves to join a project.
-        if study.charter {
+        let belongs = if study.charter {
             spec.project == study.project && spec.dataset == study.dataset
         } else {
-            spec.study.as_deref() == Some(hash)
-        }
-    };
-    for open in context.storage.open_jobs().await? {
-        let spec = Manifest::from_canonical(&open.manifest).map(|manifest| manifest.spec);
-        if spec.is_ok_and(belongs_to_study) {
-            let (job, at) = (hex::encode(open.hash()), context.now.0.clone());
-            let reason =
-                format!("its {} {} was refused", study.noun(), hash.get(..12).unwrap_or(hash));
-            let decision = Decision::Revoked { by: by.clone(), at, reason, message: None };
-            store_refusal(&context.storage, &job, false, &decision).await?;
+            context.ledger.study_of(&job, &spec) == Some(hash)
+        };
+        if belongs && is_revocation && !study.charter && !spec.is_query() {
+            let approvals = context.consent.approvals.get(&job).cloned().unwrap_or_default();
+            for steward in approvals.into_keys() {
+                let (by, at, reason) = facts();
+                store_refusal(
+                    &context.storage,
+                    &job,
+                    false,
+                    &Decision::Withdrawn { steward, by, at, reason },
+                )
+                .await?;
+            }
+        } else if belongs {
+            let (by, at, reason) = facts();
+            store_refusal(
+                &context.storage,
+                &job,
+                false,
+                &Decision::Denied { by, at, reason, message: None },
+            )
+            .await?;
         }
     }
     Ok(())

@@ -128,8 +128,9 @@ pub enum Requests {
         #[command(flatten)]
         why: RefusalArgs,
     },
-    /// Revoke all approvals of a job or study. A running job, or every job of a study, ends permanently at this node
-    /// before it spends more privacy budget. Revoking a project's approval makes this agency leave the project.
+    /// Revoke all approvals of a job or study. Its work stops at this node before it spends more privacy budget. An
+    /// accepted training job then waits until it is approved again or denied; other work ends.
+    /// Revoking a project's approval makes this agency leave the project.
     Revoke {
         #[command(flatten)]
         dir: DataDirArg,

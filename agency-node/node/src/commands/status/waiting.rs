@@ -89,7 +89,8 @@ fn waiting_job(
 ) -> Option<PendingRequest> {
     let (parsed, needs_steward) =
         (context.parse_job(&request), awaiting_steward.contains(&request.job));
-    if context.consent.refusal(&request.job).is_some() {
+    let has_lapsed = |job| context.final_refusal(job).is_none();
+    if context.consent.refusal(&request.job).is_some() && !parsed.as_ref().is_ok_and(has_lapsed) {
         return None;
     }
     let is_approved = context.consent.approvals_of(&request.job).next().is_some();

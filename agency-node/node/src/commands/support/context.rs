@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::consent::VersionError;
 use crate::consent::brief::{BriefInputs, JobBrief};
 use crate::consent::columns::with_derived_columns;
+use crate::consent::lapse::Lapse;
 use crate::consent::studies::read_card;
 use crate::consent::{Consent, Decision, JobCase, RequestRow, Requester, Verdict, judge_job};
 use crate::data_dir::DataDir;
@@ -172,6 +173,12 @@ impl CommandContext {
         self.with_case(job, |case| judge_job(&self.policy, consent, case))
     }
 
+    /// Describes the refusal that has ended a job at this node, if there is one. No approval undoes it.
+    pub fn final_refusal(&self, job: &Job) -> Option<String> {
+        let refusal = self.consent.refusal(&job.hash().to_string())?;
+        self.with_case(job, |case| Lapse::find(&self.consent, case).is_none()).then_some(refusal)
+    }
+
     /// Calls `evaluate` with the inputs on which a job's authorisation depends, such as its privacy cost, the dataset
     /// version and the time.
     pub fn with_case<T>(&self, job: &Job, evaluate: impl FnOnce(&JobCase<'_>) -> T) -> T {
@@ -194,6 +201,7 @@ impl CommandContext {
             epsilon: plan.epsilon().map_or(Some(f64::INFINITY), |e| e.map(|e| e.epsilon)),
             rounds: plan.rounds_to_permit(),
             colluders: plan.thresholds.corrupt,
+            study: self.ledger.study_of(&hash, spec),
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
             yearly_epsilon: &yearly_epsilon,
             now: self.now.time(),

@@ -47,7 +47,8 @@ pub(super) async fn delete_ended(
     Ok(())
 }
 
-/// Stores a study unless it exists, and deletes expired studies that have no decision. `until` is the study's end date
+/// Stores a study unless it exists, and deletes expired studies that have no decision. None is deleted while a job is
+/// open, which may need its study to find a successor. `until` is the study's end date
 /// (`YYYY-MM-DD`), and `at` is the current time in RFC 3339 format.
 pub(super) async fn insert(
     connection: &mut SqliteConnection,
@@ -56,7 +57,7 @@ pub(super) async fn insert(
     at: &str,
 ) -> Result<(), StorageError> {
     let delete = "DELETE FROM study WHERE until < substr(?, 1, 10) AND \
-                  hash NOT IN (SELECT job FROM decision)";
+                  hash NOT IN (SELECT job FROM decision) AND NOT EXISTS (SELECT 1 FROM job WHERE outcome IS NULL)";
     sqlx::query(delete).bind(at).execute(&mut *connection).await?;
     let insert = "INSERT OR IGNORE INTO study (hash, text, until, first_seen) VALUES (?, ?, ?, ?)";
     sqlx::query(insert).bind(hash).bind(text).bind(until).bind(at).execute(connection).await?;

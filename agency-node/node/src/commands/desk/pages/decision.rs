@@ -102,7 +102,7 @@ pub fn section(
     let &RequestStatus { ref hash, state, .. } = subject.request;
     let approvals = context.consent.approvals.get(hash);
     let is_approved = approvals.is_some_and(|approvals| !approvals.is_empty());
-    let is_denied = context.consent.effective_refusal(hash).is_some();
+    let is_denied = state != "waits" && context.consent.effective_refusal(hash).is_some();
     let has_several_approvals = approvals.is_some_and(|approvals| approvals.len() > 1);
     let steward_name = current_steward(desk_request)
         .filter(|steward_name| approvals.is_some_and(|all| all.contains_key(steward_name)));
@@ -291,10 +291,10 @@ fn refusal_form(
             "The reason stays in this agency's audit log. The agency leaves the project, whose jobs end at this node."
         }
         (_, None) => {
-            "The reason stays in this agency's audit log. The job ends at this node permanently."
+            "The reason stays in this agency's audit log. An accepted training job stops until you approve or deny it; other work ends."
         }
         (_, Some(_)) => {
-            "The reason stays in this agency's audit log. All jobs of the study end at this node."
+            "The reason stays in this agency's audit log. Accepted training jobs stop until a new approval; other work ends."
         }
     };
     let readers = match subject.last_day() {

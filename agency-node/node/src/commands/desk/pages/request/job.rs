@@ -78,7 +78,7 @@ pub(super) async fn page(
         findings.point_out_markup(notice);
     }
 
-    let refusal = context.consent.refusal(&request.job);
+    let refusal = context.final_refusal(&job);
     let refused = refusal
         .map(|refusal| format!("{refusal}. The job has therefore ended permanently at this node"))
         .or_else(|| is_against_policy.then(|| "the policy refuses the job".to_owned()));
