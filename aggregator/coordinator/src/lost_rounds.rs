@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use tributary_job::{Job, ModelState, Operation};
+use tributary_job::{Job, ModelState};
 use tributary_secagg::{ResultQc, VectorKind, vector_root};
 
 /// Returns the published sums of the evaluation and fairness rounds in `lost`, by round, as far as they are known.
@@ -21,19 +21,9 @@ pub fn kept_sums(
     last_sum: Option<Vec<u8>>,
 ) -> BTreeMap<u32, Vec<u8>> {
     let plan = job.plan();
-    let rounds_of = |is_selected: fn(Operation) -> bool| {
-        let rounds = (0..lost.end).filter_map(|round| Some((round, plan.operation(round)?)));
-        rounds.filter(move |(_, planned)| is_selected(planned.operation))
-    };
-    let evaluations = state.evaluations.iter().flat_map(|evaluations| &evaluations.sums);
-    let kept = rounds_of(Operation::is_evaluation)
-        .zip(evaluations)
-        .chain(rounds_of(Operation::compares_groups).zip(state.kept_sums.iter().flatten()));
-    let mut sums: BTreeMap<_, _> = kept
-        .filter(|((round, _), _)| lost.contains(round))
-        .map(|((round, planned), sum)| (round, planned.pack(&planned.to_lanes(sum))))
-        .collect();
-    let last = rounds_of(Operation::is_evaluation).find(|(round, _)| round + 1 == lost.end);
+    let mut sums = plan.sums_in_state(state, lost.clone());
+    let last = lost.end.checked_sub(1).and_then(|round| Some((round, plan.operation(round)?)));
+    let last = last.filter(|(_, planned)| planned.operation.is_evaluation());
     if let (Some((round, planned)), Some(sum)) = (last, last_sum)
         && let Some(lanes) = planned.unpack(&sum)
         && vector_root(VectorKind::Sum, &certificate.context, planned.lanes(), &lanes)

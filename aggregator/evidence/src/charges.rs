@@ -25,7 +25,8 @@ impl Charges {
         }
         // If the log's end entry states more attempts than were counted above, the remainder is charged to the job's
         // main operation.
-        let total_attempts = log.end.as_ref().map_or(0, |end| end.attempts);
+        let total_attempts =
+            log.end.as_ref().map_or(0, |end| end.attempts.saturating_sub(plan.first_round));
         charges.add_for_kind(plan.main().operation, total_attempts.saturating_sub(charges.total()));
         charges
     }
@@ -79,7 +80,9 @@ pub fn epsilon_by_round(log: &JobLog, plan: &Plan) -> Result<Vec<f64>, DpError> 
         plan,
         &job,
         delta,
-        charged_attempts(log, plan).into_iter().take(log.certified_rounds()),
+        charged_attempts(log, plan)
+            .into_iter()
+            .take(plan.first_round as usize + log.certified_rounds()),
     )
 }
 
@@ -117,7 +120,8 @@ fn cumulative_epsilons(
 fn charged_attempts(log: &JobLog, plan: &Plan) -> Vec<u32> {
     let rounds = log.rounds.iter().map(|r| (r.entry.round, r.entry.attempt));
     let aborts = log.aborts.iter().map(|a| (a.round, a.attempt));
-    let mut counts = vec![0; log.certified_rounds().min(plan.rounds as usize) + 1];
+    let mut counts =
+        vec![0; (plan.first_round as usize + log.certified_rounds()).min(plan.rounds as usize) + 1];
     for (round, attempt) in rounds.chain(aborts) {
         if let Some(count) = counts.get_mut(round as usize) {
             *count = (u32::from(attempt) + 1).max(*count);

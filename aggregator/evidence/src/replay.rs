@@ -121,7 +121,11 @@ pub fn replay_with<E: From<EvidenceError>>(
         return Err(EvidenceError::refused("job log", problem).into());
     }
     let mut state = first_state(run, &job)?;
-    let (mut previous, mut evaluations) = (Digest::ZERO, BTreeMap::new());
+    let is_evaluation =
+        |round: u32| plan.operation(round).is_some_and(|planned| planned.operation.is_evaluation());
+    let (mut previous, mut evaluations) =
+        (Digest::ZERO, plan.sums_in_state(&state, 0..plan.first_round));
+    evaluations.retain(|round, _| is_evaluation(*round));
     let mut remarks = BTreeSet::new();
     visit(plan, &state)?;
     let indices = job.manifest().roster.iter().map(|entry| entry.agency.as_str()).zip(0..);
@@ -134,9 +138,6 @@ pub fn replay_with<E: From<EvidenceError>>(
             recoveries.next_if(|lost| next_round.is_none_or(|r| lost.first_round < r))
         {
             let mut recovered = lost_rounds::verify(run, &job, &state, entry)?;
-            let is_evaluation = |round: u32| {
-                plan.operation(round).is_some_and(|planned| planned.operation.is_evaluation())
-            };
             recovered.sums.retain(|round, _| is_evaluation(*round));
             evaluations.append(&mut recovered.sums);
             (state, previous) = (recovered.state, recovered.certificate.digest());
@@ -381,7 +382,7 @@ fn check_accusation(job: &Job, accusation: &Accusation) -> Result<(), String> {
 
 /// Checks that the job log's end entry, if there is one, agrees with the certified rounds and the final state.
 fn check_end(plan: &Plan, job_log: &JobLog, state: &ModelState) -> Result<(), EvidenceError> {
-    let certified = job_log.certified_rounds() as u32;
+    let certified = plan.first_round + job_log.certified_rounds() as u32;
     let refuse = |problem: String| Err(EvidenceError::refused("job log", problem));
     match &job_log.end {
         Some(end) if end.rounds != certified => refuse(format!(

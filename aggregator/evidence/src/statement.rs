@@ -40,8 +40,9 @@ pub fn build(job: &Job) -> Result<PrivacyStatement, DpError> {
 fn model_claim(job: &Job) -> Option<ModelClaim> {
     let total =
         job.model_total().ok()?.filter(|_| job.plan().main().version.states_model_total())?;
-    let claim = |Stage { job_hash, guarantee, .. }| StageClaim {
+    let claim = |Stage { job_hash, guarantee, plan_epsilon, .. }| StageClaim {
         job_hash,
+        plan_epsilon,
         epsilon: guarantee.map(|own| own.epsilon),
     };
     Some(ModelClaim {

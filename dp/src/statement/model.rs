@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct ModelClaim {
     /// The earlier stages, oldest first.
     pub earlier_stages: Vec<StageClaim>,
-    /// The sum of their epsilons and this job's; absent if the stages have no guarantee together.
+    /// The sum of their epsilons and this job's, in which a shared plan counts once; absent if the stages have no guarantee together.
     pub epsilon: Option<f64>,
     /// The total with its delta and unit, or the reason why there is none.
     pub all_stages: String,
@@ -22,14 +22,24 @@ pub struct StageClaim {
     pub job_hash: String,
     /// The epsilon of its rounds in the model; absent without differential privacy.
     pub epsilon: Option<f64>,
+    /// Present if the next stage goes on with this stage's plan: the epsilon of all stages of that plan together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan_epsilon: Option<f64>,
 }
 
 impl ModelClaim {
     /// Whether the total, in figures and in words, is the sum of the earlier stages and of the job's `own` epsilon.
     pub(super) fn adds_up(&self, own: Option<f64>) -> bool {
-        let stages = self.earlier_stages.iter().map(|stage| stage.epsilon).chain([own]);
-        let sum: Option<f64> =
-            stages.map(|epsilon| epsilon.filter(|epsilon| *epsilon >= 0.0)).sum();
+        let stages = self.earlier_stages.iter().map(|stage| (stage.epsilon, stage.plan_epsilon));
+        let (mut sum, mut plan_so_far) = (Some(0.0), None);
+        for (epsilon, plan) in stages.chain([(own, None)]) {
+            let total = plan.or(plan_so_far).or(epsilon);
+            // A plan costs at least as much as each of its stages, up to the accountant's discretisation.
+            let total = total
+                .filter(|total| epsilon.is_some_and(|part| (0.0..=total * 1.001).contains(&part)));
+            sum = sum.zip(total).map(|(sum, total)| if plan.is_some() { sum } else { sum + total });
+            plan_so_far = plan;
+        }
         let in_words = self
             .all_stages
             .strip_prefix("epsilon ")
@@ -48,11 +58,18 @@ mod tests {
     #[test]
     fn a_total_below_the_sum_of_the_stages_is_rejected() {
         let claim = |earlier, epsilon, text: &str| ModelClaim {
-            earlier_stages: vec![StageClaim { job_hash: "ab".into(), epsilon: earlier }],
+            earlier_stages: vec![StageClaim {
+                job_hash: "ab".into(),
+                epsilon: earlier,
+                plan_epsilon: None,
+            }],
             epsilon,
             all_stages: text.into(),
         };
         assert!(claim(Some(2.0), Some(2.5), "epsilon 2.5000 at delta").adds_up(Some(0.5)));
+        let mut shared = claim(Some(1.5), Some(2.0), "epsilon 2.0000 at delta");
+        shared.earlier_stages[0].plan_epsilon = Some(2.0);
+        assert!(shared.adds_up(Some(1.2)) && !shared.adds_up(Some(2.1)));
         assert!(claim(None, None, "none").adds_up(Some(0.5)));
         assert!(!claim(Some(2.0), Some(0.5), "epsilon 2.5000 at delta").adds_up(Some(0.5)));
         assert!(!claim(Some(2.0), Some(2.5), "epsilon 0.5000 at delta").adds_up(Some(0.5)));

@@ -181,6 +181,9 @@ impl Manifest {
             );
         }
         self.spec.base_stages.iter().try_for_each(Stage::validate)?;
+        if self.spec.continuation.is_some() && (listed.is_none() || self.spec.first_round() == 0) {
+            return Err(ManifestError::Start("must be the job whose plan is completed".to_owned()));
+        }
         let Some(start) = &self.start else { return Ok(()) };
         if self.spec.query.is_some() {
             return Err(ManifestError::Start("a query cannot continue another job".to_owned()));

@@ -307,6 +307,7 @@ pub(crate) fn stage(hash: &str, data: &DataSpec) -> Stage {
         job: STAGE_NAME.to_owned(),
         job_hash: hash.to_owned(),
         continues: true,
+        plan_epsilon: None,
         dataset: String::new(),
         content: Content::from_data(data),
         agencies: Vec::new(),

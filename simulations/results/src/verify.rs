@@ -198,6 +198,13 @@ impl fmt::Display for Verdict {
             let kind = if job.simulates_later_stage() { "released" } else { "certified" };
             writeln!(f, "start       the {kind} model of job {}", start.job)?;
         }
+        if plan.first_round > 0 {
+            writeln!(
+                f,
+                "            this job goes on with that job's plan after {} of {} rounds",
+                plan.first_round, plan.rounds
+            )?;
+        }
         for line in self.stages.iter().flat_map(Stages::summary_lines) {
             writeln!(f, "stages      {line}")?;
         }
@@ -217,7 +224,7 @@ impl fmt::Display for Verdict {
             writeln!(
                 f,
                 "rounds      {rounds} of {} certified; each by a quorum of at least {quorum} agencies",
-                plan.rounds
+                plan.rounds - plan.first_round
             )
         }?;
         if let Some(remark) = job_log.remark_on_empty_rounds(plan) {

@@ -14,6 +14,7 @@ use super::entry::ChargeEntry;
 use super::error::BudgetError;
 use super::grant::{DeltaCost, Grant};
 use super::limits::{BudgetLimit, BudgetStatus};
+use super::plans::PlanBalance;
 use super::reservation::Reservation;
 use super::unit::ProtectedUnit;
 
@@ -43,6 +44,10 @@ pub struct BudgetAccount {
     pub(super) studies: BTreeMap<String, Spent>,
     /// The jobs that a data steward approved, individually or through their study.
     pub(super) by_steward: BTreeSet<String>,
+    /// The plans of ended training jobs whose charges are all known.
+    pub(super) plans: Vec<PlanBalance>,
+    /// An upper bound on the credit that continuations have received.
+    pub(super) credited: Spent,
 }
 
 impl BudgetAccount {
@@ -59,17 +64,19 @@ impl BudgetAccount {
             gaussian_by_job: BTreeMap::new(),
             studies: BTreeMap::new(),
             by_steward: BTreeSet::new(),
+            plans: Vec::new(),
+            credited: Spent::default(),
         }
     }
 
     /// Returns the total charges of open and closed jobs. Unlike a reservation, a charge is never refunded.
     pub fn charged(&self) -> Spent {
-        self.open.values().map(Reservation::charged).fold(self.settled, Spent::plus)
+        self.open.values().map(Reservation::net_charged).fold(self.settled, Spent::plus)
     }
 
     /// Returns the charges of closed jobs plus the full reservations of open jobs.
     pub fn committed(&self) -> Spent {
-        self.open.values().map(Reservation::reserved).fold(self.settled, Spent::plus)
+        self.open.values().map(Reservation::net_reserved).fold(self.settled, Spent::plus)
     }
 
     /// Like [`Self::charged`], but omits the charges of some open jobs in `jobs`. When another ledger is absorbed
@@ -81,7 +88,7 @@ impl BudgetAccount {
     pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
         let sum = |is_included: &dyn Fn(&String, &Reservation) -> bool| {
             let open = self.open.iter().filter(|(job, open)| is_included(job, open));
-            open.map(|(_, open)| open.charged()).fold(self.settled, Spent::plus)
+            open.map(|(_, open)| open.net_charged()).fold(self.settled, Spent::plus)
         };
         Spent {
             rdp: sum(&|job, open| !jobs.contains(job) || !open.uses_data_subsets()).rdp,
@@ -130,7 +137,9 @@ impl BudgetAccount {
         grant: &Grant,
     ) -> Result<(), BudgetError> {
         let method = self.check_grant(dataset, job, grant)?;
-        let mut open = Reservation::new(Some(grant.clone()));
+        let mut open = self.reservation_for(grant)?;
+        self.credited =
+            self.credited.plus(open.plan.as_ref().map(PlanBalance::credit).unwrap_or_default());
         open.scope_keys = scope_keys;
         self.open.insert(job.to_owned(), open);
         if method == AccountingMethod::Renyi {
@@ -154,10 +163,9 @@ impl BudgetAccount {
             let (dataset, registered) = (dataset.to_owned(), self.limit.unit);
             return Err(BudgetError::UnitMismatch { dataset, registered, job: grant.unit });
         }
-        let fitting_method =
-            self.limit.terms().method_with_room(&self.committed(), &grant.reserved());
-        let method =
-            fitting_method.ok_or_else(|| self.exhausted_error(dataset, grant.reserved()))?;
+        let needed = self.reservation_for(grant)?.net_reserved();
+        let fitting_method = self.limit.terms().method_with_room(&self.committed(), &needed);
+        let method = fitting_method.ok_or_else(|| self.exhausted_error(dataset, needed))?;
         if self.limit.delta_share(&self.delta_terms().plus(&grant.delta)) > 1.0 {
             let (dataset, delta) = (dataset.to_owned(), self.limit.delta);
             return Err(BudgetError::DeltaExhausted { dataset, delta, jobs: self.closed.len() });
@@ -265,7 +273,8 @@ impl BudgetAccount {
 
     pub(super) fn close(&mut self, job: &str) -> Result<(), BudgetError> {
         let reservation = self.take_reservation(job)?;
-        self.settle(job, &reservation, reservation.charged());
+        self.settle(job, &reservation, reservation.charged(), reservation.net_charged());
+        self.keep_plan(job, &reservation);
         // The delta that covers masking failure and the noise sampler's deviation from the ideal distribution is
         // consumed only if the job made at least one release.
         if let Some(grant) = reservation.grant.filter(|_| !reservation.attempts.is_empty()) {
@@ -279,7 +288,8 @@ impl BudgetAccount {
         let reservation = self.take_reservation(job)?;
         let unused = reservation.reserved().since(reservation.charged());
         self.history.push(super::year::Charge::new(timestamp, job, unused.rdp));
-        self.settle(job, &reservation, reservation.reserved());
+        self.settle(job, &reservation, reservation.reserved(), reservation.net_reserved());
+        self.forget_plan(&reservation);
         if let Some(grant) = reservation.grant {
             self.settled_delta = self.settled_delta.plus(&grant.delta);
         }
@@ -290,11 +300,13 @@ impl BudgetAccount {
         self.open.remove(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))
     }
 
-    /// Records the final `cost` of a job that has ended.
-    fn settle(&mut self, job: &str, reservation: &Reservation, cost: Spent) {
-        self.settled = self.settled.plus(cost);
+    /// Records the final `cost` of a job that has ended, which is `net` after its plan's credit.
+    fn settle(&mut self, job: &str, reservation: &Reservation, cost: Spent, net: Spent) {
+        self.settled = self.settled.plus(net);
         self.gaussian_by_job.insert(job.to_owned(), cost.gaussian);
-        reservation.scope_keys.iter().for_each(|key| self.settle_study(key, cost));
+        for key in &reservation.scope_keys {
+            self.settle_study(key, if reservation.has_credit_with(key) { net } else { cost });
+        }
         self.closed.insert(job.to_owned());
     }
 
@@ -309,6 +321,8 @@ impl BudgetAccount {
     ) {
         // This label takes the place of a job hash in the spending history.
         const ABSORBED_LABEL: &str = "other ledger";
+        // The other ledger may have charged further rounds of any plan.
+        self.plans.clear();
         self.settled = self.settled.plus(spent);
         self.settled_delta = self.settled_delta.plus(delta);
         self.unprotected.extend(unprotected.iter().cloned());
@@ -347,6 +361,7 @@ impl BudgetAccount {
     /// Treats the entire remaining budget as charged.
     pub(super) fn write_off(&mut self) {
         self.written_off = true;
+        self.plans.clear();
         self.settled = self.committed().max(self.full_budget());
         self.settled_delta = self.delta_terms();
         for (job, open) in std::mem::take(&mut self.open) {

@@ -129,6 +129,19 @@ pub enum BudgetError {
     /// The job has already ended.
     #[error("job {0} has ended at this node; it has to be submitted again as a new job")]
     Ended(String),
+    /// A job of the plan that a continuation would complete is still open.
+    #[error("job {0:.12}, or a job that continues it, has not ended at this node")]
+    PlanInUse(String),
+    /// The ledger cannot tell what is left of the plan that a continuation would complete.
+    #[error(
+        "this node's ledger does not show what is left of job {0:.12}: continue it without this agency, or use --from-job"
+    )]
+    UnknownPlan(String),
+    /// A continuation would repeat rounds.
+    #[error(
+        "this node has charged later rounds of the plan of job {0:.12}: continue the job that ran them"
+    )]
+    PlanAdvanced(String),
     /// Two accounts cannot be merged.
     #[error(transparent)]
     Merge(#[from] MergeError),

@@ -16,6 +16,7 @@ use tributary_job::Operation;
 use tributary_secagg::MAX_COMPLETE_GRAPH;
 
 use super::limits::BudgetLimit;
+use super::plans::ContinuedJob;
 use super::unit::ProtectedUnit;
 
 /// Whether the parameters of all of a job's releases are fixed before the job starts.
@@ -73,6 +74,8 @@ pub struct JobCost {
     pub delta: DeltaCost,
     /// The guarantee in the job's privacy statement, at the Renyi order that minimises epsilon. Static plans only.
     pub stated_guarantee: Option<StatedGuarantee>,
+    /// The job whose plan this job completes.
+    pub continues: Option<ContinuedJob>,
 }
 
 /// An (epsilon, delta) guarantee.
@@ -122,6 +125,9 @@ pub struct Grant {
     pub delta: DeltaCost,
     /// The guarantee of this job alone, for comparison with its privacy statement.
     pub stated: Option<StatedGuarantee>,
+    /// The job whose plan this job completes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continues: Option<ContinuedJob>,
 }
 
 impl DeltaCost {
@@ -189,6 +195,7 @@ impl JobCost {
             releases,
             delta: DeltaCost { additive: add_margin(additive), distance: add_margin(distance) },
             stated_guarantee: Some(stated),
+            continues: None,
         })
     }
 
@@ -218,7 +225,15 @@ impl JobCost {
                 (PlanKind::Adaptive, rdp, Some(stated))
             }
         };
-        let grant = Grant { plan, unit: self.unit, rdp, lines, delta: self.delta, stated };
+        let grant = Grant {
+            plan,
+            unit: self.unit,
+            rdp,
+            lines,
+            delta: self.delta,
+            stated,
+            continues: self.continues.clone(),
+        };
         grant.is_valid().then_some(grant)
     }
 }
@@ -240,6 +255,7 @@ impl Grant {
                 .collect(),
             delta: DeltaCost::DEFAULT_PER_JOB,
             stated: None,
+            continues: None,
         }
     }
 

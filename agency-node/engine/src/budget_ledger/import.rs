@@ -71,6 +71,10 @@ impl BudgetLedger {
                 additive: (delta_terms.additive - counted_delta.additive).max(0.0),
                 distance: (delta_terms.distance - counted_delta.distance).max(0.0),
             };
+            // Both ledgers may have used the credit of the same plan.
+            let is_unchanged = additional == Spent::default() && delta == DeltaCost::default();
+            let additional =
+                if is_unchanged { additional } else { additional.plus(account.credited) };
             // `unprotected` lists the jobs that ran without differential privacy.
             let is_new = |job: &&String| {
                 prefix_account

@@ -107,6 +107,8 @@ impl BudgetLedger {
         merged.written_off |= account.written_off;
         merged.open.extend(account.open);
         merged.closed.extend(account.closed);
+        merged.plans.extend(account.plans);
+        merged.credited = merged.credited.plus(account.credited);
         merged.unprotected.extend(account.unprotected);
         merged.by_steward.extend(account.by_steward);
         merged.history.extend(account.history);

@@ -26,6 +26,7 @@ mod history;
 mod import;
 mod limits;
 mod merging;
+mod plans;
 mod reservation;
 mod shares;
 mod study;
@@ -48,6 +49,7 @@ pub use forecast::largest_fitting;
 pub use grant::{DeltaCost, Grant, GrantLine, JobCost, PlanKind, PlannedReleases, StatedGuarantee};
 pub use history::{DailyBalance, JobSpending};
 pub use limits::{BudgetLimit, BudgetStatus, format_share};
+pub use plans::ContinuedJob;
 pub use reservation::{ChargedAttempt, Reservation};
 pub use study::project_key;
 pub use tributary_dp::account::MIN_DELTA;
@@ -168,12 +170,12 @@ impl BudgetLedger {
         self.accounts.values().any(|account| account.closed.contains(job))
     }
 
-    /// Returns whether any attempt of a job's round has been charged.
+    /// Returns whether any attempt of a job's round has been charged, by that job or an earlier one of its plan.
     pub fn is_round_charged(&self, job: &str, round: u32) -> bool {
-        self.accounts
-            .values()
-            .filter_map(|account| account.open.get(job))
-            .any(|reservation| reservation.is_round_charged(round))
+        self.accounts.values().filter_map(|account| account.open.get(job)).any(|open| {
+            open.is_round_charged(round)
+                || open.plan.as_ref().is_some_and(|plan| plan.has_reached(round))
+        })
     }
 
     /// Returns the highest number among the charged attempts of a job's round.

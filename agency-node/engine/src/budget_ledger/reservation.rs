@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_dp::Part;
 use tributary_dp::account::{Spent, round_up};
 use tributary_job::Operation;
 
 use super::entry::ChargeEntry;
 use super::error::BudgetError;
-use super::grant::{Grant, PlanKind, total_rdp};
+use super::grant::{Grant, GrantLine, PlanKind, total_rdp};
+use super::plans::PlanBalance;
 
 /// The budget reserved for one job.
 #[derive(Debug, Clone, PartialEq)]
@@ -24,6 +26,8 @@ pub struct Reservation {
     pub attempts: BTreeMap<(u32, u16), ChargedAttempt>,
     /// The kinds of the charged attempts that were not empty, each with its [`ChargeEntry::table`].
     pub(super) tables: BTreeSet<(Operation, String)>,
+    /// What earlier jobs have left of the plan that this job completes.
+    pub(super) plan: Option<PlanBalance>,
     /// Number of charged releases of each kind.
     used: BTreeMap<Operation, u32>,
     /// Renyi divergence charged under an adaptive plan, in which each release has its own cost.
@@ -46,7 +50,15 @@ pub struct ChargedAttempt {
 impl Reservation {
     pub(super) fn new(grant: Option<Grant>) -> Self {
         let (attempts, tables, used) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { grant, scope_keys: Vec::new(), attempts, tables, used, adaptive_rdp: 0.0 }
+        Self {
+            grant,
+            scope_keys: Vec::new(),
+            attempts,
+            tables,
+            used,
+            plan: None,
+            adaptive_rdp: 0.0,
+        }
     }
 
     /// Returns whether some releases are restricted to a fixed subset of the privacy units, as in parallel composition.
@@ -73,9 +85,53 @@ impl Reservation {
         Spent { rdp, gaussian: grant.gaussian_cost(|kind, _| self.used(*kind)) }
     }
 
+    /// Returns [`Self::reserved`] without the credit of a continuation's plan.
+    pub(super) fn net_reserved(&self) -> Spent {
+        self.net_cost(|kind, line| self.allowed(kind, line)).unwrap_or_else(|| self.reserved())
+    }
+
+    /// Returns [`Self::charged`] without the credit of a continuation's plan.
+    pub(super) fn net_charged(&self) -> Spent {
+        self.net_cost(|kind, _| self.used(kind)).unwrap_or_else(|| self.charged())
+    }
+
+    /// Whether the credit of a continuation's plan counts for the study or project with this key.
+    pub(super) fn has_credit_with(&self, key: &str) -> bool {
+        self.plan.as_ref().is_some_and(|plan| plan.was_charged_to(key))
+    }
+
+    /// Returns what the reservation adds to the study or project with this key.
+    pub(super) fn reserved_for(&self, key: &str) -> Spent {
+        if self.has_credit_with(key) { self.net_reserved() } else { self.reserved() }
+    }
+
+    fn net_cost(&self, releases: impl Fn(Operation, &GrantLine) -> u32) -> Option<Spent> {
+        Some(self.plan.as_ref()?.increase(self.part_costs(releases)))
+    }
+
+    /// Returns the cost of this many releases of each kind to the training units and to the held-out units.
+    pub(super) fn part_costs(&self, releases: impl Fn(Operation, &GrantLine) -> u32) -> [Spent; 2] {
+        let Some(grant) = &self.grant else { return Default::default() };
+        Part::DISJOINT.map(|part| {
+            let count = |kind: &Operation, line: &GrantLine| {
+                if line.part.includes(part) { releases(*kind, line) } else { 0 }
+            };
+            let rdp = total_rdp(grant.lines.iter().map(|(kind, line)| (line, count(kind, line))));
+            Spent { rdp, gaussian: grant.gaussian_cost(count) }
+        })
+    }
+
+    /// Returns the number of releases of a kind that the job may make.
+    fn allowed(&self, kind: Operation, line: &GrantLine) -> u32 {
+        self.plan.as_ref().map_or(line.releases, |plan| plan.left(kind).min(line.releases))
+    }
+
     /// Returns the cost, as mu squared in Gaussian differential privacy, of one more release of the kind `next`.
     pub(super) fn marginal_gaussian_cost(&self, next: Operation) -> f64 {
         let Some(grant) = &self.grant else { return 0.0 };
+        if let Some(total) = self.net_cost(|kind, _| self.used(kind) + u32::from(kind == next)) {
+            return (total.gaussian - self.net_charged().gaussian).max(0.0);
+        }
         let cost_with_release =
             grant.gaussian_cost(|kind, _| self.used(*kind) + u32::from(*kind == next));
         (cost_with_release - grant.gaussian_cost(|kind, _| self.used(*kind))).max(0.0)
@@ -85,7 +141,12 @@ impl Reservation {
     pub fn remaining_releases(&self) -> Option<BTreeMap<Operation, u32>> {
         let lines = &self.grant.as_ref()?.lines;
         let remaining = |kind: &Operation, releases: u32| releases.saturating_sub(self.used(*kind));
-        Some(lines.iter().map(|(kind, line)| (*kind, remaining(kind, line.releases))).collect())
+        Some(
+            lines
+                .iter()
+                .map(|(kind, line)| (*kind, remaining(kind, self.allowed(*kind, line))))
+                .collect(),
+        )
     }
 
     /// Returns whether any attempt of a round has been charged.
@@ -152,7 +213,7 @@ impl Reservation {
         if let Some(grant) = self.grant.as_ref().filter(|_| !is_free) {
             let line = grant.lines.get(&charge.kind).ok_or_else(not_reserved)?;
             let spent = round_up(self.adaptive_rdp + rdp);
-            if used >= line.releases {
+            if used >= self.allowed(charge.kind, line) {
                 return Err(not_reserved());
             }
             match grant.plan {
@@ -174,7 +235,7 @@ impl Reservation {
         Ok(())
     }
 
-    fn used(&self, kind: Operation) -> u32 {
+    pub(super) fn used(&self, kind: Operation) -> u32 {
         self.used.get(&kind).copied().unwrap_or(0)
     }
 

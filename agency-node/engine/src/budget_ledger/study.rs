@@ -12,7 +12,6 @@ use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
 use super::account::BudgetAccount;
-use super::reservation::Reservation;
 use super::{BudgetEntry, BudgetError, BudgetLedger, JobCost, unknown_dataset};
 
 /// Returns the key under which a project is accounted, in place of a study's hash. The key depends only on the
@@ -167,6 +166,6 @@ impl BudgetAccount {
     fn study_total(&self, study: &str) -> Spent {
         let settled = self.studies.get(study).copied().unwrap_or_default();
         let open = self.open.values().filter(|open| open.scope_keys.iter().any(|key| key == study));
-        open.map(Reservation::reserved).fold(settled, Spent::plus)
+        open.map(|open| open.reserved_for(study)).fold(settled, Spent::plus)
     }
 }

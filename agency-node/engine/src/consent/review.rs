@@ -107,6 +107,8 @@ pub fn review_reasons(
         from_job: _,
         from_round: _,
         base_stages: _,
+        // Its noise is part of the plan, whose cost the policy and the budget bound.
+        continuation: _,
         // `passes` and `open` only guide the choice of omitted settings. They are not part of a signed manifest.
         passes: _,
         open: _,

@@ -47,6 +47,7 @@ fn second_stage(datasets: [&str; 2], holdout_seen: bool) -> Candidate {
         job: job.into(),
         job_hash: job.into(),
         continues: job == "second",
+        plan_epsilon: None,
         dataset: dataset.into(),
         content: Content::Answers,
         agencies: Vec::new(),

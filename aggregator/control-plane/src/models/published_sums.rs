@@ -174,6 +174,13 @@ pub async fn load_sums(
     let is_selected =
         |round: &u32| plan.operation(*round).is_some_and(|o| is_selected(o.operation));
     let mut sums = Vec::new();
+    // Only the state has the sums of the jobs whose plan this job completes.
+    if (0..plan.first_round).any(|round| is_selected(&round))
+        && let Some(Ok(state)) = store.state(job).await?.map(|found| plan.read_state(&found.bytes))
+    {
+        let inherited = plan.sums_in_state(&state, 0..plan.first_round);
+        sums.extend(inherited.into_iter().filter(|(round, _)| is_selected(round)));
+    }
     for round in store.summed_rounds(job).await?.into_iter().filter(is_selected) {
         // The place of a lost round's sum may hold a state.
         let is_sum = |sum: &Vec<u8>| plan.operation(round).and_then(|o| o.unpack(sum)).is_some();

@@ -68,8 +68,8 @@ impl Coordinator {
             return;
         }
         // Before the first round, a node's resume information does not show whether it has the job's starting model.
-        let start_state_unknown =
-            self.job.manifest().start.is_some() && resume.completed == Some(0);
+        let start_state_unknown = self.job.manifest().start.is_some()
+            && resume.completed <= Some(self.job.plan().first_round);
         let has_begun = self.epoch_facts.is_some();
         if let Some(member) = self.member_mut(node) {
             member.connected = true;
@@ -398,7 +398,13 @@ impl Coordinator {
         if round_and_attempt != running || !is_participating {
             return;
         }
-        attempt.has_lasting_failure |= is_lasting;
+        // The interrupted job whose plan this job completes may have paid for its last round, which only the ledgers know.
+        let was_paid = code == ReportCode::AttemptSpent
+            && self.job.spec().continuation.is_some()
+            && self.certificate.is_none()
+            && attempt.kind != tributary_job::AttemptKind::Empty;
+        self.retries.was_paid_by_predecessor |= was_paid;
+        attempt.has_lasting_failure |= is_lasting && !was_paid;
         attempt.first_report.get_or_insert_with(|| format!("{name}: {text}"));
         self.forget_state(node);
         self.log_incident(now, node, "report", (text, None), effects);

@@ -189,6 +189,8 @@ impl Coordinator {
             absence: Absence::default(),
             hold: Hold::for_job(&job),
             recovery: Recovery::default(),
+            // Each inherited round counts as one attempt.
+            total_attempts: job.plan().first_round,
             job,
             identity,
             timeouts,
@@ -200,7 +202,6 @@ impl Coordinator {
             epoch: 0,
             next_attempt: 0,
             retries: Retries::default(),
-            total_attempts: 0,
             attempt_policy: AttemptPolicy::default(),
             survivors_last: Vec::new(),
             checkpoint: None,

@@ -41,6 +41,8 @@ pub(super) struct Retries {
     pub(super) dropouts: Vec<String>,
     /// Whether a node gave up an attempt for a reason that waiting does not remove.
     pub(super) has_lasting_failure: bool,
+    /// Whether a node has charged the round to an earlier job of the same plan.
+    pub(super) was_paid_by_predecessor: bool,
 }
 
 impl Coordinator {
@@ -92,7 +94,9 @@ impl Coordinator {
         let is_charge_new = (was_unpaid || charged.min(joined) > self.next_attempt)
             && !std::mem::replace(&mut self.recovery.has_counted_charge, true);
         self.total_attempts += u32::from(is_charge_new);
-        if charged > 0 && self.job.plan().pays_once(operation) {
+        if (charged > 0 || self.retries.was_paid_by_predecessor)
+            && self.job.plan().pays_once(operation)
+        {
             self.attempt_policy.record_charge();
         }
         let skipped = joined.saturating_sub(self.next_attempt);

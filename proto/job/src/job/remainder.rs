@@ -1,4 +1,4 @@
-//! Derives the job that does what a failed job has left undone.
+//! Derives the job that does what a failed job has left undone, where no [continuation](Job::continuation) can.
 //!
 //! The remainder starts from the failed job's model, and has the rounds and the epsilon that its plan has left. The two
 //! epsilons are added, as a model card adds those of its stages, so the model's total stays within the original plan.
@@ -41,7 +41,7 @@ impl Job {
         }
         fit_measuring_rounds(&mut spec);
         spec.from_job = old.from_job.as_ref().map(|_| self.hash().to_string());
-        spec.from_round = None;
+        (spec.from_round, spec.continuation) = (None, None);
         self.give_remaining_epsilon(completed, &mut spec)?;
         Ok(spec)
     }
@@ -80,6 +80,14 @@ impl Job {
 }
 
 impl JobSpec {
+    /// Lets the tables of a remainder change, although its predecessor needed unchanged ones. Training then shares the epsilon
+    /// with the rounds on held-out records, so twice the noise limits those to a quarter of the budget.
+    pub fn allow_changing_tables(&mut self) {
+        self.data.refreshable = true;
+        self.evaluation.iter_mut().for_each(|evaluation| evaluation.noise_multiplier *= 2.0);
+        self.fairness.iter_mut().for_each(|fairness| fairness.noise_multiplier *= 2.0);
+    }
+
     /// Removes agencies from a job that continues another job, and lowers the thresholds of secure aggregation only as far
     /// as the remaining agencies require. Each agency's policy still decides whether those thresholds suffice.
     ///

@@ -1,6 +1,9 @@
 //! A job's initial model state, the limits on the size of an encoded model state, and the decoding of model states from
 //! other parties.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use tributary_secagg::ResultQc;
 
 use super::Job;
@@ -8,7 +11,7 @@ use crate::model::history::Evaluations;
 use crate::model::recounts::{MAX_STORED_LEN, Recounts};
 use crate::model::state::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
 use crate::model::state::{ModelState, StateError, fixed_len, group_sums};
-use crate::plan::Plan;
+use crate::plan::{Operation, Plan};
 use crate::spec::TrainingSpec;
 
 impl Job {
@@ -125,6 +128,22 @@ impl Plan {
             ));
         }
         Ok(state)
+    }
+
+    /// Returns the packed sums of these rounds that a later state holds: those of periodic evaluations and fairness rounds.
+    #[must_use]
+    pub fn sums_in_state(&self, state: &ModelState, rounds: Range<u32>) -> BTreeMap<u32, Vec<u8>> {
+        let rounds_of = |is_selected: fn(Operation) -> bool| {
+            let all = (0..rounds.end).filter_map(|round| Some((round, self.operation(round)?)));
+            all.filter(move |(_, planned)| is_selected(planned.operation))
+        };
+        let evaluations = state.evaluations.iter().flat_map(|evaluations| &evaluations.sums);
+        rounds_of(Operation::is_evaluation)
+            .zip(evaluations)
+            .chain(rounds_of(Operation::compares_groups).zip(state.kept_sums.iter().flatten()))
+            .filter(|((round, _), _)| rounds.contains(round))
+            .map(|((round, planned), sum)| (round, planned.pack(&planned.to_lanes(sum))))
+            .collect()
     }
 
     /// Returns the length of a state's centring sums, if the job has any.

@@ -157,6 +157,11 @@ impl Recounts {
         true
     }
 
+    /// Forgets the counts, but not the collapses, because later sums will have other agencies.
+    pub(crate) fn without_counts(self) -> Self {
+        Self { settled: PooledMean::default(), recent: Vec::new(), ..self }
+    }
+
     /// Returns the mean of all counts that were not part of a collapse.
     pub(crate) fn mean(&self) -> PooledMean {
         self.mean_before(self.recent.len())

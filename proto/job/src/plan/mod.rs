@@ -101,6 +101,8 @@ pub struct Plan {
     pub gate: Option<Gate>,
     /// Whether the job is a statistical analysis, whose state keeps the sum of every round.
     pub is_analysis: bool,
+    /// The first round that this job runs. Earlier rounds belong to the jobs whose plan it completes.
+    pub first_round: u32,
     /// Total number of planned rounds. Fewer run if the job stops early.
     pub rounds: u32,
     /// Maximum number of attempts per round.
@@ -111,7 +113,7 @@ pub struct Plan {
     /// The public divisor of a training sum: the expected batch size over all agencies for gradients, or the agencies'
     /// total [weight](TrainingSpec::update_weight) for model updates from local training.
     pub batch: f64,
-    /// Accounting of the whole job; absent in mode `none`.
+    /// Accounting of all rounds from `first_round` on; absent in mode `none`.
     pub privacy: Option<JobPrivacy>,
 }
 

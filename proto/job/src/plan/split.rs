@@ -22,6 +22,7 @@ impl Plan {
         if !spec.has_two_parts()
             || !version.allows_changing_tables()
             || spec.data.key_column.is_some()
+            || spec.continuation.is_some()
         {
             return None;
         }

@@ -1,5 +1,6 @@
 //! Derives a job's plan from its public parameters, by combining the plans of its operations.
 
+use tributary_dp::JobPrivacy;
 use tributary_secagg::{MAX_ROSTER, MAX_STEPS_AHEAD, Thresholds};
 
 use crate::calibration::{Calibration, TailRounds};
@@ -53,6 +54,7 @@ impl Plan {
         is_continuation: bool,
         rotation_key: [u8; 32],
     ) -> Result<Self, PlanError> {
+        let is_continuation = spec.continuation.map_or(is_continuation, |kept| kept.had_start);
         let thresholds = thresholds(declared.len(), spec, version)?;
         check_size(spec)?;
         let full_layout = ParameterLayout::from_model(
@@ -114,7 +116,7 @@ impl Plan {
             max_records,
             is_continuation,
             declared,
-            records: total,
+            records: spec.continuation.map_or(total, |kept| kept.declared_records),
             parameters: layout.total(),
             forest_grower: grower.as_ref(),
             personal: personal.as_ref(),
@@ -137,6 +139,7 @@ impl Plan {
             tail_rounds: TailRounds::from_job(spec),
             evaluates_once: spec.privacy.mode.is_private()
                 && spec.evaluation.is_some_and(|evaluation| evaluation.pays_once()),
+            first_round: spec.first_round(),
             rounds: schedule.rounds(),
             schedule,
             rules,
@@ -149,9 +152,25 @@ impl Plan {
             personal,
             others,
             main,
-            privacy,
+            privacy: privacy.map(|whole| remaining_releases(whole, schedule, spec.first_round())),
         })
     }
+}
+
+/// Removes the releases of the rounds before `first_round`, which other jobs have run.
+fn remaining_releases(whole: JobPrivacy, schedule: Schedule, first_round: u32) -> JobPrivacy {
+    if first_round == 0 {
+        return whole;
+    }
+    whole.with_counts(|kind| {
+        let planned = whole.release(kind).map_or(0, |series| series.count);
+        if schedule.count_in(kind, first_round..schedule.rounds()) > 0 {
+            planned.saturating_sub(schedule.count_in(kind, 0..first_round))
+        } else {
+            // A privacy statement needs at least one main release.
+            u32::from(kind == whole.main.kind)
+        }
+    })
 }
 
 /// Returns the maximum number of records per node for this job.

@@ -130,7 +130,10 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
     };
     let spare = job.spec.secure_aggregation.spare_attempts;
     let attempts = training.rounds + if job.reserves_spare_attempts { spare } else { 0 };
-    if privacy.mode.is_private() && privacy.noise_multiplier.is_none() {
+    if let Some(kept) = job.spec.continuation {
+        parameters.noise_multiplier = kept.noise_multiplier;
+        parameters.count_noise = parameters.count_noise.and(kept.count_noise);
+    } else if privacy.mode.is_private() && privacy.noise_multiplier.is_none() {
         parameters.noise_multiplier =
             job.calibrate_noise(Operation::Training, &parameters, attempts)?;
     }

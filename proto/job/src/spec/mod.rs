@@ -149,6 +149,10 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub from_round: Option<u32>,
+    /// Present if this job completes the plan of the job that it continues, from the round `from_round` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub continuation: Option<stage::Continuation>,
     /// The jobs that trained the weights in `model.base`, oldest first, as the card beside those weights states them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]

@@ -115,6 +115,7 @@ impl JobSpec {
             project: _,
             from_job: _,
             from_round: _,
+            continuation: _,
             base_stages: _,
             passes: _,
             open: _,

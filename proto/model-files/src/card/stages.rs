@@ -123,7 +123,16 @@ impl Stages {
                  too high.",
             ),
         ];
-        Section::new("Stages")
+        let shared_plans =
+            (1_u32..).zip(&self.jobs).filter(|(_, stage)| stage.plan_epsilon.is_some());
+        let shared_plans = shared_plans.map(|(number, _)| {
+            format!(
+                "Stage {} went on with the plan of stage {number}, so the totals count that plan's guarantee once instead of \
+                 adding up its stages.",
+                number + 1
+            )
+        });
+        shared_plans.fold(Section::new("Stages"), |section, text| section.paragraph(&*text))
             .paragraph(
                 "Each stage continued training the model of the stage before it. The earlier stages are the aggregator's \
                  statement, unless you verify the evidence and roster of each.",
@@ -172,6 +181,7 @@ mod tests {
             job: "job".into(),
             job_hash: hash.clone(),
             continues,
+            plan_epsilon: None,
             dataset: "notes".into(),
             content: Content::Documents,
             agencies: Vec::new(),

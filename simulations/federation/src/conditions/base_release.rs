@@ -53,7 +53,11 @@ impl BaseRelease {
             let problem = "its training diverged: repeat it with a lower learning rate";
             return Err(format!("{}: {problem}", folder.display()));
         }
-        let model = StartModel { parameters, normalisation: description.normalisation.clone() };
+        let model = StartModel {
+            parameters,
+            normalisation: description.normalisation.clone(),
+            state: None,
+        };
         let start = Start::for_simulation(&job_hash, &model).with_stages(stages);
         Ok(Some(Self { folder, description, is_simulated, start, model }))
     }

@@ -334,8 +334,8 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
             .ok()
             .flatten()
             .map(|total| format!("privacy of the model with all its stages: {total}")),
-        training_rounds: spec.training.rounds,
-        statistics: plan.schedule.statistics,
+        training_rounds: spec.training.rounds - plan.schedule.training_rounds_in(plan.first_round),
+        statistics: plan.schedule.statistics && plan.first_round == 0,
         local_epochs: spec.training.local.map_or(0, |local| local.epochs),
         local_steps: plan.main().local_steps,
         gate: description::describe_gate(spec),

@@ -687,6 +687,11 @@ fn budget_refusal(error: BudgetError) -> Deferral {
             );
             Deferral { local, ..Refusal::new(RefusalCode::PolicyMode, text).into() }
         }
+        // These state which jobs and rounds the node has taken part in, but no amount.
+        BudgetError::PlanInUse(_) => Refusal::new(RefusalCode::Busy, local).into(),
+        BudgetError::UnknownPlan(_) | BudgetError::PlanAdvanced(_) => {
+            Refusal::new(RefusalCode::Unsupported, local).into()
+        }
         _ => budget_spent(local),
     }
 }

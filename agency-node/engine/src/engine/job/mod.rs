@@ -32,7 +32,7 @@ use self::transfer::Transfer;
 use self::unchanged_table::TableDigests;
 use super::input::JobInput;
 use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
-use crate::budget_ledger::{JobCost, ProtectedUnit};
+use crate::budget_ledger::{ContinuedJob, JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{BlockingConditions, Deferral};
 use crate::engine::error::{RestoreError, TransferError};
 use crate::policy::Refusal;
@@ -204,7 +204,7 @@ impl ActiveJob {
         // Reject an older state, which would repeat rounds. Also reject a different state of the same round, since two
         // attempts may both have reached a quorum.
         let is_same_state = certificate.state_hash == self.state.hash(&self.job.hash());
-        if state.completed < self.state.completed
+        if state.completed < self.state.completed.max(self.plan().first_round)
             || (state.completed == self.state.completed
                 && self.certificate.is_some()
                 && !is_same_state)
@@ -366,8 +366,11 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
         let text = "the job has noise but no privacy unit";
         Refusal::new(RefusalCode::Unsupported, text)
     })?;
+    let start = spec.continuation.and(job.manifest().start.as_ref());
+    let continues =
+        start.map(|start| ContinuedJob { job: start.job.clone(), round: plan.first_round });
     JobCost::from_privacy(privacy, unit, plan.reserved_spare_attempts())
-        .map(Some)
+        .map(|cost| Some(JobCost { continues, ..cost }))
         .map_err(unsupported)
 }
 

@@ -103,7 +103,7 @@ impl ActiveJob {
     /// Restores the stored initial state.
     pub(in crate::engine) fn restore_start(&mut self, state: &[u8]) -> Result<(), RestoreError> {
         let state = self.job.plan().read_state(state)?;
-        if state.completed != 0 {
+        if state.completed != self.plan().first_round {
             return Err(RestoreError::InitialStateHasRounds);
         }
         self.state = state;

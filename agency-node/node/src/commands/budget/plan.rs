@@ -171,6 +171,7 @@ impl Request {
             releases: BTreeMap::from([(Operation::MAIN, training)]),
             delta: DeltaCost::DEFAULT_PER_JOB,
             stated_guarantee: None,
+            continues: None,
         };
         Ok(Self { cost, unit: None })
     }

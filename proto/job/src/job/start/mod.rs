@@ -2,8 +2,10 @@
 //!
 //! The manifest names the predecessor job and the hash of its certified state. Every party receives and verifies that
 //! job's manifest, certificate and state. The new job takes over the predecessor's resulting model parameters and its
-//! feature normalisation; optimiser state, round count and evaluations start afresh. This module does no I/O.
+//! feature normalisation; optimiser state, round count and evaluations start afresh, unless the new job completes the
+//! predecessor's plan. This module does no I/O.
 
+mod continuation;
 mod simulated;
 mod stages;
 
@@ -31,6 +33,8 @@ pub struct Predecessor {
     state: Digest,
     /// The number of rounds for which the new job's manifest charges the predecessor.
     rounds: Option<u32>,
+    /// The new job's manifest, if that job completes the predecessor's plan.
+    continuation: Option<Box<Manifest>>,
 }
 
 /// The model that a job takes over from its predecessor.
@@ -40,6 +44,8 @@ pub struct StartModel {
     pub parameters: Vec<f32>,
     /// Standardisation of the numeric features.
     pub normalisation: Normalisation,
+    /// The whole first state of a job that completes its predecessor's plan. `parameters` is then empty.
+    pub state: Option<Box<ModelState>>,
 }
 
 impl Start {
@@ -80,6 +86,7 @@ impl Predecessor {
         let text = std::str::from_utf8(manifest).map_err(|e| to_error(&e))?;
         let job = Job::from_canonical(text).map_err(|e| to_error(&e))?;
         check_continuation(job.manifest(), &new.spec)?;
+        job.check_completed_by(&new.spec)?;
         start.check_stages(&job, new)?;
         let certificate = verify_certificate(&job, certificate)?;
         if certificate.state_hash.to_string() != start.state_hash {
@@ -87,7 +94,8 @@ impl Predecessor {
                 &"its certificate is for a state other than the one that the new job names",
             ));
         }
-        Ok(Self { state: certificate.state_hash, job, rounds: new.spec.from_round })
+        let continuation = new.spec.continuation.map(|_| Box::new(new.clone()));
+        Ok(Self { state: certificate.state_hash, job, rounds: new.spec.from_round, continuation })
     }
 
     /// Returns the predecessor job.
@@ -118,7 +126,12 @@ impl Predecessor {
             let text = "its feature standardisation is out of range";
             return Err(StartError(text.to_owned()));
         }
-        Ok(StartModel { parameters, normalisation: state.normalisation })
+        let normalisation = state.normalisation.clone();
+        let Some(new) = &self.continuation else {
+            return Ok(StartModel { parameters, normalisation, state: None });
+        };
+        let state = Some(Box::new(self.job.hand_over(state, new)?));
+        Ok(StartModel { parameters: Vec::new(), normalisation, state })
     }
 }
 
@@ -201,7 +214,7 @@ fn check_tree_capacity(old: &JobSpec, new: &JobSpec) -> Result<(), StartError> {
     };
     let added = new.training.rounds.saturating_mul(current.trees_per_round);
     let needed = previous.trees.saturating_add(added);
-    if current.trees >= needed {
+    if current.trees >= needed || new.continuation.is_some() {
         return Ok(());
     }
     Err(StartError(format!(
@@ -292,8 +305,9 @@ impl Job {
     /// If the manifest names a predecessor but no model is given, or vice versa, or if the model has the wrong shape.
     pub fn first_state(&self, start: Option<StartModel>) -> Result<ModelState, StartError> {
         let fresh = self.initial_state();
-        let StartModel { parameters, normalisation } = match (start, &self.manifest().start) {
+        let StartModel { parameters, normalisation, .. } = match (start, &self.manifest().start) {
             (None, None) => return Ok(fresh),
+            (Some(StartModel { state: Some(state), .. }), Some(_)) => return Ok(*state),
             (Some(model), Some(_)) => model,
             (None, Some(start)) => {
                 return Err(StartError(format!("the state of job {} is not available", start.job)));

@@ -45,7 +45,11 @@ impl Job {
         let count = self.initial_state().normalisation.mean.len();
         let mut take_last = || parameters.split_off(parameters.len().saturating_sub(count));
         let (inverse_sd, mean) = (take_last(), take_last());
-        Ok(StartModel { parameters, normalisation: Normalisation { mean, inverse_sd } })
+        Ok(StartModel {
+            parameters,
+            normalisation: Normalisation { mean, inverse_sd },
+            state: None,
+        })
     }
 }
 

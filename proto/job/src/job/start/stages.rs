@@ -64,10 +64,7 @@ impl Job {
         };
         let begun = completed.saturating_add(1).min(plan.rounds);
         for series in privacy.others.iter_mut().chain([&mut privacy.main]) {
-            let count_in = |rounds: std::ops::Range<u32>| {
-                let kinds = rounds.filter_map(|round| plan.schedule.operation(round));
-                kinds.filter(|kind| kind.name() == series.kind).count() as u32
-            };
+            let count_in = |rounds| plan.schedule.count_in(&series.kind, rounds);
             let used = series.count.saturating_sub(count_in(begun..plan.rounds));
             series.count = if count_in(0..begun) > 0 { used } else { 0 };
         }
@@ -97,6 +94,7 @@ impl Job {
             job: spec.name.clone(),
             job_hash: self.hash().to_string(),
             continues: start.is_some(),
+            plan_epsilon: None,
             dataset: spec.dataset.clone(),
             content: if spec.only_evaluates() {
                 Content::Nothing
@@ -130,8 +128,15 @@ impl Start {
         if !Version::shared_with(new.version).lists_stages() {
             return Ok(self.with_stages(Vec::new()));
         }
-        let stages = predecessor.stages_after(new.spec.from_round);
-        Ok(self.with_stages(stages.map_err(|error| StartError(error.to_string()))?))
+        let mut stages = predecessor.stages_after(new.spec.from_round)?;
+        if let Some(last) = stages.last_mut() {
+            last.plan_epsilon = predecessor.epsilon_shared_with(new)?;
+        }
+        // Older software cannot read the epsilon of a plan. The sum of the stages is an upper bound too.
+        if Version::shared_with(new.version) < Version::SIXTEEN {
+            stages.iter_mut().for_each(|stage| stage.plan_epsilon = None);
+        }
+        Ok(self.with_stages(stages))
     }
 
     /// Checks that the listed stages are those of the predecessor's model.

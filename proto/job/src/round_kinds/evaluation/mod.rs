@@ -234,7 +234,10 @@ pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option
         keep: evaluation.keep.unwrap_or_default(),
         bins: operation.bins(spec),
         scale: operation.scale(),
-        sigma: operation.noise_in_units(usize::from(n)),
+        sigma: spec
+            .continuation
+            .and_then(|kept| kept.selection_noise)
+            .unwrap_or_else(|| operation.noise_in_units(usize::from(n))),
         has_own_loss: spec.model.has_own_loss(),
         measures_person_rows: measures_person_rows(spec, operation.version),
     })

@@ -58,7 +58,8 @@ pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut Mod
 /// Returns the statistics round's count of used units. The row account's own total does not serve, because its arithmetic
 /// need not give the same bits on every processor.
 fn first_count(round: &Round<'_>, split_variance: f64) -> Option<PooledMean> {
-    let (operation, counts) = round.plan.row_count_plan()?;
+    let (operation, counts) =
+        round.plan.row_count_plan().filter(|_| !round.spec.has_lost_agencies())?;
     let (values, noise) = round.plan.decode_row_counts(round.state)?;
     let (mut units, mut variance) = (0.0, 0.0);
     for (outcome, value) in counts.outcomes.iter().zip(values) {

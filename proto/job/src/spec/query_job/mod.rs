@@ -71,6 +71,7 @@ impl JobSpec {
             project: None,
             from_job: None,
             from_round: None,
+            continuation: None,
             base_stages: Vec::new(),
             passes: None,
             open: OmittedSettings::default(),

@@ -90,6 +90,12 @@ impl Schedule {
         Some(if evaluates { Operation::Evaluation } else { Operation::Training })
     }
 
+    /// Returns how many of these rounds have the operation with this name.
+    pub(crate) fn count_in(&self, name: &str, rounds: std::ops::Range<u32>) -> u32 {
+        rounds.map_while(|round| self.operation(round)).filter(|kind| kind.name() == name).count()
+            as u32
+    }
+
     /// Returns the number of evaluations among the first `rounds` rounds.
     #[must_use]
     pub fn evaluations_in(&self, rounds: u32) -> u32 {

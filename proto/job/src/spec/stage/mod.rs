@@ -2,6 +2,7 @@
 //!
 //! This module describes a stage, and composes the stages' privacy costs. It depends on neither manifests nor plans.
 
+mod continuation;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -11,6 +12,7 @@ use serde_json::json;
 
 use super::{DataSpec, JobSpec, SpecError, check_line, require};
 
+pub use continuation::Continuation;
 pub use totals::{Composed, DatasetTotal, compose, compose_all, totals_by_dataset};
 
 /// Maximum number of earlier stages in a manifest, which has to fit into one message. Older stages are dropped.
@@ -41,6 +43,10 @@ pub struct Stage {
     /// The job's own guarantee, for every attempt that it reserved for its rounds in the model;
     /// absent without differential privacy.
     pub guarantee: Option<Guarantee>,
+    /// Present if the next stage goes on with this stage's plan: the epsilon of that whole plan, which covers all its stages
+    /// at the delta of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan_epsilon: Option<f64>,
     /// The records that the job did not train on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holdout: Option<Holdout>,
@@ -165,6 +171,11 @@ impl Stage {
         {
             own.epsilon = other.epsilon;
         }
+        if let (Some(own), Some(other)) = (&mut aligned.plan_epsilon, other.plan_epsilon)
+            && (*own - other).abs() <= TOLERANCE * other
+        {
+            *own = other;
+        }
         aligned == *other
     }
 
@@ -178,6 +189,7 @@ impl Stage {
             self.guarantee.as_ref().is_none_or(|Guarantee { epsilon, delta, .. }| {
                 epsilon.is_finite() && *epsilon >= 0.0 && (0.0..1.0).contains(delta)
             });
-        require(is_valid, "stages", "an epsilon or delta is out of range")
+        let is_plan_valid = self.plan_epsilon.is_none_or(|total| total.is_finite() && total >= 0.0);
+        require(is_valid && is_plan_valid, "stages", "an epsilon or delta is out of range")
     }
 }

@@ -10,6 +10,7 @@ fn stage(dataset: &str, agencies: &str, epsilon: f64) -> Stage {
         job: "job".into(),
         job_hash: "ab".repeat(32),
         continues: false,
+        plan_epsilon: None,
         dataset: dataset.into(),
         content: Content::Documents,
         agencies: agencies.chars().map(String::from).collect(),

@@ -2,6 +2,7 @@
 //!
 //! Epsilons and deltas are added (basic composition; Dwork and Roth 2014, theorem 3.16). A tighter total at the best
 //! Renyi order would not be valid, because a later stage is planned after the results of the earlier ones are known.
+//! Consecutive stages that share one plan, which was fixed before the first of them, count once with its epsilon.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -117,7 +118,7 @@ pub fn compose_all(stages: &[Stage]) -> Composed {
 pub fn compose(stages: &[Stage], numbers: &[u32]) -> Composed {
     let chosen = (1..).zip(stages).filter(|(number, _)| numbers.contains(number));
     let guarantees: Option<Vec<&Guarantee>> =
-        chosen.map(|(_, stage)| stage.guarantee.as_ref()).collect();
+        chosen.clone().map(|(_, stage)| stage.guarantee.as_ref()).collect();
     let Some(all @ [first, ..]) = guarantees.as_deref() else { return Composed::Unprotected };
     if stages.first().is_some_and(|stage| stage.continues) {
         return Composed::Incomplete;
@@ -128,9 +129,15 @@ pub fn compose(stages: &[Stage], numbers: &[u32]) -> Composed {
     {
         return Composed::MixedUnits;
     }
-    Composed::Guarantee(Guarantee {
-        epsilon: all.iter().map(|guarantee| guarantee.epsilon).sum(),
-        delta: all.iter().map(|guarantee| guarantee.delta).sum(),
-        ..(*first).clone()
-    })
+    let (mut epsilon, mut delta, mut plan_so_far) = (0.0, 0.0, None);
+    for ((number, stage), own) in chosen.zip(all) {
+        let has_next = number < stages.len() as u32 && numbers.contains(&(number + 1));
+        if has_next && stage.plan_epsilon.is_some() {
+            plan_so_far = stage.plan_epsilon;
+        } else {
+            epsilon += plan_so_far.take().unwrap_or(own.epsilon);
+            delta += own.delta;
+        }
+    }
+    Composed::Guarantee(Guarantee { epsilon, delta, ..(*first).clone() })
 }

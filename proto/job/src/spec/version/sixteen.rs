@@ -23,4 +23,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "counts of records in training rounds",
         outdated_message: "the installed version cannot count records in training rounds",
     },
+    Feature {
+        is_used_by: |spec| spec.continuation.is_some(),
+        field: "continuation",
+        name: "completing another job's plan",
+        outdated_message: "the installed version cannot complete the plan of another job",
+    },
 ];

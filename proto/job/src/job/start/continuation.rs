@@ -1,0 +1,198 @@
+//! Continuations: jobs that complete the plan of an interrupted job.
+//!
+//! A continuation has that job's settings, schedule and round numbers, and starts from its whole certified state. Each node's
+//! budget ledger limits all jobs of a plan to the releases of the first. If none of the later releases reveals more than the
+//! one that it replaces, the jobs together are one run of that plan and have its epsilon, wherever it was interrupted.
+//! Otherwise their epsilons add up like those of any stages. This module does no I/O.
+
+use tributary_dp::{JobPrivacy, Part, ReleaseSeries};
+
+use super::StartError;
+use crate::job::Job;
+use crate::manifest::Manifest;
+use crate::model::recounts::Recounts;
+use crate::model::state::ModelState;
+use crate::plan::{Operation, OperationPlan, Plan, PlanError};
+use crate::spec::schedule::FAIRNESS_OPERATIONS;
+use crate::spec::stage::Continuation;
+use crate::spec::{JobSpec, SecureAggregationSpec};
+
+/// The rounding error of dividing the same noise among another number of agencies. The accountant rounds the noise down by
+/// more than this.
+const NOISE_ROUNDING: f64 = 12.0 * f64::EPSILON;
+
+impl Job {
+    /// Returns the job that runs this job's rounds from `completed` on, at the same agencies.
+    ///
+    /// # Errors
+    /// If no other job can run those rounds as they were planned.
+    pub fn continuation(&self, completed: u32) -> Result<JobSpec, StartError> {
+        let (old, plan) = (self.spec(), self.plan());
+        let refuse = |problem: &str| Err(StartError(problem.to_owned()));
+        let Some(release) = plan.main().release().filter(|_| plan.main().operation.is_training())
+        else {
+            return refuse("it has no plan of differentially private training");
+        };
+        if plan.personal.is_some() || old.training.local.is_some_and(|local| local.scaffold) {
+            return refuse("a part of its state was kept only at the agencies");
+        }
+        if completed <= plan.first_round || completed >= plan.rounds {
+            return refuse("it has run none or all of its rounds");
+        }
+        let kept = old.continuation.unwrap_or(Continuation {
+            had_start: self.manifest().start.is_some(),
+            agencies: old.agencies.len(),
+            declared_records: self.declared_records(),
+            noise_multiplier: release.parameters.noise_multiplier,
+            count_noise: release.parameters.count_noise,
+            selection_noise: plan.rules.map(|rules| rules.sigma),
+        });
+        let mut spec = JobSpec {
+            continuation: Some(kept),
+            from_round: Some(completed),
+            from_job: old.from_job.as_ref().map(|_| self.hash().to_string()),
+            ..old.clone()
+        };
+        if !self.version().adapts_attempts() {
+            spec.secure_aggregation.keep_attempts_of_version_12();
+        }
+        let new = Plan::expected(&spec, &declared(self.manifest()), true)?;
+        let shape = |planned: &OperationPlan| {
+            (planned.operation, planned.vector_len, planned.attempts, planned.groups_texts(old))
+        };
+        if !new.releases().map(shape).eq(plan.releases().map(shape)) {
+            return refuse("its manifest version plans other rounds than the current one");
+        }
+        Ok(spec)
+    }
+
+    /// Checks that `new` completes this job's plan, if it claims to. It may have another study, fewer agencies and other
+    /// thresholds.
+    ///
+    /// # Errors
+    /// If any other setting differs.
+    pub fn check_completed_by(&self, new: &JobSpec) -> Result<(), StartError> {
+        if new.continuation.is_none() {
+            return Ok(());
+        }
+        let mut expected = self.continuation(new.first_round())?;
+        expected.agencies.retain(|agency| new.agencies.contains(agency));
+        expected.study.clone_from(&new.study);
+        expected.base_stages.clone_from(&new.base_stages);
+        expected.open = new.open;
+        let SecureAggregationSpec { corrupt_fraction, dropout_fraction, min_survivors, .. } =
+            new.secure_aggregation;
+        expected.secure_aggregation = SecureAggregationSpec {
+            corrupt_fraction,
+            dropout_fraction,
+            min_survivors,
+            ..expected.secure_aggregation
+        };
+        if expected == *new {
+            return Ok(());
+        }
+        Err(StartError(
+            "a job that completes its plan must have its settings: use `tributary job continue`"
+                .to_owned(),
+        ))
+    }
+
+    /// Returns the epsilon of this job, of those whose plan it shares and of any continuation that reveals no more than
+    /// planned; `None` without noise.
+    ///
+    /// # Errors
+    /// If the privacy accountant fails.
+    pub fn plan_epsilon(&self) -> Result<Option<f64>, PlanError> {
+        let earlier =
+            self.manifest().start.as_ref().and_then(|start| start.stages.last()?.plan_epsilon);
+        let (None, Some(mut privacy)) = (earlier, self.plan().privacy.clone()) else {
+            return Ok(earlier);
+        };
+        // A continuation may read a changed table, in which a record without a key has changed sides.
+        if self.spec().needs_unchanged_tables(self.version()) {
+            privacy
+                .others
+                .iter_mut()
+                .chain([&mut privacy.main])
+                .for_each(|series| series.part = Part::All);
+        }
+        Ok(Some(privacy.epsilon()?.epsilon))
+    }
+
+    /// Returns [`Self::plan_epsilon`] if it covers the job `new`.
+    pub(super) fn epsilon_shared_with(&self, new: &Manifest) -> Result<Option<f64>, StartError> {
+        if new.spec.continuation.is_none() {
+            return Ok(None);
+        }
+        let later = Plan::expected(&new.spec, &declared(new), true)?.privacy;
+        let is_covered = self.plan().privacy.as_ref().zip(later).is_some_and(|(planned, later)| {
+            later.releases().all(|series| is_covered_by(series, planned))
+        });
+        Ok(self.plan_epsilon()?.filter(|_| is_covered))
+    }
+
+    /// Converts this job's certified state into the first state of its continuation `new`.
+    pub(super) fn hand_over(
+        &self,
+        mut state: ModelState,
+        new: &Manifest,
+    ) -> Result<ModelState, StartError> {
+        let plan = Plan::expected(&new.spec, &declared(new), true)?;
+        let counts = state.row_counts.iter_mut().map(|sum| (Operation::Statistics, sum));
+        let evaluations = state.evaluations.iter_mut().flat_map(|kept| &mut kept.sums);
+        let comparisons = state.kept_sums.iter_mut().flatten().filter(|_| plan.gate.is_some());
+        let sums = counts
+            .chain(evaluations.map(|sum| (Operation::Evaluation, sum)))
+            .chain(FAIRNESS_OPERATIONS.into_iter().zip(comparisons));
+        // The scale of a stored sum depends on the roster if a table is very large.
+        for (kind, sum) in sums {
+            let Some((before, after)) =
+                self.plan().for_operation(kind).zip(plan.for_operation(kind))
+            else {
+                continue;
+            };
+            let factor =
+                (after.scale() * after.sampling_rate()) / (before.scale() * before.sampling_rate());
+            sum.iter_mut().for_each(|value| *value = (*value as f64 * factor).round() as i64);
+            if kind != Operation::Statistics && after.from_lanes(&after.to_lanes(sum)) != *sum {
+                return Err(unusable_state(
+                    "the remaining agencies have too few of the evaluated records",
+                ));
+            }
+        }
+        if new.roster.len() != self.manifest().roster.len() {
+            let counts = state.recounts.as_deref().and_then(Recounts::decode);
+            state.recounts = counts.map(|counts| counts.without_counts().encode());
+        }
+        plan.check_evaluations(&state)
+            .and_then(|()| plan.check_fairness(&state))
+            .map_err(unusable_state)?;
+        Ok(state)
+    }
+}
+
+impl From<PlanError> for StartError {
+    fn from(error: PlanError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+/// Whether a release has at least the noise, and at most the sampling rate, of the planned one of its kind.
+fn is_covered_by(series: &ReleaseSeries, planned: &JobPrivacy) -> bool {
+    let planned =
+        planned.release(&series.kind).and_then(|planned| planned.release.continuous().ok());
+    planned.zip(series.release.continuous().ok()).is_some_and(|(planned, own)| {
+        own.sampling_rate <= planned.sampling_rate
+            && own.noise_multiplier >= planned.noise_multiplier * (1.0 - NOISE_ROUNDING)
+    })
+}
+
+fn declared(manifest: &Manifest) -> Vec<u64> {
+    manifest.roster.iter().map(|entry| entry.declared_records).collect()
+}
+
+fn unusable_state(problem: impl std::fmt::Display) -> StartError {
+    StartError(format!(
+        "its plan cannot be completed ({problem}): use `tributary job submit --from-job`"
+    ))
+}
