@@ -129,11 +129,7 @@ pub async fn preview(
     }
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut resolved_spec).await?;
-    if !spec.allows_version_15() && spec.base_stages.is_empty() {
-        notes.extend(older_software::remove_base_stages(&mut resolved_spec, "this client"));
-    }
-    notes.extend(older_software::limit_to_version_14(&mut resolved_spec, &versions));
-    resolved_spec.from_round = match from_job.filter(|_| resolved_spec.allows_version_15()) {
+    resolved_spec.from_round = match from_job {
         Some(id) => store.summed_rounds(id).await?.last().map(|round| round + 1),
         None => None,
     };
@@ -141,26 +137,24 @@ pub async fn preview(
         notes.extend(older_software::inherit_pooling(&mut resolved_spec, parent));
         resolved_spec.inherit_split_from(parent.evaluation.map(|_| &parent.data));
     }
-    if resolved_spec.data.secret_split && !spec.allows_version_15() {
+    if let Some(parent) = parent.as_ref().filter(|_| spec.open.any()) {
+        default_notes.extend(older_software::inherit(&mut resolved_spec, parent.spec()));
+    }
+    default_notes.extend(older_software::downgrade(&mut resolved_spec, &versions));
+    // A model's evidence contains the manifest of the job that it continues.
+    if parent.as_ref().is_some_and(|parent| parent.version() > spec.version_limit()) {
         let problem =
-            "this client could not read the job's model: upgrade it to release 0.6.0 or later";
+            "this client could not read the job's model: upgrade it to the aggregator's release";
         return Err(OperationError::Refused(problem.to_owned()));
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     let key_note = catalogue::job_cards::choose_key(&mut resolved_spec, &entries);
     // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
-        if let Some(parent) = &parent {
-            default_notes.extend(older_software::inherit(&mut resolved_spec, parent.spec()));
-        }
-        default_notes.extend(older_software::limit_to_version_13(&mut resolved_spec, &versions));
-        default_notes.extend(older_software::limit_to_agencies(&mut resolved_spec, &versions));
-        default_notes.extend(older_software::limit_evaluations(&mut resolved_spec, &versions));
         let offered = view.offered_datasets().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
         default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
     }
-    older_software::limit_attempts(&mut resolved_spec, &versions);
     default_notes.extend(key_note);
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;

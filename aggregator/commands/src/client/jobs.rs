@@ -4,10 +4,11 @@ use anyhow::bail;
 use tonic::Request;
 use tributary_control_plane::api::long_poll;
 use tributary_control_plane::jobs::job_list::{JobFilter, JobMatches};
+use tributary_control_plane::jobs::older_software::downgrade_for_aggregator;
+use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_control_plane::jobs::{older_software, omitted_settings};
-use tributary_job::JobSpec;
 use tributary_job::family::{Graph, ModelSpec};
+use tributary_job::{JobSpec, Version};
 use tributary_model_files::release::stages_of_weights;
 use tributary_wire::control::{
     ArrangeJob, CatalogueSearch, JobAction, JobName, SubmissionReply, SubmitJob,
@@ -42,7 +43,7 @@ impl Client {
                 if spec.passes.is_some()
                     && format!("{error:#}").contains("unknown field `passes`") =>
             {
-                spec.avoid_version_15();
+                spec.limit_version(Version::OF_RELEASE_0_5);
                 let chosen = self.choose_defaults(&mut spec).await?;
                 let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
                 Ok((id, [chosen, notes].concat()))
@@ -50,11 +51,12 @@ impl Client {
             // An older aggregator does not know what this release records about a base.
             Err(error) if format!("{error:#}").contains("unknown field `") => {
                 let given = spec.clone();
-                let warnings = older_software::remove_base_settings(&mut spec, "the aggregator");
+                let mut warnings = downgrade_for_aggregator(&mut spec, Version::OF_RELEASE_0_5);
                 if spec == given {
                     return Err(error);
                 }
                 let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
+                warnings.retain(|warning| !notes.contains(warning));
                 Ok((id, [notes, warnings].concat()))
             }
             submitted => submitted,
@@ -80,7 +82,11 @@ impl Client {
         if spec.open.any() {
             // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
             // client chooses their values here, in case the aggregator is such a version.
-            notes.extend(older_software::limit_to_older_aggregator(&mut resolved_spec));
+            // It does not report its agencies' versions either, so assume one in which evaluations and training share the budget.
+            notes.extend(downgrade_for_aggregator(
+                &mut resolved_spec,
+                Version::WITH_LOSS_ACCOUNTANT,
+            ));
             notes.extend(self.choose_defaults(&mut resolved_spec).await?);
         }
         let parent_job =
@@ -90,7 +96,7 @@ impl Client {
             job_toml: resolved_spec.to_full_toml()?,
             from_job: parent_job,
             open_job_toml,
-            max_manifest_version: tributary_job::Version::NEWEST.number(),
+            max_manifest_version: Version::NEWEST.number(),
         };
         let reply = self
             .client
@@ -112,6 +118,10 @@ impl Client {
         // If the aggregator chose the defaults itself, its notes replace those about the values chosen here.
         if let Some(default_notes) = submission.default_notes {
             notes = default_notes.into_iter().map(Text::into_string).collect();
+            // The aggregator cannot know what the job would have gained from later versions.
+            let version =
+                Version::shared_with(submission.max_manifest_version).max(Version::OF_RELEASE_0_6);
+            notes.extend(downgrade_for_aggregator(&mut spec.clone(), version));
         }
         notes.extend(submission.notes.into_iter().map(Text::into_string));
         Ok((submission.job.as_str().to_owned(), notes))

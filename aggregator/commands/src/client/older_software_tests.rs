@@ -88,7 +88,7 @@ async fn defaults_follow_the_lowest_manifest_version_that_an_agency_has_reported
         (job_with_defaults(TREES, NOT_PRIVATE), "model.method = \"random\""),
         (job_with_defaults(NETWORK, PRIVATE), "so the job does not recalibrate"),
     ];
-    for version in [None, Some(12), Some(13), Some(14)] {
+    for version in [None, Some(12), Some(13), Some(14), Some(15), Some(16)] {
         if let Some(version) = version {
             aggregator.store.put_manifest_version("north", version).await.unwrap();
         }
@@ -103,9 +103,18 @@ async fn defaults_follow_the_lowest_manifest_version_that_an_agency_has_reported
                 assert!(notes.contains("software of north is older than release 0.5.0"), "{notes}");
                 assert!(!notes.contains(expected_note), "{notes}");
             } else {
-                assert_eq!(Version::minimum_for(&queued), Version::FOURTEEN);
-                assert_eq!(queued, job.with_resolved_defaults(&[10_000; 5]));
-                assert!(!notes.contains("older"), "{notes}");
+                let mut expected = job.clone();
+                expected.limit_version(version.map_or(Version::NEWEST, Version::shared_with));
+                assert!(
+                    (Version::FOURTEEN..=expected.version_limit())
+                        .contains(&Version::minimum_for(&queued))
+                );
+                assert_eq!(queued, expected.with_resolved_defaults(&[10_000; 5]));
+                assert_eq!(
+                    notes.contains("older"),
+                    queued != job.with_resolved_defaults(&[10_000; 5]),
+                    "{notes}"
+                );
             }
         }
     }
@@ -126,9 +135,10 @@ async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them
 
     let mut versions: BTreeMap<_, _> = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
     let mut compatible_job = job.clone();
-    assert_eq!((limit_evaluations(&mut compatible_job, &versions), &compatible_job), (None, &job));
+    downgrade(&mut compatible_job, &versions);
+    assert_eq!(noise(&compatible_job), noise(&job));
     versions.insert("north".to_owned(), 11);
-    assert!(limit_evaluations(&mut compatible_job, &versions).is_some());
+    downgrade(&mut compatible_job, &versions);
     assert_eq!(noise(&compatible_job), noise(&queued));
 }
 
@@ -140,10 +150,7 @@ fn defaults_are_kept_if_method_is_explicit_or_agency_with_older_software_is_not_
         [(with_explicit_method, "north"), (job_with_defaults(TREES, PRIVATE), "elsewhere")]
     {
         let mut compatible_job = job.clone();
-        assert_eq!(
-            limit_to_agencies(&mut compatible_job, &[(older_agency.to_owned(), 12)].into()),
-            None
-        );
+        downgrade(&mut compatible_job, &[(older_agency.to_owned(), 12)].into());
         assert!(compatible_job.with_resolved_defaults(&[1000; 5]).training.calibration_rounds > 0);
     }
 }
@@ -153,9 +160,33 @@ fn note_about_many_agencies_with_older_software_fits_the_text_length_limit() {
     let mut job = job_with_defaults(TREES, PRIVATE);
     job.agencies = (0..100).map(|i| format!("agency-{i}")).collect();
     let versions = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
-    let note = limit_to_agencies(&mut job, &versions).unwrap();
-    assert!(note.contains("agency-7 and 92 more"), "{note}");
-    assert!(note.len() <= tributary_wire::limits::MAX_TEXT_CHARS, "{note}");
+    job.evaluation = job_with_defaults(TREES, &format!("{PRIVATE}\n[evaluation]")).evaluation;
+    let notes = downgrade(&mut job, &versions);
+    assert_eq!(notes.len(), 3, "{notes:?}");
+    for note in notes {
+        assert!(note.contains("agency-7 and 92 more"), "{note}");
+        assert!(note.len() <= tributary_wire::limits::MAX_TEXT_CHARS, "{note}");
+    }
+}
+
+#[test]
+fn any_party_of_release_0_6_removes_the_defaults_of_version_16() {
+    let job = job_with_defaults(NETWORK, &format!("{PRIVATE}\n[evaluation]"));
+    let version = |job: &JobSpec| Version::minimum_for(&job.with_resolved_defaults(&[1000; 5]));
+    let older_agency = [("north".to_owned(), 15)].into();
+    let [mut a, mut b, mut c, mut explicit] = [(); 4].map(|()| job.clone());
+    b.limit_version(Version::OF_RELEASE_0_6);
+    for (party, notes, job) in [
+        ("north", downgrade(&mut a, &older_agency), a),
+        ("this client", downgrade(&mut b, &BTreeMap::new()), b),
+        ("the aggregator", downgrade_for_aggregator(&mut c, Version::OF_RELEASE_0_6), c),
+    ] {
+        assert_eq!(version(&job), Version::FIFTEEN);
+        assert!(notes[0].contains(party) && notes[0].contains("unchanged tables"), "{notes:?}");
+    }
+    assert_eq!(version(&job), Version::SIXTEEN);
+    explicit.data.refreshable = true;
+    assert!(downgrade(&mut explicit, &older_agency).is_empty() && explicit.allows_version_16());
 }
 
 #[tokio::test]
@@ -163,10 +194,12 @@ async fn job_resolved_for_version_12_omits_newer_keys_and_is_queued_unchanged() 
     let mut aggregator = Aggregator::new().await;
     for (model, privacy) in [(TREES, PRIVATE), (TREES, NOT_PRIVATE), (NETWORK, PRIVATE)] {
         let mut job = job_with_defaults(model, privacy);
-        assert!(limit_to_older_aggregator(&mut job).is_some());
+        assert!(!downgrade_for_aggregator(&mut job, Version::OF_RELEASE_0_3).is_empty());
         let job = job.with_resolved_defaults(&[1000; 5]);
         let text = job.to_full_toml().unwrap();
-        for key in ["method", "histogram_bins", "calibration_rounds", "bounds_from"] {
+        for key in
+            ["method", "histogram_bins", "calibration_rounds", "bounds_from", "reserve_spare"]
+        {
             assert!(!text.contains(key), "{text}");
         }
         // An older client sends a fully resolved job file like this one.
@@ -212,7 +245,9 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
 async fn model_is_not_offered_to_an_agency_that_cannot_read_its_manifest() {
     let mut aggregator = Aggregator::new().await;
     let next = job_with_defaults(NETWORK, PRIVATE);
-    let mut earlier = next.with_resolved_defaults(&[100; 5]);
+    let mut earlier = next.clone();
+    earlier.limit_version(Version::OF_RELEASE_0_5);
+    earlier.resolve_defaults(&[100; 5]);
     aggregator.store_finished_job("readable", &earlier).await;
     // This setting needs version 15, and the next job does not inherit it.
     earlier.training.weight_decay = 0.001;

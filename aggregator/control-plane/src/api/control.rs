@@ -123,17 +123,7 @@ impl Control for ControlService {
         // the defaults are already filled in.
         let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
         let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
-        if parsed.open_job_toml.is_none() {
-            // An older client verifies answers and evidence itself, and cannot read manifest version 13.
-            spec.secure_aggregation.keep_attempts_of_version_12();
-        }
-        let client = tributary_job::Version::shared_with(parsed.max_manifest_version);
-        if client.predates_release_0_5() {
-            spec.avoid_version_14();
-        }
-        if client.predates_release_0_6() {
-            spec.avoid_version_15();
-        }
+        spec.limit_version(released_peers::read_client_version(&parsed));
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
         // Operators and local callers, for whom `required_owner` is `None`, may have any number of jobs in the queue.
@@ -163,7 +153,10 @@ impl Control for ControlService {
             // An older client does not read `default_notes`, so merge both lists into `notes`.
             None => (None, truncate_notes(&[accepted.default_notes, accepted.notes].concat())),
         };
-        Ok(Response::new(SubmissionReply { job, notes, default_notes }.into()))
+        let max_manifest_version = tributary_job::Version::NEWEST.number();
+        Ok(Response::new(
+            SubmissionReply { job, notes, default_notes, max_manifest_version }.into(),
+        ))
     }
 
     async fn list_jobs(

@@ -2,10 +2,11 @@
 
 use tonic::Request;
 use tonic::metadata::MetadataValue;
+use tributary_job::Version;
 use tributary_job::extensions::plain_form;
 use tributary_store::{Store, StoreError};
 use tributary_wire::Capabilities;
-use tributary_wire::control::CatalogueEntry;
+use tributary_wire::control::{CatalogueEntry, SubmitJob};
 use tributary_wire::v1::ListStudiesRequest;
 
 /// The gRPC metadata key by which release 0.6.0 states the capability `study-bases`.
@@ -23,6 +24,16 @@ pub fn request_studies(spending_of: Vec<u8>) -> Request<ListStudiesRequest> {
 pub(super) fn read_capabilities(request: &Request<ListStudiesRequest>) -> Capabilities {
     let version = if request.metadata().contains_key(STUDY_BASES_KEY) { 15 } else { 14 };
     Capabilities::from_names(&request.get_ref().capabilities).with_implied(version)
+}
+
+/// Returns the newest manifest version that a submitter can read. Clients state it from release 0.5.0 on.
+pub(super) fn read_client_version(request: &SubmitJob) -> Version {
+    let oldest = if request.open_job_toml.is_some() {
+        Version::OF_RELEASE_0_4
+    } else {
+        Version::OF_RELEASE_0_3
+    };
+    Version::shared_with(request.max_manifest_version).max(oldest)
 }
 
 /// Replaces an entry's card by its signed plain form.

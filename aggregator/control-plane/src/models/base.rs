@@ -108,10 +108,14 @@ mod tests {
             assert_eq!(found.spec.base_stages, expected);
         }
         let mut older = job_on(EXPORTED, &[]);
-        older.avoid_version_15();
+        older.limit_version(tributary_job::Version::OF_RELEASE_0_5);
         let found = preview(&store, &older, None, LOCAL).await.unwrap();
         assert!(found.spec.base_stages.is_empty());
-        assert!(found.notes.concat().contains("will omit the privacy cost"), "{:?}", found.notes);
+        assert!(
+            found.default_notes.concat().contains("will omit the privacy cost"),
+            "{:?}",
+            found.default_notes
+        );
     }
 
     #[tokio::test]
@@ -119,7 +123,7 @@ mod tests {
         let (_dir, store) = store().await;
         let stages = add_exported_job(&store, Some("heart")).await;
         let (mut older, mut evaluation) = (job_on(EXPORTED, &[]), job_on(EXPORTED, &[]));
-        older.avoid_version_15();
+        older.limit_version(tributary_job::Version::OF_RELEASE_0_5);
         evaluation.training.rounds = 0;
         evaluation.evaluation = Some(serde_json::from_str("{}").unwrap());
         for mut spec in [job_on(EXPORTED, &stages[1..]), job_on(OTHER, &stages), older, evaluation]

@@ -254,7 +254,7 @@ mod tests {
             Version::FIFTEEN
         );
         assert_eq!(limit(&job("", 3), 700), None);
-        draft.avoid_version_15();
+        draft.limit_version(Version::OF_RELEASE_0_5);
         assert_eq!(
             Version::minimum_for(&draft.with_resolved_defaults(&[700; 3])),
             Version::FOURTEEN

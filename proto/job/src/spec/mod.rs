@@ -60,6 +60,7 @@ pub(crate) use reads::numbered;
 pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
+pub use version::{Party, describe_lost_defaults};
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED_AGENCIES: usize = 20_000;

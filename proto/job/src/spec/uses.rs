@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(before_counting.imputed_target_mask(), [false; 3]);
         let mut continued = job.clone();
         continued.inherit_split_from(Some(&job.data));
-        job.avoid_version_15();
+        job.limit_version(crate::Version::OF_RELEASE_0_5);
         assert_eq!([imputed(&job), imputed(&continued)], [[false, true, true]; 2]);
         let mut toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         toy.data.skip_missing_targets = true;

@@ -90,6 +90,15 @@ impl Version {
     /// The newest version of release 0.3.0, the last whose aggregator does not choose defaults.
     pub const OF_RELEASE_0_3: Self = Self(12);
 
+    /// The newest version of release 0.4.0.
+    pub const OF_RELEASE_0_4: Self = Self(13);
+
+    /// The newest version of release 0.5.0.
+    pub const OF_RELEASE_0_5: Self = Self(14);
+
+    /// The newest version of release 0.6.0.
+    pub const OF_RELEASE_0_6: Self = Self(15);
+
     /// The version for jobs that use a feature in `spec/version/twelve.rs`.
     pub const TWELVE: Self = Self(12);
 

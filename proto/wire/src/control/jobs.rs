@@ -100,6 +100,8 @@ pub struct SubmissionReply {
     /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if an older aggregator
     /// ignored that field.
     pub default_notes: Option<Vec<Text>>,
+    /// The newest manifest version that the aggregator supports. Releases up to 0.6.0 leave it at 0.
+    pub max_manifest_version: u32,
 }
 
 impl TryFrom<v1::SubmitJobReply> for SubmissionReply {
@@ -109,7 +111,12 @@ impl TryFrom<v1::SubmitJobReply> for SubmissionReply {
         let notes = read_notes("submitted.notes", m.notes)?;
         let default_notes = read_notes("submitted.default_notes", m.default_notes)?;
         let default_notes = m.chose_defaults.then_some(default_notes);
-        Ok(Self { job: JobName::parse("submitted.job", m.job)?, notes, default_notes })
+        Ok(Self {
+            max_manifest_version: m.max_manifest_version,
+            job: JobName::parse("submitted.job", m.job)?,
+            notes,
+            default_notes,
+        })
     }
 }
 
@@ -120,6 +127,7 @@ impl From<SubmissionReply> for v1::SubmitJobReply {
             notes: write_notes(m.notes),
             chose_defaults: m.default_notes.is_some(),
             default_notes: write_notes(m.default_notes.unwrap_or_default()),
+            max_manifest_version: m.max_manifest_version,
         }
     }
 }

@@ -141,7 +141,7 @@ fn a_lost_evaluation_is_charged_once_and_gives_no_metrics() {
         );
     }
     let mut older = JobSpec::from_toml(&format!("{JOB}[evaluation]\n")).unwrap();
-    older.avoid_version_14();
+    older.limit_version(Version::OF_RELEASE_0_4);
     let older = older.with_resolved_defaults(&[5000; 5]).evaluation.unwrap();
     assert!(older.noise_multiplier > 1.7 * job.spec().evaluation.unwrap().noise_multiplier);
 }

@@ -13,12 +13,6 @@ use crate::spec::{DataSpec, PLACEHOLDER_RECORDS};
 const WINDOWS_PER_PASS: u64 = 4096;
 
 impl JobSpec {
-    /// Keeps the job from getting settings of manifest version 15 that it does not ask for, because an agency or the
-    /// submitter has older software.
-    pub fn avoid_version_15(&mut self) {
-        self.open.before_fifteen = true;
-    }
-
     /// Removes what pinning has added for manifest version 15, so that older software can run the job. Returns what the
     /// job loses, as the predicate of a sentence about it, unless it loses nothing of consequence.
     pub fn unpin_version_15(&mut self) -> Option<&'static str> {
@@ -53,7 +47,7 @@ impl JobSpec {
     /// Whether the job may get settings that need manifest version 15.
     #[must_use]
     pub fn allows_version_15(&self) -> bool {
-        !(self.open.before_fourteen || self.open.before_fifteen)
+        !self.version_limit().predates_release_0_6()
     }
 
     /// Whether the job holds out some of its records, but not all.

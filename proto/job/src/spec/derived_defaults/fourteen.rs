@@ -1,7 +1,7 @@
 //! The defaults that need manifest version 14. Each is an optional setting with an entry in `spec/version/fourteen.rs`.
 //!
 //! Reading a job file never sets them, so a stored job keeps its meaning and older software can read a submitted file.
-//! [`JobSpec::resolve_defaults`] sets them, unless the file omits nothing or [`JobSpec::avoid_version_14`] was called.
+//! [`JobSpec::resolve_defaults`] sets them, unless the file omits nothing or [`JobSpec::version_limit`] is lower.
 
 use tributary_dp::Unit;
 
@@ -18,16 +18,10 @@ const DEFAULT_FOLDS: u32 = 5;
 const MAX_COUNTS_PER_FOLD: usize = 400_000;
 
 impl JobSpec {
-    /// Keeps [`Self::resolve_defaults`] from choosing settings that need manifest version 14, because an agency or the
-    /// submitter has older software. Explicit settings are kept.
-    pub fn avoid_version_14(&mut self) {
-        self.open.before_fourteen = true;
-    }
-
     /// Whether [`Self::resolve_defaults`] will choose the defaults of manifest version 14.
     #[must_use]
     pub fn gets_defaults_of_version_14(&self) -> bool {
-        self.open.any() && !self.open.before_fourteen
+        self.open.any() && !self.version_limit().predates_release_0_5()
     }
 }
 

@@ -83,14 +83,8 @@ pub struct OmittedSettings {
     unit_rows: bool,
     /// Whether the job continues a model whose embeddings were not scaled.
     continues_unscaled_head: bool,
-    /// Whether the defaults must avoid features that manifest version 13 introduced.
-    before_thirteen: bool,
-    /// Whether the defaults must avoid features that manifest version 14 introduced.
-    before_fourteen: bool,
-    /// Whether the defaults must avoid features that manifest version 15 introduced.
-    before_fifteen: bool,
-    /// Whether the job avoids the defaults of manifest version 16.
-    before_sixteen: bool,
+    /// The newest manifest version that the defaults may need, if a party has older software.
+    version_limit: Option<Version>,
     /// Whether an earlier job has decided how records are held out. By default, the job in `from_job` has.
     inherits_split: Option<bool>,
     /// The hash of that job's `data.key_column`, which keeps this type `Copy`.
@@ -128,10 +122,7 @@ impl OmittedSettings {
             noise: OpenNoise::default(),
             unit_rows: false,
             continues_unscaled_head: false,
-            before_thirteen: false,
-            before_fourteen: false,
-            before_fifteen: false,
-            before_sixteen: false,
+            version_limit: None,
             inherits_split: None,
             earlier_key: None,
         }
@@ -288,12 +279,19 @@ impl JobSpec {
 
     /// Restricts [`Self::resolve_defaults`] to settings that this manifest version supports. Explicit settings are
     /// kept, even if they need a newer version.
+    pub fn limit_version(&mut self, version: Version) {
+        self.open.version_limit = Some(version.min(self.version_limit()));
+    }
+
+    /// Returns the newest manifest version that the job's defaults may need.
+    #[must_use]
+    pub fn version_limit(&self) -> Version {
+        self.open.version_limit.unwrap_or(Version::NEWEST)
+    }
+
+    /// Like [`Self::limit_version`], and also replaces the provisional values of the open settings.
     pub fn limit_defaults_to(&mut self, version: u32) {
-        let version = Version::shared_with(version);
-        self.open.before_thirteen = version.predates_release_0_4();
-        self.open.before_fourteen |= version.predates_release_0_5();
-        self.open.before_fifteen |= version.predates_release_0_6();
-        self.open.before_sixteen |= version.predates_release_0_7();
+        self.limit_version(Version::shared_with(version));
         self.fill_open(PLACEHOLDER_RECORDS.saturating_mul(self.agencies.len() as u64));
     }
 
@@ -301,7 +299,7 @@ impl JobSpec {
     /// manifest version before 12. Those versions add the costs of evaluation and training, whereas later ones charge
     /// only the larger.
     pub fn assume_sequential_composition(&mut self) {
-        self.avoid_version_14();
+        self.limit_version(Version::OF_RELEASE_0_4);
         self.open.noise.composes_sequentially = true;
         self.open.noise.fill(self);
     }
@@ -448,7 +446,7 @@ impl JobSpec {
         if self.open.calibration_rounds {
             let is_random =
                 self.model.family().forest().is_some_and(|t| t.method == Method::Random);
-            let is_wanted = !self.open.before_thirteen && !is_random;
+            let is_wanted = !self.version_limit().predates_release_0_4() && !is_random;
             self.training.calibration_rounds =
                 if is_wanted { calibration::default_rounds(self) } else { 0 };
         }

@@ -3,16 +3,10 @@
 use super::JobSpec;
 
 impl JobSpec {
-    /// Keeps the job from getting settings of manifest version 16 that it does not ask for, because an agency or the
-    /// submitter has older software.
-    pub fn avoid_version_16(&mut self) {
-        self.open.before_sixteen = true;
-    }
-
     /// Whether the job may get settings that need manifest version 16.
     #[must_use]
     pub fn allows_version_16(&self) -> bool {
-        self.allows_version_15() && !self.open.before_sixteen
+        !self.version_limit().predates_release_0_7()
     }
 }
 

@@ -191,7 +191,7 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     }
 
     let mut with_older_agency = head("");
-    with_older_agency.avoid_version_14();
+    with_older_agency.limit_version(Version::OF_RELEASE_0_4);
     let plain = resolved(with_older_agency);
     assert!(Version::minimum_for(&plain) < Version::FOURTEEN && plain.privacy.clip_norm == 1.0);
     for earlier in [plain, scaled, resolved(head("embedding_norm = 2.0"))] {

@@ -122,8 +122,7 @@ impl OpenTreeSettings {
 /// Chooses the open model settings and rounds of a tree job with this many records.
 pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let open = job.open.trees;
-    // `before_thirteen` means that the defaults must avoid the features of manifest version 13.
-    let method = if job.open.before_thirteen {
+    let method = if job.version_limit().predates_release_0_4() {
         Method::Random
     } else if job.privacy.mode.is_private() {
         Method::Centred

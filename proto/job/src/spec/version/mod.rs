@@ -1,6 +1,7 @@
 //! The manifest version that a job's settings require. Each version lists the features that it introduced in a file of
 //! this folder; [`Version`] describes what each version computes.
 
+mod downgrade;
 mod feature;
 mod fifteen;
 mod fourteen;
@@ -10,10 +11,12 @@ mod twelve;
 
 use tributary_dp::Unit;
 
+use self::downgrade::GENERATIONS;
 use self::feature::Feature;
 use super::{JobSpec, LabelValues};
 use crate::version::Version;
 
+pub use downgrade::{Party, describe_lost_defaults};
 pub(crate) use twelve::has_holdout_split;
 
 impl Version {
@@ -21,12 +24,10 @@ impl Version {
     /// later version that all agencies support, for example because the job has noise or needs headroom.
     #[must_use]
     pub fn default_for(spec: &JobSpec, is_continuation: bool) -> Self {
+        if let Some(row) = GENERATIONS.iter().rfind(|row| needs(spec, row.version)) {
+            return row.version;
+        }
         match (&spec.query, is_continuation) {
-            _ if needs(spec, Self::SIXTEEN) => Self::SIXTEEN,
-            _ if needs(spec, Self::FIFTEEN) => Self::FIFTEEN,
-            _ if needs(spec, Self::FOURTEEN) => Self::FOURTEEN,
-            _ if needs(spec, Self::THIRTEEN) => Self::THIRTEEN,
-            _ if needs(spec, Self::TWELVE) => Self::TWELVE,
             _ if (feature::NETWORKS.is_used_by)(spec) => Self::WITH_NETWORK,
             _ if spec.names_groups() => Self::NEWEST_WITH_GROUPS,
             _ if spec.study.is_some() => Self::WITH_STUDY,
@@ -80,18 +81,10 @@ const FEATURES_BEFORE_12: [(Version, &Feature); 5] = [
 
 /// Returns the versioned features that a job uses, each with the version that introduced it.
 pub(crate) fn features(spec: &JobSpec) -> impl Iterator<Item = (Version, &'static Feature)> {
-    let twelve = twelve::ALL.iter().map(|feature| (Version::TWELVE, feature));
-    let thirteen = thirteen::ALL.iter().map(|feature| (Version::THIRTEEN, feature));
-    let fourteen = fourteen::ALL.iter().map(|feature| (Version::FOURTEEN, feature));
-    let fifteen = fifteen::ALL.iter().map(|feature| (Version::FIFTEEN, feature));
-    let sixteen = sixteen::ALL.iter().map(|feature| (Version::SIXTEEN, feature));
-    let all = FEATURES_BEFORE_12
-        .into_iter()
-        .chain(twelve)
-        .chain(thirteen)
-        .chain(fourteen)
-        .chain(fifteen)
-        .chain(sixteen);
+    let later = GENERATIONS
+        .iter()
+        .flat_map(|row| row.features.iter().map(|feature| (row.version, feature)));
+    let all = FEATURES_BEFORE_12.into_iter().chain(later);
     all.filter(move |(_, feature)| (feature.is_used_by)(spec))
 }
 

@@ -1,0 +1,183 @@
+//! The table of the manifest versions from 12 on, and the loop that downgrades a job for older software.
+//!
+//! This module does not know how a party's version is found out.
+
+use super::feature::Feature;
+use super::{fifteen, fourteen, sixteen, thirteen, twelve};
+use crate::spec::{JobSpec, PLACEHOLDER_RECORDS};
+use crate::version::Version;
+
+/// Software that must be able to read a job.
+#[derive(Debug, Clone, Copy)]
+pub struct Party<'a> {
+    /// The name in messages.
+    pub name: &'a str,
+    /// Its newest manifest version, or `None` for an agency that has not connected yet.
+    pub version: Option<Version>,
+    /// Whether a queued job can wait for the party's upgrade, as it can for an agency's.
+    pub can_be_awaited: bool,
+}
+
+/// A manifest version with its features, and what a job does without it.
+pub(super) struct Generation {
+    pub(super) version: Version,
+    pub(super) features: &'static [Feature],
+    /// Removes the optional uses of the version from the second job, which is a copy of the first with a lower
+    /// [`JobSpec::version_limit`]. Returns what the job loses, as clauses.
+    fall_back: fn(&JobSpec, &mut JobSpec) -> Vec<String>,
+    /// The level of the messages about those losses.
+    level: &'static str,
+    /// What those messages say about the software.
+    cause: &'static str,
+    /// Whether an agency that has not connected yet is assumed to have the version.
+    is_assumed: bool,
+}
+
+/// Oldest first.
+pub(super) static GENERATIONS: [Generation; 5] = [
+    Generation {
+        version: Version::TWELVE,
+        features: twelve::ALL,
+        fall_back: share_budget_with_evaluations,
+        level: "note",
+        cause: "is older or has not connected yet",
+        // A job that can run under an older version does so instead of waiting, and its noise must allow for that.
+        is_assumed: false,
+    },
+    Generation {
+        version: Version::THIRTEEN,
+        features: thirteen::ALL,
+        fall_back: use_earlier_training,
+        level: "note",
+        cause: "is older",
+        is_assumed: true,
+    },
+    Generation {
+        version: Version::FOURTEEN,
+        features: fourteen::ALL,
+        fall_back: omit_row_account,
+        level: "note",
+        cause: "is older than release 0.5.0",
+        is_assumed: true,
+    },
+    Generation {
+        version: Version::FIFTEEN,
+        features: fifteen::ALL,
+        fall_back: omit_base_details,
+        level: "warning",
+        cause: "is older than release 0.6.0",
+        is_assumed: true,
+    },
+    Generation {
+        version: Version::SIXTEEN,
+        features: sixteen::ALL,
+        fall_back: assume_unchanged_tables,
+        level: "warning",
+        cause: "is older than release 0.7.0",
+        is_assumed: true,
+    },
+];
+
+impl JobSpec {
+    /// Gives up the defaults and optional settings that one of the `parties` lacks, and returns messages about what the job
+    /// loses. `list` joins the parties' names. Call it before [`Self::resolve_defaults`].
+    ///
+    /// A job whose own settings need a version waits for the older agencies anyway, and so keeps that version's defaults.
+    pub fn downgrade(&mut self, parties: &[Party<'_>], list: fn(&[&str]) -> String) -> Vec<String> {
+        let mut messages = Vec::new();
+        for row in GENERATIONS.iter().rev() {
+            let is_older =
+                |party: &&Party<'_>| party.version.map_or(!row.is_assumed, |own| own < row.version);
+            let older: Vec<_> = parties.iter().filter(is_older).collect();
+            if older.is_empty() {
+                continue;
+            }
+            let mut limited = self.clone();
+            limited.limit_version(Version::shared_with(row.version.number() - 1));
+            let losses = (row.fall_back)(self, &mut limited);
+            if Version::minimum_for(&limited) >= row.version
+                && older.iter().all(|party| party.can_be_awaited)
+            {
+                break;
+            }
+            *self = limited;
+            let names = list(&older.iter().map(|party| party.name).collect::<Vec<_>>());
+            let Generation { level, cause, .. } = row;
+            let describe =
+                |loss: &String| format!("{level}: the software of {names} {cause}, so {loss}");
+            messages.extend(losses.iter().map(describe));
+        }
+        messages
+    }
+}
+
+/// Returns a clause on the defaults of manifest version 13 that `after` lacks, if `before` has any.
+#[must_use]
+pub fn describe_lost_defaults(before: &JobSpec, after: &JobSpec) -> Option<String> {
+    let method = |spec: &JobSpec| spec.model.family().forest().map(|trees| trees.method);
+    let trees = (method(before) != method(after))
+        .then_some("grows trees with model.method = \"random\", which are usually less accurate");
+    let calibration = (before.training.calibration_rounds > 0
+        && after.training.calibration_rounds == 0)
+        .then_some("does not recalibrate its predictions");
+    let losses: Vec<_> = trees.into_iter().chain(calibration).collect();
+    (!losses.is_empty()).then(|| format!("the job {}", losses.join(", and ")))
+}
+
+fn assume_unchanged_tables(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+    let would_recount = || {
+        before.with_resolved_defaults(&[PLACEHOLDER_RECORDS]).training.recount
+            != job.training.recount
+    };
+    if job.needs_unchanged_tables(Version::OF_RELEASE_0_6) {
+        vec![
+            "a job with an evaluation needs unchanged tables: ask agencies not to refresh them"
+                .to_owned(),
+        ]
+    } else if before.open.any() && would_recount() {
+        vec!["the job does not notice if tables lose their records while it runs".to_owned()]
+    } else {
+        Vec::new()
+    }
+}
+
+fn omit_base_details(_: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+    job.from_round = None;
+    let unpinned = job.unpin_version_15().map(|loss| format!("the job {loss}"));
+    let base = std::mem::take(&mut job.base_stages).pop().filter(|_| !job.only_evaluates());
+    let cost = base.map(|base| {
+        format!(
+            "the model's card will omit the privacy cost of job {:.12}, which trained the base, and its terms and withdrawals",
+            base.job_hash
+        )
+    });
+    unpinned.into_iter().chain(cost).collect()
+}
+
+fn omit_row_account(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+    let preferred = before.with_resolved_defaults(&[PLACEHOLDER_RECORDS]);
+    if Version::minimum_for(&preferred) < Version::FOURTEEN {
+        return Vec::new();
+    }
+    let first_rows = job.first_rows_warning().map(|text| format!(". {text}")).unwrap_or_default();
+    vec![format!(
+        "the job does not measure what its privacy limits change, and its evaluation has more noise{first_rows}"
+    )]
+}
+
+/// Also states how attempts are charged before version 13, so that the submitter sees the plan that runs.
+fn use_earlier_training(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+    if job.open.any() {
+        job.limit_defaults_to(Version::TWELVE.number());
+    }
+    job.secure_aggregation.keep_attempts_of_version_12();
+    Vec::from_iter(describe_lost_defaults(before, job))
+}
+
+fn share_budget_with_evaluations(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+    if job.open.any() {
+        job.assume_sequential_composition();
+    }
+    let loss = "evaluations share the budget with training and have more noise";
+    Vec::from_iter((*job != *before).then(|| loss.to_owned()))
+}
