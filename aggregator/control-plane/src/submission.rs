@@ -141,8 +141,12 @@ pub async fn preview(
         default_notes.extend(older_software::inherit(&mut resolved_spec, parent.spec()));
     }
     default_notes.extend(older_software::downgrade(&mut resolved_spec, &versions));
-    // A model's evidence contains the manifest of the job that it continues.
-    if parent.as_ref().is_some_and(|parent| parent.version() > spec.version_limit()) {
+    // The job could not keep the earlier job's split without settings that the client does not know.
+    let follows_version_16 =
+        parent.as_ref().is_some_and(|parent| parent.version().allows_changing_tables());
+    if (resolved_spec.data.secret_split && !spec.allows_version_15())
+        || (follows_version_16 && !spec.allows_version_16())
+    {
         let problem =
             "this client could not read the job's model: upgrade it to the aggregator's release";
         return Err(OperationError::Refused(problem.to_owned()));

@@ -37,7 +37,7 @@ pub(super) struct Generation {
 pub(super) static GENERATIONS: [Generation; 5] = [
     Generation {
         version: Version::TWELVE,
-        features: twelve::ALL,
+        features: &twelve::ALL,
         fall_back: share_budget_with_evaluations,
         level: "note",
         cause: "is older or has not connected yet",
