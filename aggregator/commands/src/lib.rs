@@ -301,7 +301,7 @@ mod tests {
             let Command::Research(ResearchCommand::Job(group)) = cli.command else {
                 panic!("{name}")
             };
-            assert!(matches!(group.command, JobCommand::Resume(_)), "{name}");
+            assert!(matches!(group.command, JobCommand::Resume { .. }), "{name}");
         }
     }
 }

@@ -57,6 +57,9 @@ pub struct Snapshot {
     /// The cause and description of a hold that the job has raised itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_hold: Option<(HoldCause, String)>,
+    /// The noisy count of usable records with which a user has let the job go on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_records: Option<u64>,
     /// Whether a restore has lost rounds of the job log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_rounds: bool,

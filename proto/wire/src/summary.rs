@@ -155,6 +155,10 @@ impl Cause {
             Self::AgencyRevoked => {
                 "`tributary job cancel`; `tributary job continue` then trains the rest of a job that has begun"
             }
+            Self::RecordCount => {
+                "ask each agency's data steward to check its export with `tributary node status`, and after the repair run \
+                 `tributary job resume`; add --accept-fewer-records if the loss is intended"
+            }
             Self::SubmitterLeft => "`tributary job resume` or `tributary job cancel`",
             _ => return None,
         })

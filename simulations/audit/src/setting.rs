@@ -202,8 +202,8 @@ impl Setting {
         sampling_rate: f64,
         noise_multiplier: f64,
     ) -> Result<Self, SimulationError> {
-        // Disable adaptive clipping, because the audit expects the vector to contain only the gradient.
-        job.privacy.adaptive_clip = None;
+        // Disable both counts, because the audit expects the vector to contain only the gradient.
+        (job.privacy.adaptive_clip, job.training.recount) = (None, None);
         // The statistical checks need every record in every training sum, as a privacy unit of its own. Held-out
         // records, persons and the other kinds of round are examined by `own_rounds`.
         (job.evaluation, job.fairness, job.repair) = (None, None, None);

@@ -10,6 +10,7 @@ mod exports;
 mod hold;
 mod lost_disk;
 mod lost_node;
+mod lost_records;
 mod network;
 mod objects;
 mod outage;

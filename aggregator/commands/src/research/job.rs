@@ -101,7 +101,14 @@ pub enum JobCommand {
     Hold(JobArg),
     /// Let a held job start or go on, such as after `job hold` or too many empty rounds.
     #[command(alias = "release")]
-    Resume(JobArg),
+    Resume {
+        #[command(flatten)]
+        job_arg: JobArg,
+        /// Go on although the count of usable records has collapsed. Without this option, such a job is held again unless the
+        /// records are back.
+        #[arg(long)]
+        accept_fewer_records: bool,
+    },
     /// Finish a training job that has failed or was cancelled. Prints the new job's identifier as the last line.
     ///
     /// The new job starts from the last certified model, under the same study and project. It has the remaining agencies,
@@ -188,7 +195,14 @@ impl JobCommand {
                 Ok(())
             }
             Self::Hold(job_arg) => job_arg.arrange(target, JobAction::Hold).await,
-            Self::Resume(job_arg) => job_arg.arrange(target, JobAction::Release).await,
+            Self::Resume { job_arg, accept_fewer_records } => {
+                let action = if accept_fewer_records {
+                    JobAction::AcceptFewerRecords
+                } else {
+                    JobAction::Release
+                };
+                job_arg.arrange(target, action).await
+            }
             Self::Continue(options) => options.run(target).await,
             Self::First(job_arg) => job_arg.arrange(target, JobAction::First).await,
             Self::Retire(job_arg) => job_arg.arrange(target, JobAction::Retire).await,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
 use tributary_transport::Member;
 use tributary_wire::control::JobAction;
-use tributary_wire::reasons::WaitReason;
+use tributary_wire::reasons::{PauseReason, WaitReason};
 
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
@@ -225,6 +225,11 @@ pub async fn arrange_job(
     let is_applied = match arrangement {
         JobAction::Hold => store.hold(id, true).await?,
         JobAction::Release => store.hold(id, false).await?,
+        JobAction::AcceptFewerRecords => {
+            let status = JobStatus::from_job(&job);
+            status.pause_reason == Some(PauseReason::RecordCount)
+                && store.accept_loss(id, status.round).await?
+        }
         JobAction::First => store.put_first(id).await?,
         JobAction::Retire => store.retire(id, unix_now()).await?,
     };
@@ -235,6 +240,9 @@ pub async fn arrange_job(
             }
             JobAction::Hold | JobAction::Release => {
                 "only a waiting or running job can be held or resumed"
+            }
+            JobAction::AcceptFewerRecords => {
+                "it is not held for a loss of records, so omit --accept-fewer-records"
             }
             JobAction::First => "only a waiting job has a place in the queue",
         };
@@ -256,6 +264,7 @@ pub fn describe_arrangement(arrangement: JobAction) -> &'static str {
     match arrangement {
         JobAction::Hold => "held back",
         JobAction::Release => "resumed",
+        JobAction::AcceptFewerRecords => "resumed with fewer records",
         JobAction::First => "first in the queue",
         JobAction::Retire => "retired",
     }

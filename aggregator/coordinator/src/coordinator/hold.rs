@@ -24,12 +24,20 @@ pub(super) struct Hold {
     pub(super) is_requested: bool,
     /// The cause and description of a hold that the job has raised itself.
     pub(super) own: Option<(HoldCause, String)>,
+    /// The noisy count of usable records with which a user has let the job go on.
+    pub(super) accepted_records: Option<u64>,
 }
 
 impl Hold {
     /// A query or an analysis is never held by a time limit, because its researcher is waiting for the answer.
     pub(super) fn for_job(job: &Job) -> Self {
-        Self { is_patient: !job.spec().is_query(), since: None, is_requested: false, own: None }
+        Self {
+            is_patient: !job.spec().is_query(),
+            since: None,
+            is_requested: false,
+            own: None,
+            accepted_records: None,
+        }
     }
 
     /// Whether nothing begins until a user resumes the job.

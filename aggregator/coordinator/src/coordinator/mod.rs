@@ -24,6 +24,7 @@ use crate::snapshot::Snapshot;
 mod deadlines;
 mod hold;
 mod key_agreement;
+mod lost_records;
 mod members;
 mod pauses;
 mod recovery;
@@ -269,6 +270,7 @@ impl Coordinator {
         coordinator.retries.uncounted = snapshot.uncounted_attempts;
         coordinator.retries.interrupted.clone_from(&snapshot.unpaid_attempt);
         coordinator.hold.since = snapshot.held_since;
+        coordinator.hold.accepted_records = snapshot.accepted_records;
         coordinator.hold.own.clone_from(&snapshot.own_hold);
         coordinator.recovery.has_lost_rounds = snapshot.has_lost_rounds;
         coordinator.total_attempts = snapshot.spent;
@@ -492,6 +494,7 @@ impl Coordinator {
             uncounted_attempts: self.retries.uncounted,
             unpaid_attempt: self.retries.interrupted.clone(),
             held_since: self.hold.since,
+            accepted_records: self.hold.accepted_records,
             own_hold: self.hold.own.clone(),
             has_lost_rounds: self.recovery.has_lost_rounds,
         };

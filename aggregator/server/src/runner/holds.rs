@@ -23,6 +23,10 @@ impl Runner {
         let queue = store.queue().await.unwrap_or_default();
         let Some(job) = queue.into_iter().find(|job| job.id == self.id) else { return Ok(()) };
         if !job.held {
+            let Ok(accepted) = store.accepted_loss(&job.id).await else { return Ok(()) };
+            if let Some(round) = accepted {
+                self.coordinator.accept_fewer_records(round);
+            }
             let now = self.clock.now();
             let effects = blocking(|| self.coordinator.lift_own_hold(now));
             self.apply_effects(effects).await?;

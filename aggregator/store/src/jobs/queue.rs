@@ -84,6 +84,21 @@ impl Store {
         Ok(held.rows_affected() > 0)
     }
 
+    /// Releases a job's hold, and accepts the loss of records that showed after `round` rounds. Returns false if the job has
+    /// never been held.
+    pub async fn accept_loss(&self, job: &str, round: u32) -> Result<bool, StoreError> {
+        let update = "UPDATE arrangement SET held = 0, accepted_loss_round = $1 WHERE job = $2";
+        let result = query(update).bind(i64::from(round)).bind(job).execute(&self.pool).await?;
+        Ok(result.rows_affected() > 0)
+    }
+
+    /// Returns the round of the latest [`Self::accept_loss`].
+    pub async fn accepted_loss(&self, job: &str) -> Result<Option<u32>, StoreError> {
+        let select = "SELECT accepted_loss_round FROM arrangement WHERE job = $1 AND accepted_loss_round IS NOT NULL";
+        let round: Option<i64> = query_scalar(select).bind(job).fetch_optional(&self.pool).await?;
+        Ok(round.and_then(|round| u32::try_from(round).ok()))
+    }
+
     /// Moves a waiting job to the front of the queue. Returns false if no such job is waiting.
     pub async fn put_first(&self, job: &str) -> Result<bool, StoreError> {
         let result = query(

@@ -45,6 +45,7 @@ pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (221, "notifications", include_str!("../../migrations/0221_notifications.sql")),
     (240, "person details", include_str!("../../migrations/0240_person_details.sql")),
     (260, "plain card", include_str!("../../migrations/0260_plain_card.sql")),
+    (261, "accepted loss", include_str!("../../migrations/0261_accepted_loss.sql")),
 ];
 
 pub(crate) fn sqlite_migrator() -> Migrator {

@@ -169,9 +169,12 @@ pub enum JobAction {
     First,
     /// Hide a finished job from listings.
     Retire,
+    /// Resume a job that a collapse of its usable records holds, and accept the lower count.
+    AcceptFewerRecords,
 }
 
 impl JobAction {
     /// All variants, in schema order.
-    pub const ALL: [Self; 4] = [Self::Hold, Self::Release, Self::First, Self::Retire];
+    pub const ALL: [Self; 5] =
+        [Self::Hold, Self::Release, Self::First, Self::Retire, Self::AcceptFewerRecords];
 }

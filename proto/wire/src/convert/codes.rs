@@ -102,7 +102,7 @@ code!(
     [Version, BadHello, BadFrame, UnknownAgency, Revoked, Replaced, Busy, ShuttingDown]
 );
 code!(JobOutcome, JobOutcome, [Completed, Stopped, Refused, Cancelled]);
-code!(JobAction, JobArrangement, [Hold, Release, First, Retire]);
+code!(JobAction, JobArrangement, [Hold, Release, First, Retire, AcceptFewerRecords]);
 
 #[cfg(test)]
 mod tests {

@@ -1321,6 +1321,8 @@ pub enum JobArrangement {
     First = 3,
     /// Hides an ended job from job lists.
     Retire = 4,
+    /// Releases the hold on a job whose count of usable records has collapsed, and accepts the lower count.
+    AcceptFewerRecords = 5,
 }
 impl JobArrangement {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1334,6 +1336,7 @@ impl JobArrangement {
             Self::Release => "JOB_ARRANGEMENT_RELEASE",
             Self::First => "JOB_ARRANGEMENT_FIRST",
             Self::Retire => "JOB_ARRANGEMENT_RETIRE",
+            Self::AcceptFewerRecords => "JOB_ARRANGEMENT_ACCEPT_FEWER_RECORDS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1344,6 +1347,7 @@ impl JobArrangement {
             "JOB_ARRANGEMENT_RELEASE" => Some(Self::Release),
             "JOB_ARRANGEMENT_FIRST" => Some(Self::First),
             "JOB_ARRANGEMENT_RETIRE" => Some(Self::Retire),
+            "JOB_ARRANGEMENT_ACCEPT_FEWER_RECORDS" => Some(Self::AcceptFewerRecords),
             _ => None,
         }
     }

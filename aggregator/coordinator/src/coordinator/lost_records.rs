@@ -1,0 +1,32 @@
+//! Holds a job whose certified state shows a collapse of the usable records, unless a user has accepted that loss.
+//!
+//! The decision reads only the noisy total over all agencies. It must not depend on what any one node reports.
+
+use tributary_wire::reasons::HoldCause;
+
+use super::Coordinator;
+use crate::event::{Effect, Now};
+
+impl Coordinator {
+    /// Accepts the collapse that showed after this many rounds, so that only a further loss holds the job. Does nothing if
+    /// there has been a later collapse. The next durable update stores the decision.
+    pub fn accept_fewer_records(&mut self, round: u32) {
+        if let Some(collapse) = self.state.outline().latest_collapse().filter(|c| c.round == round)
+        {
+            self.hold.accepted_records = Some(collapse.found as u64);
+        }
+    }
+
+    /// Holds the job if the round that was just certified shows a collapse. A simulation goes on, and reports it.
+    pub(super) fn hold_if_records_are_lost(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let state = self.state.outline();
+        let Some(collapse) = state.latest_collapse().filter(|c| c.round == state.completed) else {
+            return;
+        };
+        let is_new = self.hold.accepted_records.is_none_or(|count| collapse.is_below(count as f64));
+        if is_new && self.hold.is_patient && self.job.plan().next(state).is_some() {
+            let why = self.job.spec().describe_collapse(&collapse);
+            self.hold_until_resumed(now, HoldCause::RecordCount, why, effects);
+        }
+    }
+}

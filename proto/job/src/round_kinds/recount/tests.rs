@@ -1,0 +1,153 @@
+//! Tests the cost of the counts in training rounds, and which histories of tables count as a collapse.
+
+use std::io::Cursor;
+
+use tributary_dp::{DiscreteGaussian, SecretRng, poisson_sample};
+use tributary_secagg::{PackedSum, Scratch};
+
+use super::*;
+use crate::plan::tests::{JOB, job};
+use crate::{DeclaredCounts, Job, Version};
+
+/// Returns a job of 30 rounds at five agencies with 1,000 records each.
+fn job_text(privacy: &str) -> String {
+    JOB.replace("rounds = 10", "rounds = 30\nrecount = true")
+        .replace("[data]", "[data]\nrow_account = true")
+        .replace("sampling_rate = 0.1", privacy)
+}
+
+/// Returns the noiseless sum of the next round if it samples `units` usable records.
+fn sum_of(job: &Job, state: &ModelState, units: f64) -> Vec<i64> {
+    let operation = job.plan().next(state).unwrap();
+    let mut sum = vec![0.0; operation.vector_len as usize];
+    if let Some(counts) = &operation.row_counts {
+        let is_used = |outcome: &_| matches!(job.spec().data.to_item(*outcome).fate, Fate::Used);
+        let used = counts.outcomes.iter().position(is_used).unwrap();
+        sum[counts.statistics_len + used] = units * counts.account_weight;
+    }
+    if let Some(count) = &operation.recount {
+        (sum[0], sum[count.index]) = (10.0, units * count.weight * count.clip_norm);
+    }
+    if let Some(rotation) = operation.rotation(state.completed) {
+        rotation.forward(&mut sum);
+    }
+    sum.iter().map(|value| (value * operation.scale()).round() as i64).collect()
+}
+
+/// Runs a job many times with its planned noise and sampling, and returns the first collapse of each run that has one.
+fn collapses(privacy: &str, runs: usize, records_in: fn(u32) -> usize) -> Vec<u32> {
+    let (job, mut rng) = (job(&job_text(privacy)), SecretRng::danger_deterministic([7; 32]));
+    let noises = [0, 1].map(|round| {
+        let operation = job.plan().operation(round).unwrap();
+        DiscreteGaussian::new(operation.noise_in_units(5) * operation.scale()).unwrap()
+    });
+    let run = |_| {
+        let mut state = job.initial_state();
+        while let Some(operation) =
+            job.plan().next(&state).filter(|_| state.latest_collapse().is_none())
+        {
+            let (records, rate) = (records_in(state.completed), operation.sampling_rate());
+            let units = if rate < 1.0 {
+                poisson_sample(records, rate, &mut rng).unwrap().len()
+            } else {
+                records
+            };
+            let mut sum = sum_of(&job, &state, units as f64);
+            noises[usize::from(state.completed > 0)].add_noise(&mut sum, &mut rng);
+            state = job.apply(&state, &sum, 5).unwrap();
+        }
+        Some(state.latest_collapse()?.round)
+    };
+    (0..runs).filter_map(run).collect()
+}
+
+#[test]
+fn healthy_jobs_are_held_in_fewer_than_one_of_a_thousand_runs() {
+    // The last table loses all that is tolerated at once, which is the worst case.
+    let histories: [fn(u32) -> usize; 4] = [
+        |_| 1000,
+        |round| 1000 + 20 * round as usize,
+        |round| 1000 - round as usize,
+        |round| if round < 15 { 1000 } else { 950 },
+    ];
+    for privacy in ["sampling_rate = 1.0", "sampling_rate = 0.05"] {
+        let held = histories.map(|history| collapses(privacy, 1000, history).len());
+        assert!(held.iter().sum::<usize>() < 4, "{privacy}: {held:?}");
+    }
+}
+
+#[test]
+fn a_large_loss_shows_at_once_and_a_small_one_within_a_few_rounds() {
+    let all = "sampling_rate = 1.0";
+    assert_eq!(collapses(all, 50, |round| if round < 1 { 5000 } else { 0 }), [2; 50]);
+    assert_eq!(collapses(all, 50, |round| if round < 9 { 5000 } else { 4000 }), [10; 50]);
+    let small = collapses(all, 50, |round| if round < 15 { 5000 } else { 4450 });
+    assert!(small.len() == 50 && small.iter().all(|round| *round > 15), "{small:?}");
+}
+
+#[test]
+fn every_party_discards_the_first_rounds_of_a_collapse_but_not_a_dropout() {
+    let scratch = Scratch::new(0, || Ok(Cursor::new(Vec::new())));
+    for privacy in ["", "adaptive_clip = {}", "compact = { resolution = 4.0 }"] {
+        let job = job(&job_text(&format!("sampling_rate = 1.0\n{privacy}")));
+        let (plan, mut state, mut steps) = (job.plan(), job.initial_state(), Vec::new());
+        let rounds =
+            [(5000, 5), (5000, 5), (4000, 4), (0, 5), (0, 4), (5000, 5), (2000, 5), (2000, 5)];
+        for (units, survivors) in rounds {
+            let (operation, sum) = (plan.next(&state).unwrap(), sum_of(&job, &state, units.into()));
+            let (lanes, summands) = (operation.to_lanes(&sum), crate::Summands::from(survivors));
+            let next = job.apply(&state, &sum, summands).unwrap();
+            let (spooled, packed) = (
+                job.spool(state.clone(), &scratch),
+                PackedSum::from_lanes(operation.lanes(), &lanes),
+            );
+            assert_eq!(
+                job.apply_spooled(&spooled, &packed, summands, &scratch).unwrap().load().unwrap(),
+                next
+            );
+            assert_eq!(job.apply_lanes(&state, lanes, summands).unwrap(), next);
+            assert_eq!(plan.read_state(&next.encode()).unwrap(), next);
+            assert!(next.encode().len() <= job.state_bytes().1);
+            assert_eq!(plan.row_account(job.spec(), &next).is_some(), next.completed < 4);
+            steps.extend((next.parameters != state.parameters).then_some(next.completed));
+            state = next;
+        }
+        assert_eq!(steps, [2, 3, 6, 8], "{privacy}");
+        let warning = plan.row_warnings(job.spec(), &state, DeclaredCounts::Exact).remove(0);
+        assert!(
+            warning.contains("first in round 4 and last in round 8. This affected about 4"),
+            "{warning}"
+        );
+    }
+}
+
+#[test]
+fn counts_add_at_most_two_percent_to_the_noise_and_fit_into_a_lane() {
+    let open = JOB
+        .replace("rounds = 10\nlearning_rate = 0.5", "rounds = 40")
+        .replace("clip_norm = 1.0\nsampling_rate = 0.1", "");
+    let with_privacy = |setting| open.replace("[privacy]", &format!("[privacy]\n{setting}"));
+    for text in [
+        open.replace("[4]", "[]"),
+        open.replace("[4]", "[512, 512]"),
+        open.replace("\"mlp\"\nhidden = [4]", "\"trees\""),
+        with_privacy("compact = { resolution = 1.0 }"),
+        with_privacy("adaptive_clip = { count_noise = 1000.0 }"),
+    ] {
+        for (epsilon, records) in [("0.1", 2000), ("2.0", 30_000), ("8.0", 5_000_000)] {
+            let text = text.replace("epsilon = 2.0", &format!("epsilon = {epsilon}"));
+            let mut spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5]);
+            let with = Plan::expected(&spec, &[records; 5], false).unwrap();
+            spec.training.recount = Some(false);
+            let without = Plan::expected(&spec, &[records; 5], false).unwrap();
+            let (main, count) = (with.main(), with.main().recount.as_ref().unwrap());
+            let ratio = main.noise_in_units(5) / without.main().noise_in_units(5);
+            assert!(ratio <= 1.02 && with.rounds == without.rounds, "{ratio} at {records}: {text}");
+            let total = count.weight * count.clip_norm * main.sampling_rate() * records as f64;
+            assert!(main.release().unwrap().has_room_for(total), "{records}: {text}");
+        }
+    }
+    let mut older = JobSpec::from_toml(&open).unwrap();
+    older.limit_version(Version::OF_RELEASE_0_6);
+    assert_eq!(older.with_resolved_defaults(&[1000; 5]).training.recount, None);
+}
