@@ -113,6 +113,10 @@ pub async fn preview(
         let problem = "from_job: submit a job that builds on a release with `tributary job submit`";
         return Err(OperationError::Invalid(problem.to_owned()));
     }
+    if spec.continuation.is_some() && from_job.is_none() {
+        let problem = "continuation: remove this section, which only `tributary job continue` sets";
+        return Err(OperationError::Invalid(problem.to_owned()));
+    }
     // A parent job without a manifest is rejected below, by `check_can_continue`.
     let parent = match from_job {
         Some(id) => predecessor::parse_manifest(&*find_by_id(view, id).await?).ok(),
@@ -160,6 +164,10 @@ pub async fn preview(
         default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
     }
     default_notes.extend(key_note);
+    // Older software cannot read the epsilon of a plan. The sum of the stages is an upper bound too.
+    if tributary_job::Version::minimum_for(&resolved_spec).predates_release_0_7() {
+        resolved_spec.base_stages.iter_mut().for_each(|stage| stage.plan_epsilon = None);
+    }
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
@@ -171,6 +179,8 @@ pub async fn preview(
     }
     if let Some(parent_job) = from_job {
         predecessor::check_can_continue(store, parent_job, spec).await?;
+    }
+    if let Some(parent_job) = from_job.filter(|_| spec.continuation.is_none()) {
         notes.push(format!(
             "note: the job continues from the model of {parent_job}; for records that are in both jobs the privacy \
              costs add up, and the plan covers only this job"
@@ -303,7 +313,7 @@ pub fn describe_plan(spec: &JobSpec, plan: &Plan) -> Result<Option<String>, Oper
         epsilon.epsilon,
         epsilon.delta,
         plan.main().release().map_or(0.0, |r| r.parameters.noise_multiplier),
-        plan.rounds,
+        plan.rounds.saturating_sub(plan.first_round),
         plan.thresholds.u_min
     )))
 }
@@ -325,6 +335,10 @@ async fn withdrawal_warning(view: &View, spec: &JobSpec) -> Result<Option<String
 /// Returns the epsilon limits of the job's study and project, with the spending of their other jobs.
 async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, OperationError> {
     let mut all = Vec::new();
+    // Only the budget ledgers know how much of a continuation's cost its plan has already paid.
+    if spec.continuation.is_some() {
+        return Ok(all);
+    }
     if let Some(hash) = &spec.study {
         let status = studies::status(view, hash).await?;
         let (name, epsilon) = (format!("study {}", status.short_hash()), status.study.epsilon);

@@ -16,9 +16,12 @@ use crate::target::TargetArgs;
 pub struct Continue {
     /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.
     job: String,
-    /// Also leave out this agency, for example because it will not return. May be repeated.
+    /// Leave out this agency, for example because it will not return. May be repeated.
     #[arg(long, value_name = "AGENCY")]
     without: Vec<String>,
+    /// Run under this study (its hash, or a prefix of it) instead of the job's own, for example because that has expired.
+    #[arg(long)]
+    study: Option<String>,
     /// Show the privacy cost and the refusals that the agencies' published limits predict, without submitting the job.
     #[arg(plan_option(), conflicts_with_all = ["wait", "timeout"])]
     plan: bool,
@@ -38,6 +41,9 @@ impl Continue {
         })?;
         check_not_continued(&mut client, &status).await?;
         let mut spec = JobSpec::from_toml(&file).context("the aggregator's job file")?;
+        if let Some(study) = &self.study {
+            spec.study = Some(client.study(study).await?.hash);
+        }
         for agency in self.without {
             if !remainder.left_out.contains(&agency) {
                 ensure!(spec.agencies.contains(&agency), "--without: {agency} is not in job {id}");
@@ -55,6 +61,9 @@ impl Continue {
             );
         }
         if self.plan {
+            // The aggregator does this for a job that is submitted.
+            let data = spec.data.clone();
+            spec.inherit_split_from(spec.evaluation.map(|_| &data));
             return submit::print_plan(&mut client, spec, Some(id), self.output).await;
         }
         submit::submit(&mut client, &spec, Some(id), self.output, self.wait).await
@@ -74,7 +83,7 @@ fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
                 "job {id} is done; `tributary job submit --from-job {id}` trains its model further"
             )
         }
-        (_, Some(recovery)) => recovery.remainder.clone().with_context(|| {
+        (_, Some(recovery)) => recovery.next_job().cloned().with_context(|| {
             format!("{}; {}", recovery.describe_remainder(id), recovery.describe_model(id))
         }),
         _ if status.archived_at.is_some() => {
@@ -82,7 +91,7 @@ fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
                 "job {id} is archived: an operator can bring it back with `tributary job unarchive`"
             )
         }
-        _ if status.round == 0 => match &status.from_job {
+        _ if status.round == 0 || status.from_job.is_some() => match &status.from_job {
             Some(earlier) => {
                 bail!("job {id} has no certified round: continue job {earlier} instead")
             }
@@ -97,10 +106,15 @@ fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
 /// Refuses to spend a job's remaining epsilon twice.
 async fn check_not_continued(client: &mut Client, status: &JobStatus) -> anyhow::Result<()> {
     let continues = |other: &JobStatus| {
-        let is_void = other.state == JobState::Failed && other.round == 0;
-        other.from_job.as_ref() == Some(&status.id) && other.name == status.name && !is_void
+        other.from_job.as_ref() == Some(&status.id) && other.name == status.name
     };
-    if let Some(other) = client.jobs().await?.into_iter().find(continues) {
+    for other in client.jobs().await?.into_iter().filter(continues) {
+        // A job that completes a plan begins with its predecessor's number of rounds.
+        let has_no_round = other.round == 0
+            || (other.round == status.round && client.status(&other.id).await?.recovery.is_none());
+        if other.state == JobState::Failed && has_no_round {
+            continue;
+        }
         bail!(
             "job {} is already continued by job {}, which is {}",
             status.id,

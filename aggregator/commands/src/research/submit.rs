@@ -184,7 +184,7 @@ pub(super) async fn print_plan(
     if output.is_json() {
         let cost = plan.epsilon()?;
         let document = json!({
-            "agencies": spec.agencies, "rounds": plan.rounds,
+            "agencies": spec.agencies, "rounds": plan.rounds.saturating_sub(plan.first_round),
             "epsilon": cost.as_ref().map(|cost| cost.epsilon), "delta": cost.as_ref().map(|cost| cost.delta),
             "refusals": refusals, "possible_refusals": warnings,
         });
@@ -195,7 +195,7 @@ pub(super) async fn print_plan(
         println!("agencies: {}", spec.agencies.join(", "));
         warnings.iter().for_each(|warning| eprintln!("warning: the job may be refused {warning}"));
     }
-    if let Some(earlier) = from_job {
+    if let Some(earlier) = from_job.filter(|_| spec.continuation.is_none()) {
         eprintln!(
             "note: the plan covers only this job, whose cost adds to that of {earlier}; whether the two models fit is \
              checked when the job is submitted"

@@ -1,9 +1,9 @@
 //! What is left of a training job that has failed or was cancelled: its last certified model, and the job that would
-//! finish it. `tributary-job` derives that job; this module decides which agencies remain.
+//! finish it. `tributary-job` derives that job; this module decides which kind it is, and which agencies remain.
 
 use serde::{Deserialize, Serialize};
 use tributary_coordinator::Snapshot;
-use tributary_job::{Job, JobSpec};
+use tributary_job::{Job, JobSpec, StartError, Version};
 use tributary_store::{JobState, Store, StoreError};
 use tributary_transport::{Member, Role};
 
@@ -16,9 +16,12 @@ pub struct Recovery {
     pub trained_rounds: u32,
     /// The training rounds of the plan.
     pub planned_rounds: u32,
-    /// The job that would finish the model, if there is one.
+    /// The job that would finish the model, if there is one and no agency is older than release 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuation: Option<Remainder>,
+    /// The job that would finish the model with older agencies or an older client, if there is one.
     pub remainder: Option<Remainder>,
-    /// Why there is no such job.
+    /// Why there is no `remainder`.
     pub obstacle: Option<String>,
 }
 
@@ -27,9 +30,12 @@ pub struct Recovery {
 pub struct Remainder {
     /// Its training rounds.
     pub rounds: u32,
-    /// Its epsilon; absent without differential privacy.
+    /// The epsilon that it adds to the failed job's; absent without differential privacy, and with `plan_epsilon`.
     pub epsilon: Option<f64>,
-    /// The failed job's agencies that it omits, because they left that job, were revoked or withdrew the dataset.
+    /// Present if it completes the failed job's plan: the epsilon of that whole plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan_epsilon: Option<f64>,
+    /// The failed job's agencies that it omits.
     pub left_out: Vec<String>,
     /// Its job file. Only the failed job's submitter and operators receive it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -52,24 +58,48 @@ impl Recovery {
         let Some(Ok(planned)) = job.manifest.as_deref().map(Job::from_canonical) else {
             return Ok(None);
         };
-        let left_out = lost_agencies(store, planned.spec(), &snapshot).await?;
-        let derived =
-            tokio::task::spawn_blocking(move || Self::new(&planned, snapshot.completed, left_out));
+        if snapshot.completed <= planned.plan().first_round {
+            return Ok(None);
+        }
+        let (lost, versions) =
+            (lost_agencies(store, planned.spec()).await?, store.manifest_versions().await?);
+        let asked = planned.spec().agencies.iter().filter(|agency| !lost.contains(agency));
+        let has_older_agency = asked
+            .filter_map(|agency| versions.get(agency))
+            .any(|version| Version::shared_with(*version).predates_release_0_7());
+        let derived = tokio::task::spawn_blocking(move || {
+            Self::new(&planned, &snapshot, &lost, has_older_agency)
+        });
         Ok(derived.await.ok())
     }
 
-    fn new(job: &Job, completed: u32, left_out: Vec<String>) -> Self {
-        let remainder = job.remainder(completed).and_then(|mut spec| {
-            spec.continue_without(&left_out)?;
-            let (rounds, epsilon) = (spec.training.rounds, spec.privacy.epsilon);
-            Ok(Remainder { rounds, epsilon, left_out, job_file: spec.to_full_toml().ok() })
-        });
+    fn new(job: &Job, snapshot: &Snapshot, lost: &[String], has_older_agency: bool) -> Self {
+        let has_left = |(index, name): &(u16, &String)| {
+            snapshot.excluded.contains_key(index) || lost.contains(name)
+        };
+        let left: Vec<String> = (0..)
+            .zip(&job.spec().agencies)
+            .filter(has_left)
+            .map(|(_, name)| name.clone())
+            .collect();
+        let remainder =
+            job.remainder(snapshot.completed).and_then(|spec| Remainder::new(job, spec, &left));
         Self {
-            trained_rounds: job.plan().schedule.training_rounds_in(completed),
+            trained_rounds: job.plan().schedule.training_rounds_in(snapshot.completed),
             planned_rounds: job.spec().training.rounds,
+            continuation: if has_older_agency {
+                None
+            } else {
+                choose_continuation(job, snapshot, lost)
+            },
             obstacle: remainder.as_ref().err().map(|error| error.0.clone()),
             remainder: remainder.ok(),
         }
+    }
+
+    /// Returns the job that `tributary job continue` submits.
+    pub fn next_job(&self) -> Option<&Remainder> {
+        self.continuation.as_ref().or(self.remainder.as_ref())
     }
 
     /// Removes the job file unless `viewer` submitted `job` or is an operator. `None` is the aggregator's own machine.
@@ -79,7 +109,9 @@ impl Recovery {
             matches!(viewer, Member::Person(Role::Operator, _))
                 || job.submitter == viewer.to_string()
         });
-        if let Some(remainder) = self.remainder.as_mut().filter(|_| !may_continue) {
+        for remainder in
+            self.continuation.iter_mut().chain(&mut self.remainder).filter(|_| !may_continue)
+        {
             remainder.job_file = None;
         }
         self
@@ -95,7 +127,7 @@ impl Recovery {
 
     /// Offers the command that continues the job `id`, or explains why there is none.
     pub fn describe_remainder(&self, id: &str) -> String {
-        match &self.remainder {
+        match self.next_job() {
             Some(remainder) => {
                 format!("`tributary job continue {id}` trains {}", remainder.describe())
             }
@@ -113,12 +145,32 @@ impl Recovery {
 }
 
 impl Remainder {
+    fn new(failed: &Job, mut spec: JobSpec, left_out: &[String]) -> Result<Self, StartError> {
+        spec.continue_without(left_out)?;
+        let (epsilon, plan_epsilon) = match spec.continuation {
+            Some(_) => (None, failed.plan_epsilon()?),
+            None => (spec.privacy.epsilon, None),
+        };
+        let rounds =
+            spec.training.rounds - failed.plan().schedule.training_rounds_in(spec.first_round());
+        Ok(Self {
+            rounds,
+            epsilon,
+            plan_epsilon,
+            left_out: left_out.to_vec(),
+            job_file: spec.to_full_toml().ok(),
+        })
+    }
+
     /// Describes the rounds, the epsilon and the omitted agencies.
     pub fn describe(&self) -> String {
         let mut text = format!("the remaining {} rounds", self.rounds);
         text.extend(
             self.epsilon.map(|epsilon| format!(" with the remaining epsilon of {epsilon}")),
         );
+        text.extend(self.plan_epsilon.map(|epsilon| {
+            format!(" and completes the plan, whose total epsilon is {epsilon:.3}")
+        }));
         if !self.left_out.is_empty() {
             text += &format!(", without {}", self.left_out.join(", "));
         }
@@ -126,17 +178,92 @@ impl Remainder {
     }
 }
 
-/// Returns the job's agencies that were excluded from it, have been revoked, or have withdrawn its dataset.
-async fn lost_agencies(
-    store: &Store,
-    spec: &JobSpec,
-    snapshot: &Snapshot,
-) -> Result<Vec<String>, StoreError> {
+/// Returns the job that finishes a model with the least noise within the planned epsilon. If records may have changed sides,
+/// completing the plan exceeds that epsilon, and is the last resort.
+fn choose_continuation(job: &Job, snapshot: &Snapshot, lost: &[String]) -> Option<Remainder> {
+    let may_change_sides = job.spec().needs_unchanged_tables(job.version());
+    let rest_of_plan = || {
+        let failed_attempts = snapshot.spent.saturating_sub(snapshot.completed);
+        let has_releases =
+            job.plan().max_empty_rounds > 0 || failed_attempts <= job.spare_attempts();
+        Remainder::new(
+            job,
+            job.continuation(snapshot.completed).ok().filter(|_| has_releases)?,
+            lost,
+        )
+        .ok()
+    };
+    let rest_of_epsilon = || {
+        let mut spec = job.remainder(snapshot.completed).ok()?;
+        if may_change_sides {
+            spec.allow_changing_tables();
+        }
+        Remainder::new(job, spec, lost).ok()
+    };
+    if may_change_sides {
+        rest_of_epsilon().or_else(rest_of_plan)
+    } else {
+        rest_of_plan().or_else(rest_of_epsilon)
+    }
+}
+
+/// Returns the job's agencies that have been revoked, or have withdrawn its dataset.
+async fn lost_agencies(store: &Store, spec: &JobSpec) -> Result<Vec<String>, StoreError> {
     let (enrolled, withdrawals) = (store.agencies().await?, store.withdrawals().await?);
-    let is_lost = |(index, name): &(u16, &String)| {
-        snapshot.excluded.contains_key(index)
-            || enrolled.iter().any(|agency| agency.name == **name && agency.revoked_at.is_some())
+    let is_lost = |name: &&String| {
+        enrolled.iter().any(|agency| agency.name == **name && agency.revoked_at.is_some())
             || withdrawals.iter().any(|one| one.agency == **name && one.dataset == spec.dataset)
     };
-    Ok((0..).zip(&spec.agencies).filter(is_lost).map(|(_, name)| name.clone()).collect())
+    Ok(spec.agencies.iter().filter(is_lost).cloned().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tributary_job::Manifest;
+
+    use super::*;
+    use crate::fixtures::jobs::manifest;
+
+    /// Returns the recovery of a job of 40 training rounds and an evaluation, which its first agency has left.
+    fn recovery(version: u32, completed: u32, has_older_agency: bool) -> Recovery {
+        let text = include_str!("../../../../simulations/scenarios/toy-job.toml");
+        let plain = Manifest::from_canonical(&manifest(JobSpec::from_toml(text).unwrap())).unwrap();
+        let mut spec = JobSpec::from_toml(&format!("{text}\n[evaluation]\n")).unwrap();
+        spec.choose_rounds(40);
+        spec.limit_defaults_to(version);
+        spec.resolve_defaults(&[1000; 5]);
+        let job = Job::new(Manifest { version, spec, ..plain }).unwrap();
+        let snapshot = json!({
+            "epoch": 1, "epoch_members": [], "completed": completed, "next_attempt": 0, "spent": completed,
+            "head": tributary_ledger::Head::default(), "excluded": { "0": "its study has expired" },
+        });
+        Recovery::new(&job, &serde_json::from_value(snapshot).unwrap(), &[], has_older_agency)
+    }
+
+    fn next_job(recovery: &Recovery) -> (Remainder, JobSpec) {
+        let next = recovery.next_job().unwrap();
+        (next.clone(), JobSpec::from_toml(next.job_file.as_ref().unwrap()).unwrap())
+    }
+
+    #[test]
+    fn the_plan_is_completed_at_every_agency_unless_one_is_older() {
+        let (next, spec) = next_job(&recovery(16, 21, false));
+        assert_eq!((next.rounds, spec.first_round(), spec.agencies.len()), (20, 21, 5));
+        assert!((1.9..=2.0).contains(&next.plan_epsilon.unwrap()));
+        let (next, spec) = next_job(&recovery(15, 21, true));
+        assert_eq!((next.rounds, spec.first_round(), spec.agencies.len()), (20, 0, 4));
+        assert!(Version::minimum_for(&spec).predates_release_0_7());
+    }
+
+    #[test]
+    fn records_that_may_have_changed_sides_count_for_both_parts() {
+        let (next, spec) = next_job(&recovery(15, 21, false));
+        assert!(
+            next.epsilon.unwrap() < 1.0 && spec.data.refreshable && spec.continuation.is_none()
+        );
+        // Only the evaluation is left.
+        let (next, _) = next_job(&recovery(15, 41, false));
+        assert!(next.rounds == 0 && next.plan_epsilon.unwrap() > 2.2, "{next:?}");
+    }
 }

@@ -318,21 +318,25 @@ impl JobStatus {
     pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut status: Value = serde_json::from_str(json)?;
         // A job file keeps its newlines, tabs and zero-width joiners and non-joiners.
-        let [file, remainder_file] =
-            ["/specification", "/recovery/remainder/job_file"].map(|path| {
-                let text = status.pointer(path)?.as_str()?;
-                Some(
-                    text.replace(
+        let [file, remainder_file, continuation_file] =
+            ["/specification", "/recovery/remainder/job_file", "/recovery/continuation/job_file"]
+                .map(|path| {
+                    let text = status.pointer(path)?.as_str()?;
+                    Some(text.replace(
                         |letter: char| letter.is_control() && !"\n\t".contains(letter),
                         " ",
-                    ),
-                )
-            });
+                    ))
+                });
         sanitize_json(&mut status);
         let mut parsed =
             Self { specification: file, ..Self::deserialize(&status)? }.with_reason_of_state();
         if let Some(remainder) = parsed.recovery.as_mut().and_then(|kept| kept.remainder.as_mut()) {
             remainder.job_file = remainder_file;
+        }
+        if let Some(continuation) =
+            parsed.recovery.as_mut().and_then(|kept| kept.continuation.as_mut())
+        {
+            continuation.job_file = continuation_file;
         }
         // An older aggregator reports deferrals and stalls only in the text of `step`.
         if status.get("deferrals").is_none() {

@@ -55,6 +55,7 @@ pub async fn check_can_continue(
         )));
     }
     check_continuation(predecessor.manifest(), spec)
+        .and_then(|()| predecessor.check_completed_by(spec))
         .map_err(|e| OperationError::Refused(e.to_string()))?;
     fairness::gate::check_continuation(store, id, &predecessor, spec).await
 }
@@ -105,6 +106,9 @@ pub async fn describe_total(
 ) -> Result<Option<String>, OperationError> {
     let earlier = parse_manifest(&*load_finished_job(store, id).await?)?;
     let certificate = store.state_certificate(id).await?.ok_or_else(|| no_model_error(id))?;
+    // The sampling of a very large table, and so whether a continuation stays within its plan, depends on its size.
+    let largest = earlier.manifest().roster.iter().map(|entry| entry.declared_records).max();
+    let declared_records = spec.continuation.and(largest).unwrap_or(declared_records);
     let declared = vec![declared_records; spec.agencies.len()];
     let entry = |(number, agency): (u32, &String)| RosterEntry {
         agency: agency.clone(),

@@ -236,16 +236,17 @@ class RemoteJob(Job):
         """Undoes :meth:`hold`."""
         self._federation._run("job resume", {}, [self.id])
 
-    def continue_(self, *, without: str | Sequence[str] = ()) -> RemoteJob:
+    def continue_(self, *, without: str | Sequence[str] = (), study: str | None = None) -> RemoteJob:
         """Submits the rest of a training job that has failed or was cancelled, and returns the new job.
 
-        The new job starts from the last certified model, and has the remaining agencies, rounds and epsilon.
+        The new job starts from the last certified state, asks every agency again, and completes the plan.
 
         Args:
-            without: Further agencies to leave out, for example because they will not return.
+            without: Agencies to leave out, for example because they will not return.
+            study: The hash of a study that replaces the job's own, or a prefix of it.
         """
         agencies = [without] if isinstance(without, str) else list(without)
-        submitted = self._federation._run("job continue", {"without": agencies}, [self.id])
+        submitted = self._federation._run("job continue", {"without": agencies, "study": study}, [self.id])
         return RemoteJob(self._federation, submitted.last_line())
 
     def model(self) -> TrainedModel:

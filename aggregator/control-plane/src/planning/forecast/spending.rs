@@ -57,8 +57,9 @@ impl Spending {
             let planned = planned_cost(spec, progress.rounds);
             let (lower_bound, estimate) = if matches!(job.state, JobState::Done | JobState::Failed)
             {
-                let charged =
-                    planned * f64::from(progress.round) / f64::from(progress.rounds.max(1));
+                let charged = planned
+                    * f64::from(progress.round.saturating_sub(spec.first_round()))
+                    / f64::from(progress.rounds.max(1));
                 (MIN_CHARGED_FRACTION * charged, charged)
             } else {
                 (0.0, planned)

@@ -133,7 +133,7 @@ impl Start {
             last.plan_epsilon = predecessor.epsilon_shared_with(new)?;
         }
         // Older software cannot read the epsilon of a plan. The sum of the stages is an upper bound too.
-        if Version::shared_with(new.version) < Version::SIXTEEN {
+        if Version::shared_with(new.version).predates_release_0_7() {
             stages.iter_mut().for_each(|stage| stage.plan_epsilon = None);
         }
         Ok(self.with_stages(stages))
