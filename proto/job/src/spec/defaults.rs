@@ -34,9 +34,22 @@ impl<'a> ExplicitKeys<'a> {
 
 /// Fills in defaults for the settings that the file omits.
 pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
+    let has_survivor_floor = spec.privacy.mode.is_private()
+        && spec.privacy.mode != super::PrivacyMode::Central
+        && !spec.is_query();
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
     if !given.0.contains_key("secure_aggregation") {
         *thresholds = SecureAggregationSpec::for_agencies(agencies);
+    } else if has_survivor_floor
+        && given.lacks("secure_aggregation", "min_survivors")
+        && agencies < usize::from(thresholds.min_survivors)
+    {
+        // The section's own default could never be met.
+        let usual = SecureAggregationSpec::for_agencies(agencies);
+        thresholds.min_survivors = usual.min_survivors;
+        if given.lacks("secure_aggregation", "dropout_fraction") {
+            thresholds.dropout_fraction = usual.dropout_fraction;
+        }
     } else if given.lacks("secure_aggregation", "dropout_fraction") {
         thresholds.fit_dropouts(agencies);
     }
@@ -125,6 +138,16 @@ mod tests {
         let empty = format!("{}[secure_aggregation]\n", without_thresholds(JOB));
         let spec = JobSpec::from_toml(&empty).unwrap().secure_aggregation;
         assert_eq!((spec.min_survivors, spec.dropout_fraction), (5, 0.2));
+    }
+
+    #[test]
+    fn spare_attempts_alone_keep_a_small_job_feasible() {
+        let u_min = |n| {
+            plan(&format!("{}[secure_aggregation]\nspare_attempts = 4\n", job_with_agencies(n)))
+                .thresholds
+                .u_min
+        };
+        assert_eq!([3, 4, 5].map(u_min), [3, 3, 5]);
     }
 
     /// The default dropout fraction is lowered only if no secure aggregation graph for that number of agencies

@@ -31,7 +31,8 @@ pub struct SecureAggregationSpec {
     /// each of their sums must include every agency.
     pub dropout_fraction: f64,
     /// Minimum number of agencies that a sum must include before it may be unmasked. The effective minimum is the
-    /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`.
+    /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`. If a private training job
+    /// with three or four agencies omits this setting, its omitted thresholds are those of a job without this section.
     pub min_survivors: u16,
     /// Maximum number of attempts per round, including the first, before the job stops. In a training job at real agencies,
     /// an attempt that costs no privacy budget and fails for a temporary reason does not count.
