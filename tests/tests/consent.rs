@@ -187,14 +187,16 @@ fn revoked_approval_stops_the_agency_before_its_next_charge() {
     federation.aggregator.wait_for_round(&job, 3);
     let west = federation.node("west");
     west.call(&["requests", "revoke", &hash, "--reason", "a person withdrew"]).ok();
-    west.process().wait_for_log("has ended: stopped by this node: approval revoked", SHORT_TIMEOUT);
+    west.process().wait_for_log("is paused: not-approved: approval revoked", SHORT_TIMEOUT);
     let charges = west.charges().len();
     // West stopped before the last of the job's 120 rounds.
     assert!(charges < 120);
-    // The other agencies continue. The job log contains west's refusal code, but not the reason given for the
+    // The other agencies continue. The status names the cause, but nothing has the reason given for the
     // revocation ("a person withdrew").
     let excludes_west = |s: &Value| !s["survivors_last"].to_string().contains("west");
     federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, excludes_west);
+    let status = federation.aggregator.status(&job).to_string();
+    assert!(status.contains("was revoked") && !status.contains("withdrew"), "{status}");
     federation.aggregator.cancel_after_progress(&job);
     assert_eq!(
         federation.node("west").charges().len(),
@@ -202,7 +204,7 @@ fn revoked_approval_stops_the_agency_before_its_next_charge() {
         "budget was charged after the revocation"
     );
     let job_log = fs::read_to_string(federation.export(&job).join("rounds.jsonl")).unwrap();
-    assert!(job_log.contains("approval-refused") && !job_log.contains("withdrew"), "{job_log}");
+    assert!(!job_log.contains("withdrew"), "{job_log}");
     let kinds = audit_event_kinds(federation.node("west"));
     let position_of = |kind: &str| kinds.iter().position(|k| k == kind).unwrap();
     assert!(

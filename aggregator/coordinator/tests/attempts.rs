@@ -5,6 +5,7 @@
 use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_secagg::{NodeIndex, NodeMessage};
+use tributary_wire::reasons::PauseReason;
 use tributary_wire::session::ReportCode;
 
 use crate::common::{Federation, TIMEOUTS};
@@ -125,15 +126,35 @@ fn each_failure_doubles_the_rounds_that_stay_tolerant() {
     assert_eq!(attempt_kinds(&mut f), "WTTTTWTTTTTTTTWWW");
 }
 
-#[test]
-fn each_aggregator_restart_during_uploads_leaves_a_round_empty_until_the_spare_attempts_are_spent()
-{
-    let mut f = connected_federation(8, "");
-    for round in [1, 3, 5, 7] {
-        stall(&mut f, round, is_upload);
+fn restart_during_uploads(f: &mut Federation, rounds: &[u32]) {
+    for round in rounds {
+        stall(f, *round, is_upload);
         f.restart();
         f.connect_all();
     }
+}
+
+#[test]
+fn too_many_empty_rounds_hold_the_job_and_each_resumption_allows_as_many_again() {
+    let mut f = connected_federation(14, "");
+    for (lost, kinds) in [(&[1, 3, 5, 7][..], "WEWETET"), (&[9, 11, 13], "WEWETETETETET")] {
+        restart_during_uploads(&mut f, lost);
+        assert_eq!(attempt_kinds(&mut f), kinds);
+        f.restart();
+        f.connect_all();
+        assert_eq!(attempt_kinds(&mut f), kinds);
+        assert_eq!(f.coordinator.pause(), Some(PauseReason::EmptyRounds));
+        f.request_hold(false);
+    }
+    assert_eq!((attempt_kinds(&mut f).len(), charged_attempts(&f)), (15, 15));
+    assert!(f.finished.unwrap().0);
+}
+
+#[test]
+fn too_many_empty_rounds_end_a_job_whose_released_manifest_forbids_more() {
+    let mut f = Federation::with_noise_at(15, 8, "");
+    f.connect_all();
+    restart_during_uploads(&mut f, &[1, 3, 5, 7]);
     assert_eq!(attempt_kinds(&mut f), "WEWETET");
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.contains("all 3 spare attempts"), "{reason}");

@@ -118,6 +118,7 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
         assert_ne!(budget["spent"], budget["committed"]);
         let hash = status["hash"].as_str().unwrap();
         node.call(&["study", "revoke", hash, "--reason", "the agency has other plans"]).ok();
+        node.call(&["study", "deny", hash, "--reason", "it will not return"]).ok();
         node.settled_budget("toy");
     }
     aggregator.wait_until_failed(&job);

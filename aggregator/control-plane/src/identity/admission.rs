@@ -180,7 +180,7 @@ async fn revoke_one(
             let count = member_certificates.filter(|c| c.certificate.ends_at > now).count() as u64;
             log_ended_work(store, &affected, *keep_jobs, actor).await?;
             let mut notes = describe_affected_work(&affected, *keep_jobs);
-            let held = join_truncated(held.into_iter(), MAX_NAMES_PER_NOTE);
+            let held = join_truncated(held, MAX_NAMES_PER_NOTE);
             notes.extend(
                 held.map(|jobs| Text::clipped(format!("{}: {jobs}", departure::HELD_JOBS))),
             );

@@ -25,7 +25,9 @@ pub(crate) async fn hold_if_started(
         && store.hold_and_detach(id, &job.submitter, unix_now()).await?;
     if is_held {
         tracing::info!(job = %id, "job held, because its submitter has lost access");
-        actor.log_event(store, AuditEvent::JobArranged { job: id.to_owned(), how: "held" }).await?;
+        actor
+            .log_event(store, AuditEvent::JobArranged { job: id.to_owned(), how: "held back" })
+            .await?;
     }
     Ok(is_held)
 }

@@ -207,6 +207,29 @@ mod tests {
     }
 
     #[test]
+    fn cause_names_the_person_who_can_remove_it() {
+        let pause = json!({"pause_reason": {"code": "too-few-agencies", "agencies": ["va"]}});
+        let reply = |code: &str, detail: &str| json!({"deferrals": [{"agency": "va", "refusal": code, "detail": detail, "text": ""}]});
+        let empty = json!({"held": true, "pause_reason": {"code": "empty-rounds"}});
+        let left = json!({"held": true, "submitter": "researcher/ada (revoked 2026-01-01)"});
+        for (change, cause, who) in [
+            (reply("not-approved", "study-ended"), "study-ended", "a data steward at va"),
+            (reply("not-approved", "table-changed"), "table-changed", "the node's operator at va"),
+            (reply("busy", "not-resumed"), "not-resumed", "the node's operator at va"),
+            (reply("busy", "budget-held"), "budget-held", "the held job's submitter"),
+            (json!({"missing": ["va"], "revoked": ["va"]}), "agency-revoked", "the aggregator's"),
+            (empty, "empty-rounds", "the job's submitter"),
+            (left, "submitter-left", "the aggregator's"),
+        ] {
+            let summary = summary(&[&pause, &change]);
+            let [wait] = &summary.waits[..] else { panic!("{summary:?}") };
+            assert_eq!((wait.cause.code(), summary.stands_still), (cause, true));
+            assert!(wait.describe_responsible().unwrap().starts_with(who), "{cause}");
+            assert_eq!(summary.needs("va"), who.ends_with("va"), "{cause}");
+        }
+    }
+
+    #[test]
     fn job_stands_still_only_if_somebody_must_act_and_the_wait_is_not_the_usual_one() {
         let deferred = |code: &str| {
             json!({"pause_reason": {"code": "too-few-agencies", "agencies": ["va"]},

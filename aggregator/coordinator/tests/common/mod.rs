@@ -162,9 +162,14 @@ impl Federation {
     /// Creates a federation whose job has differential privacy and `rounds` training rounds, with `lines` appended to
     /// the job file.
     pub fn with_noise(rounds: u32, lines: &str) -> Self {
+        Self::with_noise_at(MANIFEST_VERSION, rounds, lines)
+    }
+
+    /// As [`Self::with_noise`], under this manifest version.
+    pub fn with_noise_at(version: u32, rounds: u32, lines: &str) -> Self {
         let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
         let job = job.replace("rounds = 3", &format!("rounds = {rounds}"));
-        Self::with_version(&format!("{job}{lines}"), MANIFEST_VERSION)
+        Self::with_version(&format!("{job}{lines}"), version)
     }
 
     /// Creates a federation that runs a query job.
@@ -404,7 +409,10 @@ impl Federation {
 
     /// Holds or resumes the job as a user does.
     pub fn request_hold(&mut self, is_held: bool) {
-        let effects = self.coordinator.request_hold(self.now, is_held);
+        let mut effects = self.coordinator.request_hold(self.now, is_held);
+        if !is_held {
+            effects.extend(self.coordinator.lift_own_hold(self.now));
+        }
         self.carry_out(effects);
     }
 

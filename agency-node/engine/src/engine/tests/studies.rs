@@ -346,8 +346,9 @@ fn revoking_a_study_stops_its_running_job_before_the_next_charge() {
         "the node uploaded after the revocation"
     );
     assert_eq!(charge_count(&fixture), 0);
-    let engine = &fixture.federation.engines[0];
-    assert!(engine.job().is_none() && engine.ledger().committed_by_study("d", &hash) == Some(0.0));
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+    approve(&mut fixture, &hash, "v1");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
 }
 
 #[test]

@@ -42,7 +42,7 @@ pub(super) async fn choose(
         }
     };
     let study = studies::find(&context, &hash).await?.context("the study has ended")?;
-    studies::show(&context, &study, false)?;
+    studies::show(&context, &study, false).await?;
     if !is_confirmed {
         let terminal = Terminal::open().context(
             "nothing is approved: there is no terminal on which to confirm, so add --yes",

@@ -186,7 +186,7 @@ impl Requests {
                 let json = output.is_json();
                 let context = CommandContext::open(&dir).await?;
                 match studies::find(&context, &job).await? {
-                    Some(study) => studies::show(&context, &study, json),
+                    Some(study) => studies::show(&context, &study, json).await,
                     None => show(&context, &job, json).await,
                 }
             }

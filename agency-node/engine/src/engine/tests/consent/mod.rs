@@ -399,7 +399,7 @@ fn only_final_messages_of_a_charged_attempt_skip_reloading_steward_decisions() {
 }
 
 #[test]
-fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
+fn a_revocation_stops_the_job_before_its_next_charge_and_a_denial_ends_it() {
     let mut fixture = ConsentFixture::new();
     fixture.approve("2026-01-31T00:00:00Z");
     fixture.assert_all_accept();
@@ -409,6 +409,16 @@ fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
         "the node uploaded after the revocation"
     );
     assert_eq!(charge_count(&fixture), 0);
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+    let denial = Decision::Denied {
+        by: "jane".into(),
+        at: crate::fixtures::now().0,
+        reason: "no".into(),
+        message: None,
+    };
+    fixture.consent.decide(&fixture.job_hash(), denial);
+    fixture.sync_consent();
+    fixture.federation.reconsider(0);
     let engine = &fixture.federation.engines[0];
     assert!(engine.job().is_none() && engine.ledger().is_closed(&fixture.job_hash()));
     assert_eq!(

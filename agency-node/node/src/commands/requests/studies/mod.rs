@@ -16,6 +16,7 @@ use crate::commands::support::context::{CommandContext, MIN_HASH_PREFIX};
 use crate::commands::support::io::print_json;
 use crate::consent::brief::StudyBrief;
 use crate::consent::columns::with_derived_columns;
+use crate::consent::lapse::candidate_studies;
 use crate::consent::statement::parse_time;
 use crate::consent::studies::{read_card, read_terms, study_end};
 use crate::consent::{
@@ -87,13 +88,28 @@ impl OfferedStudy {
         StudyBrief { requester: requester.cloned(), allows_bases, fetches_bases, ..brief }
     }
 
-    /// Returns warnings if the dataset's columns do not match its mapping or card. Only the steward sees these
-    /// warnings.
-    pub(crate) fn warnings(&self, context: &CommandContext) -> Vec<String> {
+    /// Returns warnings if the dataset's columns do not match its mapping or card, and about the held jobs that the study
+    /// could resume. Only the steward sees these warnings.
+    pub(crate) async fn warnings(&self, context: &CommandContext) -> anyhow::Result<Vec<String>> {
         let dataset = &self.study.dataset;
         let row = context.datasets.iter().find(|row| row.name == *dataset);
         let card = context.cards.get(dataset).map(String::as_str);
-        row.and_then(|row| header::column_problem(row, card)).into_iter().collect()
+        let mut warnings = Vec::from_iter(row.and_then(|row| header::column_problem(row, card)));
+        let requests = context.storage.requests().await?;
+        let accepted =
+            requests.iter().filter(|request| context.ledger.has_reservation(dataset, &request.job));
+        for job in accepted.filter_map(|request| context.parse_job(request).ok()) {
+            let candidates = context
+                .with_case(&job, |case| candidate_studies(&context.policy, &context.consent, case));
+            if candidates.iter().any(|(hash, _)| **hash == self.hash) {
+                warnings.push(format!(
+                    "an approval also resumes the held job {}, if this study covers it; that job's whole cost then \
+                     counts towards the study's epsilon",
+                    job.manifest().identifier()
+                ));
+            }
+        }
+        Ok(warnings)
     }
 
     fn short_hash(&self) -> &str {
@@ -176,7 +192,7 @@ pub(super) async fn list(
 }
 
 /// Prints a study's brief and status, for `study show`.
-pub(super) fn show(
+pub(super) async fn show(
     context: &CommandContext,
     offered: &OfferedStudy,
     json: bool,
@@ -193,7 +209,7 @@ pub(super) fn show(
         println!("{title}: {purpose}");
     }
     print!("\n{}", format_sections(&briefs::study_sections(&brief)));
-    let warnings = offered.warnings(context);
+    let warnings = offered.warnings(context).await?;
     print!("\n{}", briefs::status_section(state, &why, &offered.first_seen, &warnings));
     if state == "waits" && !offered.study.charter {
         println!(

@@ -205,7 +205,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let json = serde_json::to_value(study.brief(&context)).unwrap();
     assert_eq!((&json["kind"], &json["title"]), (&"study".into(), &"Delays by hour of day".into()));
     assert_eq!(json["terms"][0]["fit"], "fits");
-    show(&context, &study, false).unwrap();
+    show(&context, &study, false).await.unwrap();
 
     let hash = offer(&dir, |study| study.columns = vec!["x".into(), "Y".into()]).await;
     let columns = "x = { about = \"a number\" }, y = { hidden = true }";
@@ -235,10 +235,10 @@ async fn closed_study_cannot_be_approved() {
     assert_eq!(study.state(&after).state, "over");
 }
 
-/// The daemon may be stopped while one steward revokes the study's approval and another approves the study again. The
-/// daemon then never sees the study's revocation, so the revoking command itself must end the study's jobs.
+/// The daemon may be stopped while one steward denies the study and another approves it again. The daemon then never
+/// sees the denial, so the denying command itself must end the study's jobs.
 #[tokio::test]
-async fn revoking_a_study_ends_its_jobs_permanently() {
+async fn denying_a_study_ends_its_jobs_permanently() {
     let (hash, _) = canonical(&study("Delays by hour of day"));
     let (_root, dir, job) = node_with_pending_job_from(&format!("study = \"{hash}\"\n{JOB}")).await;
     offer(&dir, |_| {}).await;
@@ -249,6 +249,8 @@ async fn revoking_a_study_ends_its_jobs_permanently() {
     before.storage.persist(&accepted).await.unwrap();
     approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
     record_refusal(&context(&dir).await, &hash, "another purpose", true).await.unwrap();
+    assert_eq!(context(&dir).await.consent.refusal(&job), None);
+    record_refusal(&context(&dir).await, &hash, "for good", false).await.unwrap();
     let after = context(&dir).await;
     approve(&after, &find_study(&after, &hash).await, &jane, thirty_days(true)).await.unwrap();
     let after = context(&dir).await;

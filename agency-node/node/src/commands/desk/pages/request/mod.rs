@@ -21,7 +21,10 @@ pub async fn page(Extension(desk_request): RequestContext, Path(hash): Path<Stri
     run_blocking(async {
         let context = desk_request.context().await?;
         match studies::find(&context, &hash).await.map_err(failure_page)? {
-            Some(offered) => Ok(study::page(&desk_request, &context, &offered)),
+            Some(offered) => {
+                let warnings = offered.warnings(&context).await.map_err(failure_page)?;
+                Ok(study::page(&desk_request, &context, &offered, &warnings))
+            }
             None => job::page(&desk_request, &context, &hash).await,
         }
     })

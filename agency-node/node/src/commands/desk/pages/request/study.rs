@@ -20,6 +20,7 @@ pub(super) fn page(
     desk_request: &DeskRequest,
     context: &CommandContext,
     offered: &OfferedStudy,
+    warnings: &[String],
 ) -> PageContent {
     let (brief, status, study) = (offered.brief(context), offered.state(context), &offered.study);
     let subject = Subject {
@@ -35,7 +36,7 @@ pub(super) fn page(
     let mut findings = check(&brief, &context.policy);
     findings.point_out(&risk.warning);
     findings.point_out_warnings(&details);
-    findings.point_out_messages(offered.warnings(context).iter().chain(&context.clock_problem));
+    findings.point_out_messages(warnings.iter().chain(&context.clock_problem));
     let is_by_agency = !study.charter && study.operations.iter().any(|kind| kind.is_by_agency());
     findings.point_out(
         is_by_agency.then_some(
