@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tributary_job::model::recounts::AcceptedCount;
 use tributary_ledger::Head;
 use tributary_wire::reasons::HoldCause;
 
@@ -59,7 +60,7 @@ pub struct Snapshot {
     pub own_hold: Option<(HoldCause, String)>,
     /// The noisy count of usable records with which a user has let the job go on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accepted_records: Option<u64>,
+    pub accepted_records: Option<AcceptedCount>,
     /// Whether a restore has lost rounds of the job log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_rounds: bool,

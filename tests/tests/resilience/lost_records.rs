@@ -29,8 +29,10 @@ fn empty_export_holds_a_job_until_it_is_repaired_or_accepted() {
     };
     let records = fs::read_to_string(&tables[0]).unwrap();
     let header = records.split_inclusive('\n').next().unwrap();
-    let text = Job { epsilon: "4.0".into(), ..federation.job(150) }.to_toml();
-    let text = text.replace("[training]", "[training]\nrecount = true");
+    let text = Job { epsilon: "8.0".into(), ..federation.job(150) }.to_toml();
+    let text = text
+        .replace("[training]", "[training]\nrecount = true")
+        .replace("sampling_rate = 0.1", "sampling_rate = 1.0");
     let job = federation.aggregator.try_submit(&text).last_line();
     let accept = ["job", "resume", &job, "--accept-fewer-records"];
     federation.aggregator.call(&accept).refused(&["not held for a loss of records"]);

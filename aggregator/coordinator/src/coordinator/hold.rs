@@ -5,6 +5,7 @@
 //! last until a user resumes the job. This module must stay independent of the protocol's phases.
 
 use tributary_job::Job;
+use tributary_job::model::recounts::AcceptedCount;
 use tributary_secagg::NodeIndex;
 use tributary_wire::reasons::HoldCause;
 use tributary_wire::session::RefusalDetail;
@@ -25,7 +26,7 @@ pub(super) struct Hold {
     /// The cause and description of a hold that the job has raised itself.
     pub(super) own: Option<(HoldCause, String)>,
     /// The noisy count of usable records with which a user has let the job go on.
-    pub(super) accepted_records: Option<u64>,
+    pub(super) accepted_records: Option<AcceptedCount>,
 }
 
 impl Hold {

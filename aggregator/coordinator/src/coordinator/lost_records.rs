@@ -13,7 +13,7 @@ impl Coordinator {
     pub fn accept_fewer_records(&mut self, round: u32) {
         if let Some(collapse) = self.state.outline().latest_collapse().filter(|c| c.round == round)
         {
-            self.hold.accepted_records = Some(collapse.found as u64);
+            self.hold.accepted_records = Some(collapse.into());
         }
     }
 
@@ -23,8 +23,15 @@ impl Coordinator {
         let Some(collapse) = state.latest_collapse().filter(|c| c.round == state.completed) else {
             return;
         };
-        let is_new = self.hold.accepted_records.is_none_or(|count| collapse.is_below(count as f64));
+        let is_new = self
+            .hold
+            .accepted_records
+            .is_none_or(|count| self.job.plan().has_lost_more(state, count));
         if is_new && self.hold.is_patient && self.job.plan().next(state).is_some() {
+            // After a repair, the counts that caused this hold must not cause another.
+            if let Some(accepted) = &mut self.hold.accepted_records {
+                accepted.round = collapse.round;
+            }
             let why = self.job.spec().describe_collapse(&collapse);
             self.hold_until_resumed(now, HoldCause::RecordCount, why, effects);
         }

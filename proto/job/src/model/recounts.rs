@@ -8,6 +8,8 @@
 //!
 //! All parties run the test as part of the model's update, so it uses only `+ - * / sqrt`. It does not access records.
 
+use serde::{Deserialize, Serialize};
+
 /// The share of the units that may disappear without counting as a collapse.
 const TOLERATED_LOSS: f64 = 0.05;
 
@@ -18,7 +20,7 @@ const MAX_WINDOW: usize = 64;
 const HEADER_LEN: usize = 9;
 
 /// The most values that a state stores.
-pub(crate) const MAX_STORED_LEN: usize = HEADER_LEN + 3 * MAX_WINDOW;
+pub(crate) const MAX_STORED_LEN: usize = HEADER_LEN + 4 * MAX_WINDOW;
 
 /// A fall of the number of usable privacy units, over all agencies, that noise does not explain.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
@@ -29,22 +31,30 @@ pub struct Collapse {
     pub expected: f64,
     /// The estimated number after it.
     pub found: f64,
-    /// The largest difference between two estimates that noise explains.
-    margin: f64,
+    /// The variance of `found`.
+    variance: f64,
 }
 
-impl Collapse {
-    /// Whether the total is also clearly below `accepted`, which an earlier collapse has left.
-    #[must_use]
-    pub fn is_below(&self, accepted: f64) -> bool {
-        // The margin may cover little more than the noise of `found`, and `accepted` is as noisy.
-        self.found + std::f64::consts::SQRT_2 * self.margin < (1.0 - TOLERATED_LOSS) * accepted
+/// The number of units with which a user lets a job go on after a collapse.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptedCount {
+    units: u64,
+    variance: u64,
+    /// Only the counts of later rounds are compared with this number.
+    pub round: u32,
+}
+
+impl From<Collapse> for AcceptedCount {
+    fn from(Collapse { round, found, variance, .. }: Collapse) -> Self {
+        Self { units: found as u64, variance: variance.ceil() as u64, round }
     }
 }
 
 /// One round's estimate of the number of usable units.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Recount {
+    /// The round, counted from 1.
+    pub(crate) round: u32,
     /// The estimate for the agencies that are in the sum.
     pub(crate) units: f64,
     /// The most units that the other agencies can have, so that a dropout is not taken for a loss.
@@ -107,7 +117,9 @@ impl CollapseTest {
         let is_collapse = expected > 0.0
             && loss > TOLERATED_LOSS * expected + margin
             && loss > self.deviations() * with_new_split.sqrt();
-        is_collapse.then(|| (loss / variance.sqrt(), Collapse { round, expected, found, margin }))
+        is_collapse.then(|| {
+            (loss / variance.sqrt(), Collapse { round, expected, found, variance: after.1 })
+        })
     }
 }
 
@@ -121,40 +133,42 @@ pub(crate) struct Recounts {
     /// The first round that showed a collapse, counted from 1.
     pub(crate) first_round: u32,
     pub(crate) latest: Option<Collapse>,
-    /// The counts before `recent`. Those of a collapse are left out, so an export that stays broken is found again.
+    /// The counts up to the latest collapse, and those that have left `recent`. The low counts of a collapse are omitted,
+    /// so an export that stays broken is found again.
     settled: PooledMean,
     recent: Vec<Recount>,
 }
 
 impl Recounts {
     /// Adds a round's count, and returns whether it shows a collapse.
-    pub(crate) fn add(&mut self, count: Recount, round: u32, test: &CollapseTest) -> bool {
+    pub(crate) fn add(&mut self, count: Recount, test: &CollapseTest) -> bool {
         if self.recent.len() >= MAX_WINDOW {
             self.settled = self.mean_before(1);
             self.recent.remove(0);
         }
         self.recent.push(count);
-        let (mut after, mut found) = (PooledMean::default(), Vec::new());
-        for (start, count) in self.recent.iter().enumerate().rev() {
-            after = after.plus(PooledMean::new(count.units + count.absent, count.variance));
+        let found = self.windows_after(self.latest_round()).flat_map(|(start, after)| {
             // The statistics round counts only the used share of a person's rows, so its count may be too low.
             let before = self.mean_before(start);
-            for before in [before, before.plus(test.first)] {
-                found.extend(
-                    test.compare(before, after, round).map(|(size, fall)| (size, fall, start)),
-                );
-            }
-        }
-        let clearest = found.into_iter().max_by(|a, b| a.0.total_cmp(&b.0));
-        let Some((_, collapse, start)) = clearest else { return false };
+            [before, before.plus(test.first)]
+                .map(|before| Some((test.compare(before, after, count.round)?, start)))
+        });
+        let clearest = found.flatten().max_by(|((a, _), _), ((b, _), _)| a.total_cmp(b));
+        let Some(((_, collapse), start)) = clearest else { return false };
+        self.settled = self.mean_before(start);
         if self.latest.replace(collapse).is_none() {
-            self.first_round = round;
+            self.first_round = count.round;
         }
         self.collapses = self.collapses.saturating_add(1);
         self.low_rounds = self.low_rounds.saturating_add((self.recent.len() - start) as u32);
-        self.settled = self.mean_before(start);
-        self.recent.clear();
         true
+    }
+
+    /// Whether the newest counts are a collapse even in comparison with an accepted count.
+    pub(crate) fn is_below(&self, accepted: AcceptedCount, test: &CollapseTest) -> bool {
+        let before = PooledMean::new(accepted.units as f64, accepted.variance as f64);
+        self.windows_after(accepted.round)
+            .any(|(_, after)| test.compare(before, after, accepted.round).is_some())
     }
 
     /// Forgets the counts, but not the collapses, because later sums will have other agencies.
@@ -169,11 +183,13 @@ impl Recounts {
 
     /// Returns the values that a state stores, which are the bits of floats.
     pub(crate) fn encode(&self) -> Vec<i64> {
-        let Collapse { round, expected, found, margin } = self.latest.unwrap_or_default();
+        let Collapse { round, expected, found, variance } = self.latest.unwrap_or_default();
         let rounds = [self.collapses, self.low_rounds, self.first_round, round].map(f64::from);
-        let estimates = [expected, found, margin, self.settled.weight, self.settled.total];
-        let recent =
-            self.recent.iter().flat_map(|count| [count.units, count.absent, count.variance]);
+        let estimates = [expected, found, variance, self.settled.weight, self.settled.total];
+        let recent = self
+            .recent
+            .iter()
+            .flat_map(|count| [count.round.into(), count.units, count.absent, count.variance]);
         rounds
             .into_iter()
             .chain(estimates)
@@ -186,9 +202,9 @@ impl Recounts {
     pub(crate) fn decode(stored: &[i64]) -> Option<Self> {
         let values: Vec<f64> = stored.iter().map(|bits| f64::from_bits(*bits as u64)).collect();
         let (header, recent) = values.split_first_chunk::<HEADER_LEN>()?;
-        let [collapses, low_rounds, first_round, round, expected, found, margin, weight, total] =
+        let [collapses, low_rounds, first_round, round, expected, found, variance, weight, total] =
             *header;
-        let (recent, rest) = recent.as_chunks::<3>();
+        let (recent, rest) = recent.as_chunks::<4>();
         (rest.is_empty() && recent.len() <= MAX_WINDOW).then(|| Self {
             collapses: collapses as u32,
             low_rounds: low_rounds as u32,
@@ -197,18 +213,38 @@ impl Recounts {
                 round: round as u32,
                 expected,
                 found,
-                margin,
+                variance,
             }),
             settled: PooledMean { weight, total },
             recent: recent
                 .iter()
-                .map(|&[units, absent, variance]| Recount { units, absent, variance })
+                .map(|&[round, units, absent, variance]| Recount {
+                    round: round as u32,
+                    units,
+                    absent,
+                    variance,
+                })
                 .collect(),
         })
     }
 
+    fn latest_round(&self) -> u32 {
+        self.latest.map_or(0, |collapse| collapse.round)
+    }
+
+    /// Returns the start in `recent`, and the mean, of each run of newest counts that lies after `round`.
+    fn windows_after(&self, round: u32) -> impl Iterator<Item = (usize, PooledMean)> {
+        let newest =
+            self.recent.iter().enumerate().rev().take_while(move |(_, count)| count.round > round);
+        newest.scan(PooledMean::default(), |mean, (start, count)| {
+            *mean = mean.plus(PooledMean::new(count.units + count.absent, count.variance));
+            Some((start, *mean))
+        })
+    }
+
     fn mean_before(&self, start: usize) -> PooledMean {
-        let counts = self.recent.iter().take(start);
+        let counts =
+            self.recent.iter().take(start).filter(|count| count.round > self.latest_round());
         counts.fold(self.settled, |mean, count| {
             mean.plus(PooledMean::new(count.units, count.variance))
         })

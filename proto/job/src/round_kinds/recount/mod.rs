@@ -5,7 +5,9 @@ use tributary_analysis_rounds::account::Fate;
 use tributary_dp::Unit;
 
 use super::Round;
-use crate::model::recounts::{Collapse, CollapseTest, PooledMean, Recount, Recounts};
+use crate::model::recounts::{
+    AcceptedCount, Collapse, CollapseTest, PooledMean, Recount, Recounts,
+};
 use crate::model::state::ModelState;
 use crate::plan::Plan;
 use crate::spec::JobSpec;
@@ -30,8 +32,8 @@ pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut Mod
             .map(|value| *value as f64),
     };
     let (rate, share) = (operation.sampling_rate(), 1.0 - operation.holdout);
-    let split_variance = operation.holdout / share;
-    let first = first_count(round, split_variance).unwrap_or_default();
+    let test = plan.collapse_test();
+    let first = first_count(round, test.split_variance).unwrap_or_default();
     let mut counts = state.read_recounts();
     // The variance of sampling depends on the number of units, which earlier rounds have estimated.
     let estimates =
@@ -41,13 +43,13 @@ pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut Mod
     let divisor = planned.weight * planned.clip_norm * rate * share;
     let noise = operation.noise_in_units(survivors) / divisor;
     let count = Recount {
+        round: state.completed + 1,
         units: value.unwrap_or(0.0) / operation.scale() / divisor,
         absent: planned.absent_records(survivors),
         variance: noise * noise + units * (1.0 - rate) / (rate * share),
     };
-    let test = CollapseTest { first, training_rounds: plan.schedule.training, split_variance };
-    let is_discarded =
-        counts.add(count, state.completed + 1, &test) && counts.collapses <= MAX_DISCARDED_ROUNDS;
+    let is_discarded = counts.add(count, &CollapseTest { first, ..test })
+        && counts.collapses <= MAX_DISCARDED_ROUNDS;
     next.recounts = Some(counts.encode());
     if is_discarded {
         super::training::skip(plan, next);
@@ -106,6 +108,21 @@ impl JobSpec {
 }
 
 impl Plan {
+    /// Whether the number of usable records has collapsed again since a user accepted a lower one.
+    #[must_use]
+    pub fn has_lost_more(&self, state: &ModelState, accepted: AcceptedCount) -> bool {
+        state.read_recounts().is_below(accepted, &self.collapse_test())
+    }
+
+    fn collapse_test(&self) -> CollapseTest {
+        let split_variance = self.main.holdout / (1.0 - self.main.holdout);
+        CollapseTest {
+            first: PooledMean::default(),
+            training_rounds: self.schedule.training,
+            split_variance,
+        }
+    }
+
     /// Returns the warning about records that disappeared during training.
     pub(super) fn collapse_warning(spec: &JobSpec, state: &ModelState) -> Option<String> {
         let counts = state.read_recounts();

@@ -122,6 +122,23 @@ fn every_party_discards_the_first_rounds_of_a_collapse_but_not_a_dropout() {
 }
 
 #[test]
+fn only_a_further_loss_counts_after_an_accepted_one() {
+    let job = job(&job_text("sampling_rate = 1.0"));
+    let after = |state: ModelState, units, rounds| {
+        (0..rounds)
+            .fold(state, |state, _| job.apply(&state, &sum_of(&job, &state, units), 5).unwrap())
+    };
+    let state = after(after(job.initial_state(), 5000.0, 5), 3000.0, 1);
+    let accepted = state.latest_collapse().unwrap().into();
+    for (units, has_lost_more) in [(3000.0, false), (2300.0, true)] {
+        assert_eq!(
+            job.plan().has_lost_more(&after(state.clone(), units, 20), accepted),
+            has_lost_more
+        );
+    }
+}
+
+#[test]
 fn counts_add_at_most_two_percent_to_the_noise_and_fit_into_a_lane() {
     let open = JOB
         .replace("rounds = 10\nlearning_rate = 0.5", "rounds = 40")
