@@ -44,7 +44,9 @@ pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
         study: spec.study.clone().unwrap_or_default(),
     };
     let button = format!("Submit to {}", format_agency_count(spec.agencies.len()));
-    let notes = draft_notes.iter().chain(&preview.notes);
+    let (warnings, default_notes): (Vec<_>, Vec<_>) =
+        preview.default_notes.iter().partition(|note| note.starts_with("warning: "));
+    let notes = draft_notes.iter().chain(warnings).chain(&preview.notes);
     html! {
         div id=(ANCHOR) {
             @if is_refused {
@@ -61,7 +63,7 @@ pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
                 h3 { "Notes" }
                 ul { @for note in notes { (list_item(note)) } }
                 // These notes name the settings of the job file.
-                @for note in &preview.default_notes { (for_operators(&html! { p { (note) } })) }
+                @for note in default_notes { (for_operators(&html! { p { (note) } })) }
                 @if let Some(id) = &review.duplicate {
                     p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "view its status" } "." }
                 } @else if !is_refused {
