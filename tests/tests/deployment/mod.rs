@@ -9,6 +9,7 @@ pub(crate) mod monitoring;
 mod packages;
 mod proxy;
 mod release;
+mod released_peers;
 mod shared_model;
 mod slurm;
 mod systemd;
