@@ -65,8 +65,7 @@ impl Extensions {
         if let Some(name) = critical.iter().find(|name| !known.contains(&name.as_str())) {
             return Err(ExtensionError::UnknownCritical(name.clone()));
         }
-        let unprintable =
-            self.0.iter().find(|(name, value)| !format!("{name}{value}").chars().all(is_printable));
+        let unprintable = self.0.iter().find(|entry| !is_printable_entry(*entry));
         unprintable.map_or(Ok(()), |(name, _)| Err(malformed(name)))
     }
 }
@@ -112,4 +111,18 @@ pub(crate) use extension_fields;
 
 fn malformed(name: &str) -> ExtensionError {
     ExtensionError::Malformed(name.to_owned())
+}
+
+fn is_printable_entry((name, value): (&String, &Value)) -> bool {
+    name.chars().all(is_printable) && has_printable_texts(value)
+}
+
+/// The parsers limit the depth of a value.
+fn has_printable_texts(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.chars().all(is_printable),
+        Value::Array(items) => items.iter().all(has_printable_texts),
+        Value::Object(entries) => entries.iter().all(is_printable_entry),
+        _ => true,
+    }
 }

@@ -438,6 +438,37 @@ mod tests {
     }
 
     #[test]
+    fn extensions_verify_from_manifest_version_16_unless_they_are_critical() {
+        use crate::plan::tests::{JOB, manifest};
+        let key = Identity::from_seed(&[1; 32]).unwrap();
+        let verify = |version, critical| {
+            let mut manifest = crate::Manifest { version, ..manifest(JOB) };
+            manifest.roster[0].signing_key = key.verifying_key().to_string();
+            let job = Job::new(manifest).unwrap();
+            let mut extended = SourceStatement {
+                job: job.hash().to_string(),
+                agency: "a".into(),
+                dataset: "d".into(),
+                study: None,
+                critical,
+                ..statement()
+            };
+            extended.extensions.put("later", 1).unwrap();
+            let (statement, signature) = extended.sign(&key).unwrap();
+            let signed = SignedSource {
+                statement,
+                signature: hex::encode(signature),
+                card: None,
+                from_round: 0,
+            };
+            signed.verify_in(&job).map(|found| found == extended)
+        };
+        assert_eq!(verify(16, Vec::new()), Ok(true));
+        assert!(verify(15, Vec::new()).unwrap_err().0.contains("manifest version"));
+        assert!(verify(16, vec!["later".into()]).unwrap_err().0.contains("critical extension"));
+    }
+
+    #[test]
     fn withdrawal_digest_binds_every_field() {
         let digests = [
             withdrawal_digest("nih", "flights", 1),

@@ -188,3 +188,70 @@ fn data_use_ontology_codes_are_described_and_invalid_ones_rejected() {
         assert!(error_message(&bad).is_some(), "{bad:?}");
     }
 }
+
+/// An extension that no release knows.
+const UNKNOWN: &str = "extensions.later = { bounds = [0.1, 2], name = 'x' }\n";
+
+/// Marks that extension as critical in a document's canonical JSON.
+fn mark_critical(canonical: &str) -> String {
+    let mut value: serde_json::Value = serde_json::from_str(canonical).unwrap();
+    value["critical"] = serde_json::json!(["later"]);
+    crate::canonical_json(&value).unwrap()
+}
+
+#[test]
+fn card_preserves_extensions_and_has_a_plain_form_unless_one_is_critical() {
+    use crate::extensions::plain_form;
+    let card =
+        DatasetCard::from_toml(&format!("key = 'tail_number'\n{UNKNOWN}{CARD}"), facts()).unwrap();
+    let text = card.to_canonical().unwrap();
+    assert!(
+        text.contains(r#""extensions":{"key":"tail_number","later":{"bounds":[0.1,2],"#),
+        "{text}"
+    );
+    assert_eq!(DatasetCard::from_canonical(&text).unwrap(), card);
+    assert_eq!(DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap(), card);
+    let plain = DatasetCard::from_toml(CARD, facts()).unwrap().to_canonical().unwrap();
+    assert_eq!(plain_form(&text), plain);
+
+    let critical = mark_critical(&text);
+    assert_eq!(plain_form(&critical), critical);
+    DatasetCard::from_canonical(&critical.replace(r#"["later"]"#, r#"["key"]"#)).unwrap();
+    for (bad, expected) in [
+        (critical, "critical extension \"later\""),
+        (text.replace(r#""key":"tail_number""#, r#""key":3"#), "\"key\" is malformed"),
+        (text.replace("\"x\"", "\"\u{202e}\""), "\"later\" is malformed"),
+    ] {
+        let error = DatasetCard::from_canonical(&bad).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn published_codebook_hides_its_extensions_from_older_parsers() {
+    let file = format!("key = 'tail_number'\n{UNKNOWN}extensions.lines = \"a\\nb\"\n{CARD}");
+    assert!(SharedCodebook::from_toml(&file).unwrap_err().to_string().contains("malformed"));
+    let file = format!("key = 'tail_number'\n{UNKNOWN}{CARD}");
+    let shared = SharedCodebook::from_toml(&file).unwrap();
+    let published = shared.to_published().unwrap();
+    let visible: toml::Table = published.parse().unwrap();
+    assert!(!visible.contains_key("key") && !visible.contains_key("extensions"), "{published}");
+    for text in [published, shared.to_toml().unwrap()] {
+        assert!(text.contains("later"));
+        assert_eq!(SharedCodebook::from_toml(&text).unwrap(), shared);
+    }
+    let error = SharedCodebook::from_toml(&format!("critical = ['later']\n{file}")).unwrap_err();
+    assert!(error.to_string().contains("critical extension"), "{error}");
+}
+
+#[test]
+fn study_preserves_extensions_unless_one_is_critical() {
+    let file = format!(
+        "title = 't'\npurpose = 'p'\ndataset = 'd'\nepsilon = 1.0\nuntil = '2030-01-01'\n{UNKNOWN}"
+    );
+    let asked = StudyRequester { by: "local".into(), on: "2026-01-01".into() };
+    let text = Study::from_toml(&file, asked).unwrap().to_canonical().unwrap();
+    assert!(!Study::from_canonical(&text).unwrap().extensions.is_empty());
+    let error = Study::from_canonical(&mark_critical(&text)).unwrap_err().to_string();
+    assert!(error.contains("critical extension"), "{error}");
+}
