@@ -106,8 +106,14 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
     federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
-    let job = aggregator.submit(&federation.job(ROUNDS));
-    aggregator.wait_for_round(&job, 3);
+    let text = format!("{}\n[evaluation]\nevery = 30\n", federation.job(ROUNDS).to_toml());
+    let first = aggregator.try_submit(&text).last_line();
+    aggregator.wait_for_round(&first, 33);
+    // The cancellation may interrupt a round that has been paid for.
+    aggregator.call(&["job", "cancel", &first]).ok();
+    aggregator.wait_until_failed(&first);
+    let job = aggregator.call(&["job", "continue", &first]).last_line();
+    aggregator.wait_for_round(&job, aggregator.status(&first)["round"].as_u64().unwrap() + 2);
     aggregator.call(&["job", "hold", &job]).ok();
     let is_held = |status: &Value| status["pause_reason"]["code"] == "held";
     let status = aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_held);
@@ -123,22 +129,40 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
     }
     aggregator.wait_until_failed(&job);
     let text = aggregator.call(&["job", "status", &job]).ok();
-    expect_words("job status", &text, &["model export", "job continue", "without west, isle"]);
+    expect_words("job status", &text, &["model export", "job continue", "completes the plan"]);
     let plan = aggregator.call(&["job", "continue", &job, "--plan"]).ok();
-    expect_words("the plan", &plan, &["agencies: north, east, south\n"]);
-    let rest = aggregator.call(&["job", "continue", &job]).last_line();
+    expect_words("the plan", &plan, &["agencies: north, east, south, west, isle\n"]);
+    let rest = aggregator
+        .call(&["job", "continue", &job, "--without", "west", "--without", "isle"])
+        .last_line();
     aggregator.call(&["job", "continue", &job]).refused(&["already continued", &rest]);
     aggregator.wait_until_done(&rest);
 
-    let [first, second] = [&job, &rest].map(|id| {
-        let text = std::fs::read_to_string(federation.export(id).join("manifest.json")).unwrap();
-        tributary_job::Job::from_canonical(text.trim_end()).unwrap()
+    let [original, last] = [&first, &rest].map(|id| federation.export(id));
+    let [planned, run] = [&original, &last].map(|folder| {
+        let text = std::fs::read_to_string(folder.join("manifest.json")).unwrap();
+        tributary_job::Job::from_canonical(text.trim_end()).unwrap().plan().clone()
     });
-    let trained =
-        first.plan().schedule.training_rounds_in(status["round"].as_u64().unwrap() as u32);
-    assert_eq!(trained + second.spec().training.rounds, ROUNDS);
-    let total = second.model_total().unwrap().unwrap().guarantee().unwrap().epsilon;
-    assert!(total <= first.plan().epsilon().unwrap().unwrap().epsilon, "{total}");
+    let noise =
+        |plan: &tributary_job::Plan| plan.main().release().unwrap().parameters.noise_multiplier;
+    assert_eq!(noise(&run), noise(&planned));
+    let entries = federation.nodes[0].ledger_entries();
+    let paid = entries
+        .iter()
+        .filter(|entry| entry.body["kind"] == "training" && entry.body["empty"] != true);
+    assert!((ROUNDS - 1..=ROUNDS).contains(&(paid.count() as u32)));
+
+    let model = last.join("model.safetensors");
+    aggregator.call(&["model", "export", &rest, "--out", model.to_str().unwrap()]).ok();
+    let [card, statement] = ["model-card.json", "privacy-statement.json"].map(|name| {
+        serde_json::from_slice::<Value>(&std::fs::read(last.join(name)).unwrap()).unwrap()
+    });
+    assert_eq!(statement["model"]["epsilon"], planned.epsilon().unwrap().unwrap().epsilon);
+    assert_eq!(card["privacy"]["all_stages"], statement["model"]["all_stages"]);
+    assert_eq!(card["evaluations"].as_array().unwrap().len(), 5);
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    let verdict = call(verify.arg("verify").arg("--run").arg(last)).ok();
+    expect_words("verify", &verdict, &[card["privacy"]["all_stages"].as_str().unwrap()]);
 }
 
 /// The nodes have one slot each, which the held job lends to a second job.

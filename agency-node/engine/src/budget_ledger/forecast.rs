@@ -129,7 +129,9 @@ impl BudgetAccount {
     /// Returns the epsilon of all the account's charges and reservations together with one more job, or `None` if the
     /// cost is invalid.
     pub fn epsilon_with(&self, cost: &JobCost) -> Option<f64> {
-        let additional = cost.grant(&self.limit)?.reserved();
+        let grant = cost.grant(&self.limit)?;
+        let additional =
+            self.reservation_for(&grant).map_or(grant.reserved(), |new| new.net_reserved());
         Some(self.limit.epsilon_at(&self.committed().plus(additional)))
     }
 

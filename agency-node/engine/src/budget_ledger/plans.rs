@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::account::Spent;
-use tributary_job::Operation;
+use tributary_job::{Job, Operation};
 
 use super::account::BudgetAccount;
 use super::error::BudgetError;
@@ -26,6 +26,14 @@ pub struct ContinuedJob {
     pub job: String,
     /// The first round of the continuation.
     pub round: u32,
+}
+
+impl ContinuedJob {
+    /// Returns `None` unless `job` completes another job's plan.
+    pub fn from_job(job: &Job) -> Option<Self> {
+        let start = job.spec().continuation.and(job.manifest().start.as_ref())?;
+        Some(Self { job: start.job.clone(), round: job.plan().first_round })
+    }
 }
 
 /// The state of a plan after its ended jobs.

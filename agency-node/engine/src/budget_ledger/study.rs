@@ -109,7 +109,12 @@ impl BudgetLedger {
             Some(open) if open.scope_keys.iter().any(|key| key == study) => return None,
             Some(open) => open.reserved(),
             None if account.closed.contains(job) => return None,
-            None => cost.grant(&account.limit)?.reserved(),
+            None => {
+                let grant = cost.grant(&account.limit)?;
+                account
+                    .reservation_for(&grant)
+                    .map_or(grant.reserved(), |new| new.reserved_for(study))
+            }
         };
         Some(account.limit.epsilon_at(&account.committed_by(study).plus(additional)))
     }

@@ -132,7 +132,8 @@ impl Stages {
                 number + 1
             )
         });
-        shared_plans.fold(Section::new("Stages"), |section, text| section.paragraph(&*text))
+        Section::new("Stages")
+            .paragraphs(shared_plans)
             .paragraph(
                 "Each stage continued training the model of the stage before it. The earlier stages are the aggregator's \
                  statement, unless you verify the evidence and roster of each.",

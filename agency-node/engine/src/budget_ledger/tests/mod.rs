@@ -3,6 +3,7 @@
 mod compatibility;
 mod grants;
 mod merging;
+mod plans;
 mod queries;
 mod sharing;
 mod studies;

@@ -17,7 +17,7 @@ use super::columns::{CardLookup, unshown_columns};
 use super::error::VersionError;
 use super::pins::{PinStatus, fingerprint_of, pin_status};
 use super::{ApprovalSummary, Consent, Decision};
-use crate::budget_ledger::{BudgetLedger, JobCost, ProtectedUnit};
+use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, ProtectedUnit};
 use crate::contribution;
 use crate::policy::{Policy, resources};
 
@@ -378,6 +378,7 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
         spare_attempts,
     )
     .ok()?;
+    let cost = JobCost { continues: ContinuedJob::from_job(job), ..cost };
     let account = inputs.ledger.account(&spec.dataset)?;
     let status = account.status();
     let year = inputs.ledger.yearly_spending(&spec.dataset, &hash, Some(&cost), inputs.now)?;

@@ -366,9 +366,7 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
         let text = "the job has noise but no privacy unit";
         Refusal::new(RefusalCode::Unsupported, text)
     })?;
-    let start = spec.continuation.and(job.manifest().start.as_ref());
-    let continues =
-        start.map(|start| ContinuedJob { job: start.job.clone(), round: plan.first_round });
+    let continues = ContinuedJob::from_job(job);
     JobCost::from_privacy(privacy, unit, plan.reserved_spare_attempts())
         .map(|cost| Some(JobCost { continues, ..cost }))
         .map_err(unsupported)

@@ -196,3 +196,126 @@ fn unusable_state(problem: impl std::fmt::Display) -> StartError {
         "its plan cannot be completed ({problem}): use `tributary job submit --from-job`"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::Start;
+    use crate::plan::tests::{JOB, charged, manifest};
+    use crate::spec::stage::totals_by_dataset;
+
+    fn job(text: &str, records: [u64; 5]) -> Job {
+        let mut manifest = manifest(text);
+        manifest
+            .roster
+            .iter_mut()
+            .zip(records)
+            .for_each(|(entry, count)| entry.declared_records = count);
+        manifest.spec.resolve_defaults(&records);
+        Job::new(manifest).unwrap()
+    }
+
+    /// Returns the continuation at the first `agencies` agencies. Its settings pass through a job file.
+    fn continued(old: &Job, completed: u32, agencies: usize) -> Job {
+        let file = old.continuation(completed).unwrap().to_full_toml().unwrap();
+        let mut new =
+            Manifest { spec: JobSpec::from_toml(&file).unwrap(), ..old.manifest().clone() };
+        new.spec.continue_without(&old.spec().agencies[agencies..]).unwrap();
+        new.roster.truncate(agencies);
+        new.spec.resolve_defaults(&declared(&new));
+        crate::check_continuation(old.manifest(), &new.spec).unwrap();
+        old.check_completed_by(&new.spec).unwrap();
+        let start =
+            Start { job: old.hash().to_string(), state_hash: "ab".repeat(32), stages: Vec::new() };
+        new.start = Some(start.with_stages_of(old, &new).unwrap());
+        Job::new(new).unwrap()
+    }
+
+    /// Applies arbitrary sums up to the round `end`.
+    fn run(job: &Job, mut state: ModelState, end: u32) -> ModelState {
+        while let Some(next) = job.plan().next(&state).filter(|_| state.completed < end) {
+            let sum: Vec<i64> = (0..next.vector_len)
+                .map(|i| i64::from((i + state.completed) * 7919 % 5000))
+                .collect();
+            state = job.apply(&state, &sum, job.spec().agencies.len()).unwrap();
+        }
+        state
+    }
+
+    fn total(job: &Job) -> (f64, f64) {
+        job.model_total()
+            .unwrap()
+            .unwrap()
+            .guarantee()
+            .map(|total| (total.epsilon, total.delta))
+            .unwrap()
+    }
+
+    #[test]
+    fn a_continued_plan_keeps_its_model_noise_and_epsilon() {
+        let network = JOB.replace("rounds = 10", "rounds = 40").replace("clip_norm = 1.0\n", "")
+            + "\n[evaluation]\n";
+        let number = network.replace("positive = \"1\", negative = \"0\"", "min = 0.0, max = 9.0");
+        let trees = network.replace("family = \"mlp\"\nhidden = [4]", "family = \"trees\"");
+        let curve = format!("{network}every = 8\nkeep = \"best\"\n");
+        for text in [&network, &number, &trees, &curve] {
+            let first = job(text, [1000; 5]);
+            let (planned, last) =
+                (first.plan().epsilon().unwrap().unwrap(), first.plan().rounds - 1);
+            let (second, state) =
+                (continued(&first, 12, 5), run(&first, first.initial_state(), 12));
+            assert_eq!(second.plan().main(), first.plan().main());
+            let trained = first.plan().schedule.training_rounds_in(12);
+            assert_eq!(
+                ["statistics", "training"].map(|kind| charged(second.plan(), kind)),
+                [0, 40 - trained]
+            );
+            let later =
+                run(&second, first.hand_over(state.clone(), second.manifest()).unwrap(), last);
+            assert_eq!(later, run(&first, state, last), "{text}");
+            let third = continued(&second, last, 3);
+            second.hand_over(later, third.manifest()).unwrap();
+            assert_eq!(
+                [total(&second), total(&third)],
+                [(planned.epsilon, planned.delta); 2],
+                "{text}"
+            );
+            for group in totals_by_dataset(&third.stages().unwrap()) {
+                assert_eq!(group.composed.guarantee().unwrap().epsilon, planned.epsilon);
+            }
+        }
+    }
+
+    #[test]
+    fn epsilons_add_up_if_a_later_release_reveals_more_than_planned() {
+        // Without the largest table, the evaluation no longer samples.
+        let text = format!("{JOB}\n[evaluation]\nnoise_multiplier = 8.0\n");
+        let second = continued(&job(&text, [1000, 1000, 1000, 1000, 4 << 20]), 5, 4);
+        let sum = second
+            .stages()
+            .unwrap()
+            .iter()
+            .map(|stage| stage.guarantee.as_ref().unwrap().epsilon)
+            .sum();
+        assert_eq!(total(&second), (sum, 2e-6));
+    }
+
+    #[test]
+    fn a_continuation_cannot_change_the_plan() {
+        let first = job(JOB, [1000; 5]);
+        let changes: [fn(&mut JobSpec); 5] = [
+            |spec| spec.continuation.as_mut().unwrap().noise_multiplier *= 0.9,
+            |spec| spec.training.rounds += 1,
+            |spec| spec.data.key_column = Some("id".into()),
+            |spec| spec.agencies.push("f".into()),
+            |spec| spec.secure_aggregation.reserve_spare_attempts = true,
+        ];
+        for change in changes {
+            let mut spec =
+                JobSpec { study: Some("ab".repeat(32)), ..first.continuation(5).unwrap() };
+            first.check_completed_by(&spec).unwrap();
+            change(&mut spec);
+            assert!(first.check_completed_by(&spec).is_err(), "{spec:?}");
+        }
+    }
+}
