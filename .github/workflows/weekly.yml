@@ -26,6 +26,7 @@ jobs:
           - installation
           - systemd
           - fips
+          - released
           - deployment
           - training
           - references
@@ -37,6 +38,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The part `released` builds an earlier commit.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
       - run: rustup component add clippy rustfmt

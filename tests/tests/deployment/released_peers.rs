@@ -158,7 +158,7 @@ impl Mixed {
                 &format!("model verify {id}-release --roster {} --evidence {id}", self.roster),
             )
             .ok();
-            self.ask(verifier, &format!("lineage {id}")).ok();
+            self.ask(verifier, &format!("model lineage {id}")).ok();
         }
         id
     }
@@ -221,7 +221,8 @@ fn a_released_client_works_beside_newer_cards_studies_and_jobs() {
     let newer = mixed.train(NEW, NEW, None);
     mixed.train(OLD, NEW, Some("this client"));
     mixed.query(OLD);
-    for command in ["job list", &format!("job status {newer}"), "lineage --dataset a/visits"] {
+    for command in ["job list", &format!("job status {newer}"), "model lineage --dataset a/visits"]
+    {
         expect_words(command, &mixed.ask(OLD, command).ok(), &[&newer]);
     }
     mixed.ask(OLD, &format!("job submit job.toml --from-job {newer}")).refused(&["upgrade"]);

@@ -6,6 +6,7 @@ mod part;
 mod programs;
 mod python;
 mod record;
+mod released;
 mod runner;
 mod selection;
 mod space;

@@ -30,6 +30,7 @@ pub(super) enum Tool {
     Node,
     Pytorch,
     R,
+    Released,
     Services,
 }
 
@@ -50,6 +51,7 @@ pub(super) fn install(repo: &Repo, tools: &[Tool]) -> Result<Variables> {
             Tool::Node => apt::install_node(),
             Tool::Pytorch => variables.extend(install_pytorch(repo)?),
             Tool::R => apt::install_r(repo.root()),
+            Tool::Released => variables.push(super::released::install(repo)?),
             Tool::Services => {
                 apt::install_syslog();
                 apt::install_faketime();
