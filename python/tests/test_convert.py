@@ -20,8 +20,8 @@ import numpy
 import pandas
 import pyarrow.parquet
 import pyreadstat
-import sas_files
 import tomllib
+from conversion import sas_files
 from tributary._program import find
 
 LEAP_DAY, MOMENT = datetime.date(2024, 2, 29), datetime.datetime(1959, 12, 31, 23, 59, 58)

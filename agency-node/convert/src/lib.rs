@@ -1,4 +1,5 @@
 //! Converts a SAS, Stata or SPSS file to Parquet or CSV: `tributary node dataset convert` and `tributary convert`.
+//! The same commands convert a folder of [`documents`] to texts.
 //!
 //! pyreadstat parses the file in a child process, so its C code never runs in a daemon. This crate applies value
 //! labels, converts dates, recognises the codes for missing values, and writes what the file declares about its columns
@@ -10,6 +11,7 @@ mod cells;
 mod codebook;
 mod column;
 mod dates;
+pub mod documents;
 mod input;
 mod labels;
 mod output;
@@ -44,15 +46,18 @@ impl ConvertError {
 
 // The arguments of the conversion commands. A doc comment here would replace the command's description in `--help`.
 #[allow(missing_docs, reason = "clap would show it as the description of the command")]
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct Options {
-    /// The file to convert: .sas7bdat, .xpt, .dta, .sav, .zsav or .por, optionally compressed with gzip or zip.
+    /// The file to convert: .sas7bdat, .xpt, .dta, .sav, .zsav or .por, optionally compressed with gzip or zip. Or a
+    /// folder of PDF, Word, HTML, RTF and .eml files.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// The file to write, .parquet or .csv [default: FILE with its extension changed to .parquet].
+    /// The file to write, .parquet or .csv [default: FILE with its extension changed to .parquet]. For a folder, the
+    /// folder for its texts.
     #[arg(long, value_name = "OUT")]
     pub out: Option<PathBuf>,
-    /// Replace OUT atomically if it exists, keeping its permissions.
+    /// Replace OUT atomically if it exists, keeping its permissions. For a folder, update OUT even if it holds the texts
+    /// of another folder, or no document is left.
     #[arg(replace_option())]
     pub replace: bool,
     /// The SAS catalog with the value labels [default: FILE with its extension changed to .sas7bcat if that exists,
@@ -75,7 +80,16 @@ pub struct Options {
     /// The name of the archive member to convert, if FILE is a zip archive with several data files.
     #[arg(long, value_name = "NAME")]
     pub member: Option<String>,
-    /// The Python interpreter that has pyreadstat [default: python3 in this program's folder, or else python3 on the
+    /// The time limit for each document of a folder [default: 300].
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    pub max_seconds: Option<u32>,
+    /// The memory limit for each document of a folder, in MiB [default: 2048].
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_memory: Option<u32>,
+    /// For the Python package: convert a folder only if it needs conversion, and copy its card beside OUT.
+    #[arg(long, hide = true)]
+    pub working_copy: bool,
+    /// The Python interpreter with the libraries [default: python3 in this program's folder, or else python3 on the
     /// PATH].
     #[arg(long, value_name = "PROGRAM", env = "TRIBUTARY_PYTHON")]
     pub python: Option<PathBuf>,
@@ -86,6 +100,15 @@ pub struct Options {
 /// # Errors
 /// If no Python with pyreadstat is found, the file is damaged or of another format, or the output cannot be written.
 pub fn run(options: &Options) -> Result<(), ConvertError> {
+    if options.file.is_dir() {
+        return documents::run(options);
+    }
+    // A mistyped folder must not be reported as a mistake in the options.
+    options.file.metadata().map_err(|error| ConvertError::for_path(&options.file, error))?;
+    if options.max_seconds.or(options.max_memory).is_some() {
+        let problem = "--max-seconds and --max-memory apply only to a folder of documents";
+        return Err(ConvertError::for_path(&options.file, problem));
+    }
     let default_out = || options.file.with_file_name(table_name(&options.file) + ".parquet");
     let out = options.out.clone().unwrap_or_else(default_out);
     output::check_target(&out, options)?;

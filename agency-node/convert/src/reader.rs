@@ -226,7 +226,7 @@ impl Drop for Reader {
 
 /// Returns the Python interpreters to try, in order. pip installs this program beside the interpreter of its virtual
 /// environment.
-fn interpreters(options: &Options) -> Vec<PathBuf> {
+pub(crate) fn interpreters(options: &Options) -> Vec<PathBuf> {
     if let Some(named) = &options.python {
         return vec![named.clone()];
     }

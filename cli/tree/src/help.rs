@@ -63,7 +63,7 @@ pub(crate) const SECTIONS: &[Section] = &[
         commands: &[
             ("check-config", "Check a scenario and print its plan, without running it"),
             ("report", "Regenerate the report of a results folder"),
-            ("convert", "Convert a SAS, Stata or SPSS file to Parquet or CSV"),
+            ("convert", "Convert documents, or a SAS, Stata or SPSS file"),
             ("completions", "Print a completion script for a shell"),
             ("help", "Print this message or the help of a command"),
         ],

@@ -1,4 +1,4 @@
-"""Files of SAS, Stata and SPSS as inputs of ``fit`` and ``predict``: ``tributary convert`` turns them into Parquet first."""
+"""Inputs that ``tributary convert`` makes readable first: files of SAS, Stata and SPSS, and folders of documents."""
 
 from __future__ import annotations
 
@@ -17,9 +17,13 @@ STATISTICAL_SUFFIXES = (".sas7bdat", ".xpt", ".dta", ".sav", ".zsav", ".por")
 def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path:
     """Returns ``file`` or, for SAS, Stata and SPSS, a converted copy at ``target`` with the suffix ``.parquet``.
 
+    For a folder with documents such as PDF files, it returns a folder of their texts.
+
     Raises:
-        SimulationError: If the file is damaged, or pyreadstat is not installed.
+        SimulationError: If the file is damaged, or the libraries for its format are not installed.
     """
+    if file.is_dir():
+        return _readable_folder(file, target.with_suffix(".converted") / file.resolve().name)
     if not file.name.lower().removesuffix(".gz").removesuffix(".zip").endswith(STATISTICAL_SUFFIXES):
         return file
     converted = target.with_suffix(".parquet")
@@ -43,3 +47,16 @@ def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path
         raise SimulationError(describe(problem) if problem else str(error), error.code, error.folder) from None
     warn(map(describe, output.all("warning")))
     return converted
+
+
+def _readable_folder(folder: Path, texts: Path) -> Path:
+    options = {"python": sys.executable or None, "working_copy": True, "replace": True, "progress": None}
+    shown, output = without_progress(), Output()
+    try:
+        call("convert", folder, texts, options, shown, output)
+    finally:
+        warn(event["text"] for event in output.all("warning"))
+    if not output.text:
+        return folder
+    shown.say(output.text.rstrip())
+    return texts

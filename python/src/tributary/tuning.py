@@ -117,6 +117,7 @@ def tune(
 
     Args:
         texts: A table file, a folder of documents or pictures, a data frame, or a list of dictionaries or of texts.
+            PDF, Word, HTML, RTF and mail files are converted to text, which needs the extra ``documents``.
         base: The model's name on the Hugging Face hub, or its folder. An earlier result of ``tune``, or the model or
             release of a real job, is trained further, and the new model card lists all stages.
         target: The column to train on: conversations, answers, whole texts or labels. The usual names, such as

@@ -169,3 +169,21 @@ fn a_codebook_of_texts_widens_no_policy_without_the_agencys_agreement() {
     fixture.write("a/codebooks/reports.card.toml", "columns.text.about = 'A whole report.'");
     expect_words("doctor", &doctor(&fixture, "a"), &["[codebook:reports]"]);
 }
+
+#[test]
+fn a_folder_of_documents_is_converted_and_its_texts_are_registered() {
+    let Some(python) = tributary_tests::python::interpreter() else { return };
+    let fixture = fixture();
+    let _aggregator = fixture.serve();
+    fixture.write("reports/page.html", "<p>Seen<p hidden>Unseen");
+    let setup = first_setup("a", "--path reports --preset standard");
+    let setup = format!("TRIBUTARY_PYTHON='{}' {setup}", python.display());
+    expect_words("setup", &fixture.run(&setup).ok(), &["3 new", "hidden or covered words: 1"]);
+    assert_eq!(fixture.run("cat a/documents/*/reports/page.html.txt").ok().trim(), "Seen");
+    fixture.run("rm reports/page.html").ok();
+    expect_words("setup", &fixture.run(&setup).ok(), &["1 removed", "the dataset reports is kept"]);
+    // Without the conversion, a page is not a record.
+    fixture.write("reports/page.html", "<p>Seen");
+    let added = fixture.run("tributary node dataset add raw --path reports --data-dir a");
+    expect_words("add", &(added.stdout + &added.stderr), &["page.html", "tributary convert"]);
+}

@@ -48,6 +48,11 @@ fn files_of_sas_stata_and_spss_are_converted_as_pyreadstat_reads_them() {
     run_python_tests(&["test_convert.py"]);
 }
 
+#[test]
+fn documents_are_converted_to_the_text_that_their_readers_see() {
+    run_python_tests(&["conversion/test_readers.py", "conversion/test_folders.py"]);
+}
+
 /// A sample of `benchmarks/public_tables`, which fails if it misses a target.
 #[test]
 fn statistics_of_public_tables_are_those_of_pandas_and_statsmodels() {

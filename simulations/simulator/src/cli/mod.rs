@@ -66,12 +66,15 @@ pub enum Command {
         #[arg(value_name = "SCENARIO.toml")]
         scenario: PathBuf,
     },
-    /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which the other commands read.
+    /// Convert a SAS, Stata or SPSS file to Parquet or CSV, or a folder of documents to text files.
     ///
     /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
     /// values become missing. A number that has labels for only some values stays a number. The labels, with their codes
     /// and order, are saved in TABLE.card.toml beside the output. Needs Python with the package pyreadstat
     /// (`pip install pyreadstat`).
+    ///
+    /// For a folder, writes the visible text of each PDF, Word, HTML, RTF and .eml file to OUT/NAME.txt, such as
+    /// report.pdf.txt. Repeat the command to follow new, changed and deleted files. Needs the Python extra `documents`.
     Convert(tributary_convert::Options),
     /// Predict with a released model: one line for each row of a table.
     ///

@@ -44,12 +44,15 @@ pub enum Dataset {
     /// prints the lines to add to the table's mapping. The command works while the daemon runs, and does not interrupt
     /// the daemon's jobs.
     Add(add::AddArgs),
-    /// Convert a SAS, Stata or SPSS file to Parquet or CSV, which you can then register with `dataset add`.
+    /// Convert a SAS, Stata or SPSS file to Parquet or CSV, or a folder of documents to text files.
     ///
     /// Value labels replace their codes, dates are written as calendar dates, and special and user-defined missing
     /// values become ordinary missing values. A number that has labels for only some values stays a number. The labels,
     /// with their codes and order, are saved in TABLE.card.toml beside the output. Needs Python with the package pyreadstat
     /// (`pip install pyreadstat`).
+    ///
+    /// For a folder, writes the visible text of each PDF, Word, HTML, RTF and .eml file to OUT/NAME.txt, such as
+    /// report.pdf.txt. Repeat the command to follow new, changed and deleted files. Needs the Python extra `documents`.
     Convert(tributary_convert::Options),
     /// Check a registered table against its card or a job file, cell by cell. Nothing is sent.
     ///

@@ -6,6 +6,7 @@
 mod card;
 mod dataset;
 pub(super) mod doctor;
+mod documents;
 mod extension;
 mod interview;
 mod options;

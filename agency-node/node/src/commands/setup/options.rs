@@ -22,8 +22,8 @@ pub(super) struct Answers {
     /// environment variables HTTPS_PROXY and NO_PROXY apply.
     #[arg(long, value_name = "URL")]
     pub(super) proxy: Option<String>,
-    /// The table, or a folder of documents or pictures. It is read in place and never copied. Give the option once for
-    /// each dataset.
+    /// The table, or a folder of documents or pictures. It is read in place, except that a folder with PDF, Word, HTML,
+    /// RTF or mail files is converted to texts in the node's directory. Give the option once for each dataset.
     #[arg(long = "path", value_name = "PATH")]
     #[serde(skip)]
     pub(super) paths: Vec<PathBuf>,

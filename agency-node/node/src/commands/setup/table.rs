@@ -91,6 +91,7 @@ impl Steps {
                 return Ok(row.map(ChosenTable::from_row));
             }
         };
+        let path = super::documents::readable_path(dir, path, &datasets)?;
         let registered = datasets.iter().find(|row| Path::new(&row.path) == path);
         let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let stem = stem.split('.').next().unwrap_or_default();

@@ -1,0 +1,32 @@
+//! The step of `tributary node setup` that converts a folder of documents, so that the daemon reads only plain text.
+
+use std::path::{Path, PathBuf};
+
+use tributary_convert::{Options, documents};
+use tributary_model_files::provenance::sha256;
+use tributary_process::shell::quoted;
+
+use crate::data_dir::DataDir;
+use crate::state::storage::DatasetRow;
+
+/// Returns the path to register for the canonical `path`: itself, or the up-to-date folder of its documents' texts.
+pub(super) fn readable_path(
+    dir: &DataDir,
+    path: PathBuf,
+    datasets: &[DatasetRow],
+) -> anyhow::Result<PathBuf> {
+    let is_registered = |path: &Path| datasets.iter().any(|row| Path::new(&row.path) == path);
+    // The folder keeps its name, from which the dataset's is derived. The hash separates folders with the same name.
+    let hash: String = sha256(path.as_os_str().as_encoded_bytes()).chars().take(12).collect();
+    let parent = dir.path().canonicalize()?.join("documents").join(hash);
+    let texts = parent.join(path.file_name().unwrap_or_default());
+    if is_registered(&path) || !(is_registered(&texts) || documents::needs_conversion(&path)) {
+        return Ok(path);
+    }
+    let command =
+        format!("tributary node dataset convert {} --out {}", quoted(&path), quoted(&texts));
+    let python = std::env::var_os("TRIBUTARY_PYTHON").map(PathBuf::from);
+    documents::convert_with_card(&Options { file: path, python, ..Options::default() }, &texts)?;
+    println!("jobs read these texts; whenever the documents change, run `{command}`");
+    Ok(texts)
+}

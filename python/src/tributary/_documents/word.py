@@ -1,0 +1,203 @@
+"""Filters a Word file for mammoth, which would keep hidden text, and lose some fields and text boxes."""
+
+from __future__ import annotations
+
+import io
+import re
+import zipfile
+from collections import Counter
+from dataclasses import dataclass, replace
+from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
+
+import mammoth
+from bs4 import BeautifulSoup
+
+from .text import (
+    ATTACHMENTS,
+    BLACK,
+    COMMENTS,
+    DELETED,
+    HEADERS,
+    HIDDEN,
+    MIN_POINTS,
+    WHITE,
+    Colour,
+    Refused,
+    is_indistinct,
+)
+from .web import read_page, remove_elements
+
+_COUNTED = {"commentReference": COMMENTS, "headerReference": HEADERS, "footerReference": HEADERS}
+_COUNTED.update(dict.fromkeys(("object", "oMath"), ATTACHMENTS))
+#: Elements that mammoth would skip with their content.
+_WRAPPERS = ("fldSimple", "dir", "bdo", "ruby", "rubyBase")
+_HIGHLIGHTS = {
+    "black": "000000",
+    "white": "FFFFFF",
+    "red": "FF0000",
+    "green": "00FF00",
+    "blue": "0000FF",
+    "yellow": "FFFF00",
+    "cyan": "00FFFF",
+    "magenta": "FF00FF",
+    "darkGray": "808080",
+    "lightGray": "C0C0C0",
+}
+
+
+@dataclass(frozen=True)
+class _Context:
+    """What an element inherits: its background if that is known, and the styles around it, innermost first."""
+
+    background: Colour | None
+    table_styles: tuple[Element, ...] = ()
+    paragraph_styles: tuple[Element, ...] = ()
+
+
+def read_word(data: bytes, left_out: Counter[str]) -> str:
+    """Returns the text with all tracked changes accepted, followed by the notes."""
+    filtered = io.BytesIO()
+    with zipfile.ZipFile(io.BytesIO(data)) as archive, zipfile.ZipFile(filtered, "w") as copy:
+        names = [name for name in archive.namelist() if name.lower().endswith((".xml", ".rels"))]
+        parts = {name: fromstring(archive.read(name)) for name in names if not re.search("glossary/|customXml/", name)}
+        styles = next((parts[name] for name in sorted(parts) if _name(parts[name]) == "styles"), Element("styles"))
+        for name, root in parts.items():
+            if _name(root) in ("document", "footnotes", "endnotes"):
+                paper = _colour(_value(root.find("{*}background"), "color")) or WHITE
+                _Filter(root, styles, left_out).visit(root, _Context(paper))
+            copy.writestr(name, tostring(root))
+    markup = mammoth.convert_to_html(filtered, include_embedded_style_map=False).value
+    page = BeautifulSoup(markup, "html.parser")
+    remove_elements(page, "a[href^='#footnote-ref-'], a[href^='#endnote-ref-']")
+    return read_page(page, left_out)
+
+
+class _Filter:
+    """Edits one part of the file in place."""
+
+    def __init__(self, root: Element, styles: Element, left_out: Counter[str]) -> None:
+        self._namespace, self._left_out = root.tag.removesuffix(_name(root)), left_out
+        self._styles = {_value(style, "styleId"): style for style in styles.findall("{*}style")}
+        self._defaults = styles.findall("{*}docDefaults/{*}rPrDefault")
+        defaults = {
+            _value(style, "type"): key for key, style in self._styles.items() if _value(style, "default") in ("1", "true")
+        }
+        self._default_paragraph = defaults.get("paragraph")
+
+    def visit(self, element: Element, context: _Context) -> None:
+        """Removes what a reader does not see from an element, and rewrites what mammoth would lose."""
+        name = _name(element)
+        if name == "altChunk":
+            raise Refused("has imported content that only Word can display: open it in Word, and save it again")
+        if name in _COUNTED:
+            self._left_out[_COUNTED[name]] += 1
+        if kind := self._omission(element, context):
+            letters = [
+                " " if _name(each) == "p" else each.text or ""
+                for each in element.iter()
+                if _name(each) in ("p", "t", "delText")
+            ]
+            self._left_out[kind] += len("".join(letters).split())
+            element[:] = [child for child in element if _name(child) in ("trPr", "tcPr", "fldChar")]
+            return
+        self._rewrite(element)
+        context = self._enter(element, context)
+        for child in element:
+            if not _name(child).endswith("Pr") or _name(child) in ("sectPr", "pPr"):
+                self.visit(child, context)
+
+    def _omission(self, element: Element, context: _Context) -> str | None:
+        name = _name(element)
+        mark = {"tr": "{*}trPr/{*}del", "tc": "{*}tcPr/{*}cellDel"}.get(name)
+        if name in ("del", "moveFrom") or (mark and element.find(mark) is not None):
+            return DELETED
+        if name in ("drawing", "pict"):
+            is_hidden = _value(element.find("*/{*}docPr"), "hidden") in ("1", "true")
+            return (
+                HIDDEN
+                if is_hidden or any(re.search(r"visibility:\s*hidden", shape.get("style", "")) for shape in element)
+                else None
+            )
+        return HIDDEN if name == "r" and self._is_hidden(element, context) else None
+
+    def _is_hidden(self, run: Element, context: _Context) -> bool:
+        own = self._chain(_value(run.find("{*}rPr/{*}rStyle")))
+        layers = (run, *own, *context.paragraph_styles, *context.table_styles, *self._defaults)
+        formats = {_name(each): each for layer in reversed(layers) for each in layer.findall("{*}rPr/*")}
+        if "vanish" in formats and _value(formats["vanish"]) not in ("0", "false", "off"):
+            return True
+        if run.find("{*}t") is None or not "".join(run.itertext()).strip():
+            return False
+        ink, background = _colour(_value(formats.get("color"))), _shade(formats.get("shd"), context.background)
+        if (highlight := _value(formats.get("highlight"))) not in ("", "none"):
+            # The automatic colour adapts to shading, but not to highlighting.
+            ink, background = ink or BLACK, _colour(_HIGHLIGHTS.get(highlight, ""))
+        half_points = _value(formats.get("sz"))
+        return is_indistinct(ink, background) or (half_points.isdecimal() and 0 < int(half_points) < 2 * MIN_POINTS)
+
+    def _enter(self, element: Element, context: _Context) -> _Context:
+        name, styles = _name(element), tuple[Element, ...]()
+        if name == "txbxContent":
+            return _Context(background=None)
+        if name == "p":
+            styles = self._chain(_value(element.find("{*}pPr/{*}pStyle")) or self._default_paragraph)
+            context = replace(context, paragraph_styles=styles)
+        elif name == "tbl":
+            styles = self._chain(_value(element.find("{*}tblPr/{*}tblStyle")))
+            # Such a style shades only some rows or columns.
+            has_bands = any(style.find(".//{*}tcPr/{*}shd") is not None for style in styles)
+            context = _Context(None if has_bands else context.background, table_styles=styles)
+        elif name != "tc":
+            return context
+        shadings = (shading for layer in (element, *styles) for shading in layer.findall(f"{{*}}{name}Pr/{{*}}shd"))
+        return replace(context, background=_shade(next(shadings, None), context.background))
+
+    def _rewrite(self, element: Element) -> None:
+        name = _name(element)
+        if name == "AlternateContent":
+            # Word shows the first choice. The others repeat it for older programs.
+            has_text = [choice for choice in element if choice.find(".//{*}t") is not None]
+            element.tag, element[:] = self._namespace + "smartTag", list((has_text or list(element))[0])
+        elif name in ("drawing", "pict", "object"):
+            self._left_out[ATTACHMENTS] += sum(_name(each) in ("chart", "relIds") for each in element.iter())
+            element.tag, element[:] = self._namespace + "pict", _text_boxes(element)
+        elif name in _WRAPPERS:
+            element.tag = self._namespace + "smartTag"
+        elif name in ("br", "cr", "ptab"):
+            element.tag, element.attrib = self._namespace + "br", {}
+        elif name == "r" and (choices := element.find("{*}fldChar/{*}ffData/{*}ddList")) is not None:
+            chosen = int(_value(choices.find("{*}result")) or _value(choices.find("{*}default")) or 0)
+            for entry in choices.findall("{*}listEntry")[chosen : chosen + 1]:
+                SubElement(element, self._namespace + "t").text = _value(entry)
+
+    def _chain(self, key: str | None) -> tuple[Element, ...]:
+        """A style and those on which it is based."""
+        chain: list[Element] = []
+        while key and key in self._styles and self._styles[key] not in chain:
+            chain.append(self._styles[key])
+            key = _value(chain[-1].find("{*}basedOn"))
+        return tuple(chain)
+
+
+def _text_boxes(element: Element) -> list[Element]:
+    return [element] if _name(element) == "txbxContent" else [box for child in element for box in _text_boxes(child)]
+
+
+def _name(element: Element) -> str:
+    """The name without its namespace, in which Strict and Transitional files differ."""
+    return element.tag.rpartition("}")[2]
+
+
+def _value(element: Element | None, attribute: str = "val") -> str:
+    values = {} if element is None else {key.rpartition("}")[2]: value for key, value in element.items()}
+    return values.get(attribute, "")
+
+
+def _colour(digits: str) -> Colour | None:
+    return tuple(bytes.fromhex(digits)) if re.fullmatch("[0-9a-fA-F]{6}", digits) else None
+
+
+def _shade(shading: Element | None, background: Colour | None) -> Colour | None:
+    if _value(shading) == "solid":
+        return _colour(_value(shading, "color")) or BLACK
+    return _colour(_value(shading, "fill")) or background
