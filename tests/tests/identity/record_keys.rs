@@ -126,7 +126,7 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
     dataset("card --set plain.toml").ok();
     c.terminate(SHORT_TIMEOUT);
     let mut c = fixture.spawn("again", "tributary node serve --data-dir c --trainer reference");
-    c.wait_for_log("connected", SHORT_TIMEOUT);
+    c.wait_for_log("session with the aggregator is open", SHORT_TIMEOUT);
     fixture.write("lines.toml", "columns.stay.from = 'line'");
     dataset("map --mapping lines.toml").refused(&["confirmed key stay", "--revoke"]);
     c.terminate(SHORT_TIMEOUT);

@@ -167,6 +167,12 @@ pub(super) async fn print_plan(
 ) -> anyhow::Result<()> {
     let entries =
         client.find_datasets(CatalogueSearch::Words(Text::clipped(&spec.dataset))).await?;
+    if let Some(id) = from_job
+        && let Ok(parent) =
+            JobSpec::from_toml(&client.status(id).await?.specification.unwrap_or_default())
+    {
+        spec.inherit_split_from(parent.evaluation.map(|_| &parent.data));
+    }
     choose_key(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let declared = entries.iter().map(|entry| {
         (entry.agency().to_owned(), entry.report.dataset.to_string(), entry.report.declared_records)
