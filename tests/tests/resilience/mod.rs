@@ -8,6 +8,7 @@ mod competing_jobs;
 mod copies;
 mod exports;
 mod hold;
+mod lapsed_consent;
 mod lost_disk;
 mod lost_node;
 mod lost_records;
