@@ -188,3 +188,16 @@ fn lasting_failures_in_consecutive_rounds_end_the_job_after_max_attempts() {
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.contains("failed 3 times in a row"), "{reason}");
 }
+
+#[test]
+fn a_continuation_leaves_the_round_empty_that_a_ledger_has_charged() {
+    let mut interrupted = connected_federation(5, "");
+    stall(&mut interrupted, 3, is_upload);
+    let mut f = Federation::completing(&interrupted);
+    f.connect_all();
+    stall(&mut f, 3, is_ready);
+    let (node, code, text) = (NodeIndex(0), ReportCode::AttemptSpent, String::new());
+    f.queue_event(Event::Reported { node, round: 3, attempt: 0, code, text });
+    assert_eq!(attempt_kinds(&mut f), "ETT");
+    assert!(f.finished.unwrap().0);
+}

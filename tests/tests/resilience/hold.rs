@@ -147,9 +147,9 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
         |plan: &tributary_job::Plan| plan.main().release().unwrap().parameters.noise_multiplier;
     assert_eq!(noise(&run), noise(&planned));
     let entries = federation.nodes[0].ledger_entries();
-    let paid = entries
-        .iter()
-        .filter(|entry| entry.body["kind"] == "training" && entry.body["empty"] != true);
+    let paid = entries.iter().filter(|entry| {
+        entry.body["charge"]["kind"] == "training" && entry.body["charge"]["empty"] != true
+    });
     assert!((ROUNDS - 1..=ROUNDS).contains(&(paid.count() as u32)));
 
     let model = last.join("model.safetensors");

@@ -399,9 +399,11 @@ impl Coordinator {
             return;
         }
         // The interrupted job whose plan this job completes may have paid for its last round, which only the ledgers know.
+        let plan = self.job.plan();
         let was_paid = code == ReportCode::AttemptSpent
             && self.job.spec().continuation.is_some()
             && self.certificate.is_none()
+            && plan.operation(plan.first_round).is_some_and(|first| plan.pays_once(first))
             && attempt.kind != tributary_job::AttemptKind::Empty;
         self.retries.was_paid_by_predecessor |= was_paid;
         attempt.has_lasting_failure |= is_lasting && !was_paid;

@@ -205,6 +205,12 @@ impl Federation {
         Self::create(&job, MANIFEST_VERSION, Some(from))
     }
 
+    /// Returns a federation whose job completes the plan of the job of `from`.
+    pub fn completing(from: &Self) -> Self {
+        let spec = from.job.continuation(from.coordinator.state().completed).unwrap();
+        Self::create(&spec.to_full_toml().unwrap(), MANIFEST_VERSION, Some(from))
+    }
+
     fn create(job: &str, version: u32, from: Option<&Self>) -> Self {
         let identity = Arc::new(Identity::generate().unwrap());
         let keys: Vec<_> = (0..5).map(|_| Arc::new(Identity::generate().unwrap())).collect();
