@@ -334,6 +334,7 @@ impl DataSpec {
             text.prompt_columns()
                 .try_for_each(|column| check_column_name("data.text.prompt", column))
         })?;
+        self.key_column.iter().try_for_each(|key| check_column_name("data.key_column", key))?;
         self.dates.iter().try_for_each(|column| check_column_name("data.dates", column))?;
         self.groups.iter().try_for_each(|groups| {
             check_column_name("data.groups", &groups.column)?;
@@ -420,13 +421,12 @@ impl DataSpec {
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {
-        if let Some(key) = &self.key_column {
-            check_column_name("data.key_column", key)?;
-            if self.person_column.as_ref().is_some_and(|person| person != key) {
-                let problem =
-                    "must equal data.person_column, because a person's rows are held out together";
-                return Err(SpecError::new("data.key_column", problem));
-            }
+        if let Some(key) = &self.key_column
+            && self.person_column.as_ref().is_some_and(|person| person != key)
+        {
+            let problem =
+                "must equal data.person_column, because a person's rows are held out together";
+            return Err(SpecError::new("data.key_column", problem));
         }
         match (&self.person_column, self.max_records_per_person) {
             (None, None) => Ok(()),
