@@ -174,8 +174,7 @@ fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
     }
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
-    let text = federation.job(ROUNDS).to_toml().replace("[data]\n", "[data]\nrefreshable = true\n");
-    let text = format!("{text}\n[evaluation]\n");
+    let text = format!("{}\n[evaluation]\n", federation.job(ROUNDS).to_toml());
     let job = aggregator.try_submit(&text).last_line();
     aggregator.wait_for_round(&job, 3);
     aggregator.call(&["job", "hold", &job]).ok();
