@@ -4,12 +4,14 @@
 //! The exceptions are held constant: the declared count, a file's version, the columns, whether the source can be read, and
 //! the time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_job::catalogue::DatasetCard;
 use tributary_job::version::MANIFEST_VERSION;
 use tributary_wire::session::{FromNode, JobDecision};
 
 use super::stopping::CertifiedProgress;
+use crate::fixtures::queries::{SHOWN_COLUMNS, card_with};
 use crate::fixtures::{Federation, JOB};
 
 /// Tables after a refresh: unchanged, empty, and with a recoded label.
@@ -33,9 +35,14 @@ fn transcript(job: &str, version: u32, source: Source, [before, after]: [&str; 2
     let table = |rows: &str| format!("id,x,y\n{rows}");
     let mut federation = Federation::with_manifest_version(job, vec![table(ROWS); 5], version);
     federation.has_databases = source == Source::Database;
+    let card = DatasetCard { key: Some("id".into()), ..card_with(SHOWN_COLUMNS) };
+    let cards = BTreeMap::from([("d".to_owned(), card.to_canonical().unwrap())]);
     let connect = |federation: &mut Federation, rows: &str| {
         federation.change_table(0, &table(rows));
         federation.restart(0);
+        for engine in &mut federation.engines {
+            engine.set_cards(cards.clone());
+        }
         let FromNode::Hello(mut hello) = federation.engines[0].hello("0") else {
             panic!("no hello")
         };
@@ -81,7 +88,11 @@ fn distinct_transcripts(data: &str, version: u32, source: Source) -> BTreeSet<Ve
 
 #[test]
 fn neighbouring_tables_differ_in_nothing_that_is_sent_without_noise() {
-    for (data, version) in [("refreshable = true", MANIFEST_VERSION), ("", 15)] {
+    for (data, version) in [
+        ("key_column = \"id\"", MANIFEST_VERSION),
+        ("refreshable = true", MANIFEST_VERSION),
+        ("", 15),
+    ] {
         for source in [Source::File, Source::Database] {
             let distinct = distinct_transcripts(data, version, source);
             assert_eq!(distinct.len(), 1, "{data} {source:?}: {distinct:#?}");
