@@ -78,8 +78,7 @@ impl Plan {
     /// Estimates the epsilon at which the same rounds have `factor` times less noise. With sampling, mu is proportional to
     /// `sqrt(exp(1 / z^2) - 1)` for the noise multiplier z (Bu et al. 2020, "Deep learning with Gaussian differential privacy").
     fn epsilon_with_less_noise(&self, spec: &JobSpec, factor: f64) -> Option<f64> {
-        let honest = self.thresholds.n.saturating_sub(self.thresholds.corrupt);
-        let noise = self.main.noise_in_units(honest.into()) / spec.privacy.clip_norm;
+        let noise = self.main.release()?.parameters.noise_multiplier;
         let growth = ((factor / noise).powi(2).exp_m1() / noise.powi(-2).exp_m1()).sqrt();
         let mu = growth * concentrated_mu(spec.privacy.epsilon?, spec.privacy.delta);
         // This inverts `concentrated_mu`.
