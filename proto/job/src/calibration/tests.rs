@@ -24,7 +24,7 @@ fn a_private_job_with_defaults_ends_with_calibration_rounds() {
         JobSpec::from_toml(&network_job_toml("")).unwrap().with_resolved_defaults(&[1000; 5]),
     ] {
         assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 12));
-        assert_eq!(Version::minimum_for(&spec), Version::FOURTEEN);
+        assert_eq!(Version::minimum_for(&spec), Version::SIXTEEN);
         let calibration = Calibration::from_job(&spec).unwrap();
         let letter = |round| match calibration.scheduled_statistic(round) {
             None => '-',

@@ -143,19 +143,20 @@ impl Recounts {
     /// Adds a round's count, and returns whether it shows a collapse.
     pub(crate) fn add(&mut self, count: Recount, test: &CollapseTest) -> bool {
         if self.recent.len() >= MAX_WINDOW {
-            self.settled = self.mean_before(1);
+            self.settled = self.running_means()[1];
             self.recent.remove(0);
         }
         self.recent.push(count);
+        let means = self.running_means();
         let found = self.windows_after(self.latest_round()).flat_map(|(start, after)| {
             // The statistics round counts only the used share of a person's rows, so its count may be too low.
-            let before = self.mean_before(start);
+            let before = means[start];
             [before, before.plus(test.first)]
                 .map(|before| Some((test.compare(before, after, count.round)?, start)))
         });
         let clearest = found.flatten().max_by(|((a, _), _), ((b, _), _)| a.total_cmp(b));
         let Some(((_, collapse), start)) = clearest else { return false };
-        self.settled = self.mean_before(start);
+        self.settled = means[start];
         if self.latest.replace(collapse).is_none() {
             self.first_round = count.round;
         }
@@ -178,7 +179,7 @@ impl Recounts {
 
     /// Returns the mean of all counts that were not part of a collapse.
     pub(crate) fn mean(&self) -> PooledMean {
-        self.mean_before(self.recent.len())
+        self.running_means()[self.recent.len()]
     }
 
     /// Returns the values that a state stores, which are the bits of floats.
@@ -242,11 +243,15 @@ impl Recounts {
         })
     }
 
-    fn mean_before(&self, start: usize) -> PooledMean {
-        let counts =
-            self.recent.iter().take(start).filter(|count| count.round > self.latest_round());
-        counts.fold(self.settled, |mean, count| {
-            mean.plus(PooledMean::new(count.units, count.variance))
-        })
+    /// Returns the mean of the counts before each position in `recent`, and then that of all.
+    fn running_means(&self) -> Vec<PooledMean> {
+        let (mut mean, mut means) = (self.settled, vec![self.settled]);
+        for count in &self.recent {
+            if count.round > self.latest_round() {
+                mean = mean.plus(PooledMean::new(count.units, count.variance));
+            }
+            means.push(mean);
+        }
+        means
     }
 }

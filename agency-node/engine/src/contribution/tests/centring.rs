@@ -85,7 +85,9 @@ fn no_unit_moves_a_centring_round_or_a_centred_one_by_more_than_the_clip_norm() 
     let persons = (records.0.replace("record", "person"), "person_column = \"who\"\n", 4);
     for (privacy, person_column, copies) in [records, persons] {
         for (label, classes) in [(BINARY, 2), (CLASSES, 4)] {
-            let settings = format!("{person_column}[training]\nrounds = 6\ncentring_rounds = 2");
+            let settings = format!(
+                "{person_column}[training]\nrecount = true\nrounds = 6\ncentring_rounds = 2"
+            );
             let job = job(
                 label,
                 &format!("{privacy}, sampling_rate = 1.0, clip_norm = 1.0"),

@@ -238,7 +238,7 @@ fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
 pub(super) fn largest_change(job: &Job, state: &ModelState, tables: &[Dataset; 3]) -> f64 {
     let (planned, mut trainer) = (job.plan().next(state).unwrap(), trainer(job));
     // A large quantisation scale makes rounding negligible. The privacy accountant bounds rounding separately.
-    let (clip_norm, scale) = (planned.clip_norm(), 1e7);
+    let (clip_norm, scale) = (planned.mechanism.encoding().clip_norm, 1e7);
     let mechanism =
         Mechanism::Plain(Encoding { clip_norm, scale, clamp: 1 << 40, ..NOISE_FREE_ENCODING });
     let operation = &OperationPlan { max_records: 100, mechanism, ..planned.clone() };
@@ -265,8 +265,9 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
     let persons = (RECORD_PRIVACY.replace("record", "person"), "person_column = \"who\"\n", 4);
     for (privacy, person_column, copies) in [(RECORD_PRIVACY.to_owned(), "", 1), persons] {
         for (model, label) in tasks() {
-            let training =
-                format!("{person_column}[training]\nrounds = 12\ncalibration_rounds = 6");
+            let training = format!(
+                "{person_column}[training]\nrecount = true\nrounds = 12\ncalibration_rounds = 6"
+            );
             let job = job(&model, label, &format!("{privacy}, sampling_rate = 1.0"), &training, 60);
             let neighbours = ["", outliers[0], outliers[1]]
                 .map(|row| table(&job, &(rows(60, 5) + &row.repeat(copies))));

@@ -71,8 +71,8 @@ fn healthy_jobs_are_held_in_fewer_than_one_of_a_thousand_runs() {
         |round| if round < 15 { 1000 } else { 950 },
     ];
     for privacy in ["sampling_rate = 1.0", "sampling_rate = 0.05"] {
-        let held = histories.map(|history| collapses(privacy, 1000, history).len());
-        assert!(held.iter().sum::<usize>() < 4, "{privacy}: {held:?}");
+        let held = histories.map(|history| collapses(privacy, 250, history).len());
+        assert_eq!(held, [0; 4], "{privacy}");
     }
 }
 
