@@ -65,6 +65,10 @@ pub struct DatasetCard {
     /// if the agency has confirmed that its values never change, and that key may be the person column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// A random value that the node draws whenever the key is confirmed. Two confirmations may hold out different records,
+    /// because the identifiers or the node's secret may have changed in between.
+    #[serde(skip)]
+    pub key_confirmation: String,
     /// Column descriptions, keyed by the column names that jobs use. The dataset may have further columns that are not
     /// listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -111,7 +115,7 @@ pub struct RegistrationFacts {
     pub date: String,
 }
 
-extension_fields!(DatasetCard { "key" => key });
+extension_fields!(DatasetCard { "key" => key, "key_confirmation" => key_confirmation });
 
 impl DatasetCard {
     /// Parses and validates a card file, and adds the registration details.

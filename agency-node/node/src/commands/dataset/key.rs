@@ -3,12 +3,11 @@
 //! The confirmation is the `key` of the published card, so it is signed, audited and restored with the card. No other
 //! module adds a key to a card, and no row decides whether it does.
 //!
-//! A job reads its key from the same cells throughout: a mapping cannot move a confirmed key, a job ends when its key is
-//! no longer confirmed, and no key is confirmed until such jobs have ended.
+//! A job reads its key from the same cells throughout: a mapping cannot move a confirmed key, and a job ends with the
+//! confirmation under which it was first charged.
 
 use anyhow::{Context, ensure};
 use tributary_data::source::{FILE_NAME, Table as _};
-use tributary_job::Manifest;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_profile::conformance::count_persons;
 
@@ -43,7 +42,13 @@ impl KeyAction {
         }
         match dataset.card.as_ref().zip(dataset.confirmed()) {
             Some((card, _)) if self.revoke => {
-                dataset.publish(DatasetCard { key: None, ..card.clone() }).await?
+                dataset
+                    .publish(DatasetCard {
+                        key: None,
+                        key_confirmation: String::new(),
+                        ..card.clone()
+                    })
+                    .await?
             }
             Some((_, key)) => println!("{name}: the key {key} is confirmed"),
             None => println!("{name} has no confirmed key; --confirm confirms one"),
@@ -129,15 +134,6 @@ impl<'a> KeyedDataset<'a> {
             println!("{name}: the key {key} is confirmed");
             return Ok(());
         }
-        for job in self.storage.open_jobs().await? {
-            let spec = Manifest::from_canonical(&job.manifest)?.spec;
-            ensure!(
-                spec.dataset != *name || spec.data.key_column.is_none(),
-                "the job {} relies on an earlier confirmation. Try again when the daemon has ended it, or end it with \
-                 `tributary node job abandon`",
-                spec.name
-            );
-        }
         self.check(&key).with_context(|| format!("{key:?} cannot be the key of {name}"))?;
         self.print_counts(Some(&key));
         let mut described = Codebook { key: Some(key), ..card.codebook() }.with_hidden_key()?;
@@ -145,7 +141,16 @@ impl<'a> KeyedDataset<'a> {
             // This also hides the column from which the mapping takes the key.
             described = codebook::with_person(described, None, &self.records)?;
         }
-        self.publish(DatasetCard { key: described.key, columns: described.columns, ..card }).await
+        let mut random = [0; 16];
+        aws_lc_rs::rand::fill(&mut random).ok().context("the random number generator failed")?;
+        let key_confirmation = hex::encode(random);
+        self.publish(DatasetCard {
+            key: described.key,
+            key_confirmation,
+            columns: described.columns,
+            ..card
+        })
+        .await
     }
 
     /// Prints how many keys are missing or repeated, unless they are persons. Other checks report an unreadable table.
@@ -199,11 +204,11 @@ impl<'a> KeyedDataset<'a> {
 
 /// Returns a dataset's confirmed key. An unreadable card confirms none.
 pub(super) async fn confirmed(storage: &Storage, name: &str) -> anyhow::Result<Option<String>> {
-    Ok(storage
-        .cards()
-        .await?
-        .get(name)
-        .and_then(|text| DatasetCard::from_canonical(text).ok()?.key))
+    Ok(readable_card(storage, name).await?.and_then(|card| card.key))
+}
+
+async fn readable_card(storage: &Storage, name: &str) -> anyhow::Result<Option<DatasetCard>> {
+    Ok(storage.cards().await?.get(name).and_then(|text| DatasetCard::from_canonical(text).ok()))
 }
 
 /// Gives a new card the key that is confirmed already, unless it names another identifier. A card file confirms nothing.
@@ -212,10 +217,16 @@ pub(super) async fn carry_over(
     card: &DatasetCard,
 ) -> anyhow::Result<DatasetCard> {
     let described = card.codebook();
-    let key = confirmed(storage, &card.facts.dataset).await?;
-    let key = key.filter(|key| described.identifier().is_none_or(|named| named == key));
+    let earlier = readable_card(storage, &card.facts.dataset).await?;
+    let is_same = |earlier: &DatasetCard| {
+        described.identifier().is_none_or(|named| Some(named) == earlier.key.as_deref())
+    };
+    let (key, key_confirmation) = earlier
+        .filter(is_same)
+        .map(|earlier| (earlier.key, earlier.key_confirmation))
+        .unwrap_or_default();
     let Codebook { key, columns, .. } = Codebook { key, ..described }.with_hidden_key()?;
-    Ok(DatasetCard { key, columns, ..card.clone() })
+    Ok(DatasetCard { key, key_confirmation, columns, ..card.clone() })
 }
 
 /// Returns the clause with which a card's audit event states that the confirmed key becomes `new`.
