@@ -48,6 +48,19 @@ pub(super) struct PlanBalance {
     charged: [Spent; 2],
     /// The studies and projects to which all of those charges count.
     scope_keys: Vec<String>,
+    /// The kinds of those charges, each with its `table`.
+    tables: BTreeSet<(Operation, String)>,
+}
+
+impl super::BudgetLedger {
+    /// Like [`Self::tables_read`], for the ended jobs of the plan to which `job` belongs.
+    pub fn tables_of_plan(&self, job: &str) -> Vec<(Operation, &str)> {
+        let plans = self.accounts.values().flat_map(|account| {
+            account.plans.iter().chain(account.open.values().filter_map(|open| open.plan.as_ref()))
+        });
+        let tables = plans.filter(|plan| plan.jobs.contains(job)).flat_map(|plan| &plan.tables);
+        tables.map(|(kind, table)| (*kind, table.as_str())).collect()
+    }
 }
 
 impl BudgetAccount {
@@ -85,6 +98,7 @@ impl BudgetAccount {
         let mut plan = ended.plan.clone().unwrap_or_else(first);
         plan.jobs.insert(job.to_owned());
         plan.left = left;
+        plan.tables.extend(ended.tables.iter().cloned());
         if let Some(((round, _), _)) = ended.attempts.last_key_value() {
             plan.last_round = plan.last_round.max(Some(*round));
             plan.scope_keys.retain(|key| ended.scope_keys.contains(key));

@@ -7,14 +7,15 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use tributary_job::JobSpec;
 use tributary_job::catalogue::card_digest;
 use tributary_job::extensions::plain_form;
+use tributary_job::{Job, JobSpec};
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 use tributary_wire::{Capability, DatasetName};
 
 use super::admission::deferral::Deferral;
 use super::{Engine, Output};
+use crate::budget_ledger::ContinuedJob;
 use crate::consent::columns::{CardLookup, with_derived_columns};
 use crate::consent::studies::read_card;
 use crate::policy::Refusal;
@@ -39,20 +40,40 @@ impl Engine {
 
     /// Refuses a job whose key is not the confirmed one, which is the key of the published card. The refusal is final,
     /// because a job is charged for only one part of its split on the strength of that confirmation.
-    pub(super) fn check_key(&self, spec: &JobSpec) -> Result<(), Deferral> {
+    pub(super) fn check_key(&self, job: &Job) -> Result<(), Deferral> {
+        let spec = job.spec();
         let Some(key) = spec.data.key_column.as_ref().filter(|_| !self.setup.simulated) else {
             return Ok(());
         };
         let dataset = &spec.dataset;
-        if matches!(self.parsed_cards.get(dataset), Some(Ok(Some(card))) if card.key.as_ref() == Some(key))
-        {
-            return Ok(());
+        if let Some(confirmation) = self.key_confirmation(spec) {
+            return self.check_confirmation(job, confirmation);
         }
         let local = format!(
             "the job's data.key_column {key:?} is not the confirmed key of {dataset}: see `tributary node dataset key {dataset}`"
         );
         let public = "data.key_column is not a key that this agency has confirmed";
         Err(Deferral { local, ..Refusal::new(RefusalCode::Unsupported, public).into() })
+    }
+
+    /// Identifies the current confirmation of a job's key, if the job has a key and that key is confirmed.
+    pub(super) fn key_confirmation(&self, spec: &JobSpec) -> Option<&str> {
+        let card = self.parsed_cards.get(&spec.dataset)?.as_ref().ok()?.as_ref()?;
+        (card.key.is_some() && card.key == spec.data.key_column)
+            .then_some(card.key_confirmation.as_str())
+    }
+
+    /// Refuses a job whose plan was charged under another confirmation of its key, since records may have changed sides.
+    fn check_confirmation(&self, job: &Job, confirmation: &str) -> Result<(), Deferral> {
+        let mut charged = self.ledger.tables_read(&job.hash().to_string());
+        if let Some(continued) = ContinuedJob::from_job(job) {
+            charged.extend(self.ledger.tables_of_plan(&continued.job));
+        }
+        if charged.iter().all(|(kind, named)| kind.part().is_all() || *named == confirmation) {
+            return Ok(());
+        }
+        let problem = "the key has been confirmed anew since the job began, so other records may be held out: submit a new job";
+        Err(Refusal::new(RefusalCode::Unsupported, problem).into())
     }
 
     /// Returns a dataset's card as canonical JSON, with its extensions or in its plain form.

@@ -32,6 +32,8 @@ pub(in crate::engine) struct TableDigests {
     unnamed: Option<String>,
     /// Whether no later reading can have the digest `loaded`.
     is_single_reading: bool,
+    /// What the charges of a job with a key name in place of a table.
+    key_confirmation: Option<String>,
 }
 
 impl ActiveJob {
@@ -83,7 +85,17 @@ impl ActiveJob {
 
     /// Returns the `table` of the job's next charge.
     pub(super) fn table_of_charge(&self) -> String {
-        self.tables.loaded.clone().unwrap_or_default()
+        self.tables
+            .loaded
+            .as_ref()
+            .or(self.tables.key_confirmation.as_ref())
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Sets the confirmation of the job's key under which the next attempt runs.
+    pub(in crate::engine) fn set_key_confirmation(&mut self, confirmation: Option<String>) {
+        self.tables.key_confirmation = confirmation;
     }
 
     /// Refuses to continue a job that needs an unchanged table if an earlier round has read another. A job that is not

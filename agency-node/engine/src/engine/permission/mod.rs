@@ -89,7 +89,7 @@ impl Engine {
         check: &ApprovalCheck<'_>,
     ) -> Result<ApprovalBasis, Deferral> {
         self.check_withdrawn(&check.job.spec().dataset)?;
-        self.check_key(check.job.spec())?;
+        self.check_key(check.job)?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
@@ -320,7 +320,9 @@ impl Engine {
             self.pause_or_end_job(now, hash, &deferral, out);
             return false;
         }
+        let confirmation = self.key_confirmation(job.job.spec()).map(str::to_owned);
         if let Some(job) = self.jobs.get_mut(hash).filter(|_| is_round_start) {
+            job.set_key_confirmation(confirmation);
             // A job whose round starts is no longer held, and occupies its slot again.
             job.rank = None;
         }

@@ -9,6 +9,7 @@ use super::stopping::CertifiedProgress;
 use crate::budget_ledger::{BudgetEntry, BudgetLedger, ChargeEntry};
 use crate::engine::Engine;
 use crate::engine::admission::deferral::Deferral;
+use crate::fixtures::queries::{SHOWN_COLUMNS, card_with};
 use crate::fixtures::{Federation, JOB, TABLE, identity, stored_jobs};
 
 /// A job with a round of statistics, three of training and one of evaluation.
@@ -122,6 +123,27 @@ fn job_of_a_released_manifest_is_held_until_its_file_is_back() {
     run.set_version(Ok("v1"));
     assert_eq!(run.reconsider(), JobDecision::Accepted);
     run.finish();
+}
+
+#[test]
+fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
+    let confirm = |engine: &mut Engine, confirmation: &str| {
+        let mut card = card_with(SHOWN_COLUMNS);
+        (card.key, card.key_confirmation) = (Some("id".into()), confirmation.into());
+        engine.set_cards([("d".to_owned(), card.to_canonical().unwrap())].into());
+    };
+    let job = job_with_evaluation().replace("[data]", "[data]\nkey_column = \"id\"");
+    let mut federation = Federation::with_tables(&job, vec!["id,x,y\na,1,0\n".to_owned(); 5]);
+    federation.engines.iter_mut().for_each(|engine| confirm(engine, "first"));
+    let Run { mut federation, .. } = Run::after_rounds(federation.accepted(), 2);
+    federation.restart(0);
+    confirm(&mut federation.engines[0], "first");
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
+    confirm(&mut federation.engines[0], "second");
+    assert_eq!(refusal_code_of(&federation.answer(0)), RefusalCode::Unsupported);
+    // A continuation is compared with the same charges.
+    let charged = federation.engines[0].ledger().tables_of_plan(&federation.job.hash().to_string());
+    assert_eq!(Vec::from_iter(charged.iter().map(|(_, named)| *named)), ["first"; 2]);
 }
 
 #[test]

@@ -8,6 +8,7 @@
 
 use anyhow::{Context, ensure};
 use tributary_data::source::{FILE_NAME, Table as _};
+use tributary_job::Manifest;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_profile::conformance::count_persons;
 
@@ -133,6 +134,15 @@ impl<'a> KeyedDataset<'a> {
             );
             println!("{name}: the key {key} is confirmed");
             return Ok(());
+        }
+        for job in self.storage.open_jobs().await? {
+            let spec = Manifest::from_canonical(&job.manifest)?.spec;
+            ensure!(
+                spec.dataset != *name || spec.data.key_column.is_none(),
+                "the job {} relies on an earlier confirmation. Try again when the daemon has ended it, or end it with \
+                 `tributary node job abandon`",
+                spec.name
+            );
         }
         self.check(&key).with_context(|| format!("{key:?} cannot be the key of {name}"))?;
         self.print_counts(Some(&key));
