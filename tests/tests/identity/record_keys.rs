@@ -117,6 +117,8 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
     let done = job("submit job.toml --wait").ok();
     job(&format!("export {} --out run", done.lines().next().unwrap())).ok();
     assert!(fixture.read("run/manifest.json").contains("\"key_column\":\"stay\""));
+    let status = job(&format!("status {} --json", done.lines().next().unwrap())).ok();
+    expect_words("status", &status, &["\"split\":{\"key_column\":\"stay\"}"]);
 
     // A running job outlasts a new card and a restart, but never gets its key from another column.
     let running = job("submit job.toml --rounds 200").last_line();

@@ -15,6 +15,7 @@ use tributary_control_plane::submission::{
     describe_plan, learning_warning, provisional_plan, time_note,
 };
 use tributary_job::JobSpec;
+use tributary_job::spec::DataSpec;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
@@ -167,11 +168,11 @@ pub(super) async fn print_plan(
 ) -> anyhow::Result<()> {
     let entries =
         client.find_datasets(CatalogueSearch::Words(Text::clipped(&spec.dataset))).await?;
-    if let Some(id) = from_job
-        && let Ok(parent) =
-            JobSpec::from_toml(&client.status(id).await?.specification.unwrap_or_default())
-    {
-        spec.inherit_split_from(parent.evaluation.map(|_| &parent.data));
+    if let Some(id) = from_job {
+        let split = client.status(id).await?.split;
+        let earlier =
+            split.map(|split| DataSpec { key_column: split.key_column, ..DataSpec::default() });
+        spec.inherit_split_from(earlier.as_ref());
     }
     choose_key(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let declared = entries.iter().map(|entry| {

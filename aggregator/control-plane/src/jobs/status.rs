@@ -151,6 +151,16 @@ pub struct JobStatus {
     /// The job file. Present only together with `fairness`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub specification: Option<String>,
+    /// How an ended job has held out records, if it has. It is never present in a job list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub split: Option<Split>,
+}
+
+/// What the plan of a later stage needs to know about a job's held-out records.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Split {
+    /// The job's `data.key_column`.
+    pub key_column: Option<String>,
 }
 
 impl JobStatus {
@@ -216,6 +226,7 @@ impl JobStatus {
             row_warnings: Vec::new(),
             tables_hash: None,
             specification: None,
+            split: None,
         };
         status.with_reason_of_state()
     }

@@ -118,6 +118,13 @@ pub async fn status(
         status.fairness = serde_json::to_value(results).ok();
         status.specification = Some(older_software::specification_as_run(&job));
     }
+    if !matches!(status.state, JobState::Waiting | JobState::Training)
+        && let Ok(spec) = job.spec()
+    {
+        status.split = spec
+            .evaluation
+            .map(|_| crate::jobs::status::Split { key_column: spec.data.key_column.clone() });
+    }
     // Deriving a plan takes too long for a status that clients poll, so a running job shows its rows only in the portal.
     if matches!(status.state, JobState::Done | JobState::Failed)
         && job.spec().is_ok_and(|spec| spec.counts_rows() || spec.training.recount.is_some())
