@@ -1,6 +1,8 @@
 //! Runs federations in which a node, the aggregator or a client is the real program of release 0.6.0.
 //! `cargo xtask test --part released` builds that program, and names its folder in `TRIBUTARY_RELEASED_BINARIES`.
 
+#![allow(clippy::unwrap_used)]
+
 use serde_json::Value;
 use tributary_tests::call::{call, expect_words};
 use tributary_tests::{Outcome, Process, SHORT_TIMEOUT, eventually};
@@ -82,7 +84,7 @@ impl Mixed {
             mixed.serve(
                 program,
                 &format!("node serve --data-dir {agency} --trainer reference"),
-                "connected",
+                "session with the aggregator is open",
             );
         }
         mixed.run(OLD, "connect --invitation ada.invitation --identity ada").ok();
