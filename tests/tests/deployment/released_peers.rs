@@ -75,6 +75,11 @@ impl Mixed {
                  --contact data@agency.example --no-serve {own} {confirm}"
             );
             mixed.run(program, &setup).ok();
+            let policy = format!("{agency}/policy.toml");
+            mixed.write(
+                &policy,
+                &mixed.read(&policy).replace("required = true", "required = false"),
+            );
         }
         mixed.roster = mixed.run(aggregator, "aggregator roster --data-dir central").last_line();
         for (agency, program) in nodes {
@@ -193,7 +198,7 @@ fn a_released_node_joins_from_a_codebook_with_a_key() {
         let hash = mixed.request_study("Stays", more);
         eventually("every agency has answered", SHORT_TIMEOUT, || {
             let text = mixed.ask(NEW, &format!("study status {hash} --json")).ok();
-            let counts = ["\"outdated\"", "\"waits\""].map(|state| text.matches(state).count());
+            let counts = ["\"outdated\"", "\"approved\""].map(|state| text.matches(state).count());
             (counts == [outdated, 3 - outdated]).then_some(()).ok_or(text)
         });
     }
