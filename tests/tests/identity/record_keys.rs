@@ -20,6 +20,9 @@ const JOB: &str = "name = 'keyed'\ndescription = 'd'\nagencies = ['a', 'b', 'c']
     privacy = { mode = 'record', epsilon = 1.0, delta = 1e-6 }\n\
     secure_aggregation = { min_survivors = 3, corrupt_fraction = 0.0, dropout_fraction = 0.0 }\n";
 
+const STUDY: &str = "title = 't'\npurpose = 'p'\ndataset = 'visits'\nresearch = 'general'\ncommercial = false\n\
+    operations = ['statistics', 'training', 'evaluation']\nepsilon = 3.0\ncolumns = ['x', 'y']\n";
+
 /// Returns a fixture whose table has one missing and two repeated keys in the column `key`.
 fn fixture_with(key: &str) -> SetupFixture {
     let fixture = SetupFixture::new();
@@ -114,6 +117,19 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
 
     dataset("key --confirm").ok();
     wait_for(plan, &|text| !text.contains("dataset key"));
+    // The study covers the jobs, although the key is hidden and not among its columns.
+    fixture.write("study.toml", STUDY);
+    fixture.run("date -d '+30 days' +\"until = '%F'\" >> study.toml").ok();
+    let study =
+        fixture.run("tributary aggregator study request study.toml --data-dir central").last_line();
+    for agency in ["a", "b", "c"] {
+        fixture
+            .run(&format!(
+                "tributary node study approve {study} --data-dir {agency} --key {agency}.key --wait"
+            ))
+            .ok();
+    }
+    fixture.write("job.toml", &format!("{JOB}study = '{study}'\n"));
     let done = job("submit job.toml --wait").ok();
     job(&format!("export {} --out run", done.lines().next().unwrap())).ok();
     assert!(fixture.read("run/manifest.json").contains("\"key_column\":\"stay\""));
