@@ -20,7 +20,12 @@ fn wait_for_hold(federation: &Federation, job: &str, earlier: u64) -> u64 {
 
 #[test]
 fn empty_export_holds_a_job_until_it_is_repaired_or_accepted() {
-    let mut federation = Federation::start(&["north", "east", "south"]);
+    let mut federation = Federation::enrolled(&["north", "east", "south"]);
+    // Tables of 300 records need little noise for a loss to show within a few rounds.
+    for node in &federation.nodes {
+        node.edit("policy.toml", |text| text.replace("epsilon_per_job = 2", "epsilon_per_job = 8"));
+    }
+    federation.serve_nodes();
     let tables: Vec<_> = federation.nodes.iter().map(|node| node.dir().join("toy.csv")).collect();
     let export = |agency: usize, text: &str| {
         let partial = tables[agency].with_extension("new");

@@ -48,8 +48,18 @@ impl RecountPlan {
         self.clip_norm * (1.0 + self.weight * self.weight).sqrt()
     }
 
-    /// Returns the most declared records that a sum over this many agencies can lack.
-    pub(crate) fn absent_records(&self, survivors: usize) -> f64 {
-        self.declared.iter().skip(survivors).sum::<u64>() as f64
+    pub(crate) fn declared_total(&self) -> f64 {
+        self.declared.iter().sum::<u64>() as f64
+    }
+
+    /// Returns how many of about `total` units a sum over this many agencies may lack. Tables outgrow their declared sizes,
+    /// so the absent agencies are credited with twice the largest sizes, and with all units beyond the declared total.
+    pub(crate) fn max_absent_units(&self, survivors: usize, total: f64) -> f64 {
+        let absent: u64 = self.declared.iter().skip(survivors).sum();
+        if absent == 0 {
+            0.0
+        } else {
+            2.0 * absent as f64 + (total - self.declared_total()).max(0.0)
+        }
     }
 }

@@ -39,13 +39,13 @@ pub(crate) fn admit(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut Mod
     let estimates =
         [counts.mean(), counts.mean().plus(first)].into_iter().filter_map(PooledMean::estimate);
     let bounds = estimates.map(|(mean, variance)| mean.max(0.0) + 2.0 * variance.sqrt());
-    let units = bounds.reduce(f64::max).unwrap_or_else(|| planned.absent_records(0));
+    let units = bounds.reduce(f64::max).unwrap_or_else(|| planned.declared_total());
     let divisor = planned.weight * planned.clip_norm * rate * share;
     let noise = operation.noise_in_units(survivors) / divisor;
     let count = Recount {
         round: state.completed + 1,
         units: value.unwrap_or(0.0) / operation.scale() / divisor,
-        absent: planned.absent_records(survivors),
+        absent: planned.max_absent_units(survivors, units),
         variance: noise * noise + units * (1.0 - rate) / (rate * share),
     };
     let is_discarded = counts.add(count, &CollapseTest { first, ..test })
@@ -73,6 +73,10 @@ fn first_count(round: &Round<'_>, split_variance: f64) -> Option<PooledMean> {
         if is_used {
             (units, variance) = (units + value, variance + noise * noise);
         }
+    }
+    // Records with the same key are held out together, so training may have far less than its planned share of them.
+    if round.spec.data.record_key().is_some() {
+        units /= 2.0;
     }
     let per_unit = split_variance + 1.0 / operation.sampling_rate() - 1.0;
     (variance > 0.0).then(|| PooledMean::new(units, variance + f64::max(units, 0.0) * per_unit))

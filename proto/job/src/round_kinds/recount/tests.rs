@@ -92,7 +92,7 @@ fn every_party_discards_the_first_rounds_of_a_collapse_but_not_a_dropout() {
         let job = job(&job_text(&format!("sampling_rate = 1.0\n{privacy}")));
         let (plan, mut state, mut steps) = (job.plan(), job.initial_state(), Vec::new());
         let rounds =
-            [(5000, 5), (5000, 5), (4000, 4), (0, 5), (0, 4), (5000, 5), (2000, 5), (2000, 5)];
+            [(5000, 5), (5000, 5), (3000, 4), (0, 5), (0, 4), (5000, 5), (2000, 5), (2000, 5)];
         for (units, survivors) in rounds {
             let (operation, sum) = (plan.next(&state).unwrap(), sum_of(&job, &state, units.into()));
             let (lanes, summands) = (operation.to_lanes(&sum), crate::Summands::from(survivors));
@@ -136,6 +136,18 @@ fn only_a_further_loss_counts_after_an_accepted_one() {
             has_lost_more
         );
     }
+}
+
+#[test]
+fn held_out_records_with_one_key_are_no_collapse() {
+    let text = job_text("sampling_rate = 1.0")
+        .replace("[data]", "[data]\nkey_column = \"id\"\nsecret_split = true");
+    let job = job(&format!("{text}\n[evaluation]\nholdout = 0.2"));
+    let after =
+        |state: &ModelState, units| job.apply(state, &sum_of(&job, state, units), 5).unwrap();
+    let counted = after(&job.initial_state(), 50_000.0);
+    assert!(after(&counted, 0.8 * 35_000.0).latest_collapse().is_none());
+    assert!(after(&counted, 0.0).latest_collapse().is_some());
 }
 
 #[test]
