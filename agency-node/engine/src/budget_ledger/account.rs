@@ -322,6 +322,7 @@ impl BudgetAccount {
         // This label takes the place of a job hash in the spending history.
         const ABSORBED_LABEL: &str = "other ledger";
         // The other ledger may have charged further rounds of any plan.
+        self.open.values_mut().for_each(|open| open.may_lack_charges = true);
         self.plans.clear();
         self.settled = self.settled.plus(spent);
         self.settled_delta = self.settled_delta.plus(delta);

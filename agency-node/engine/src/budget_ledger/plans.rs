@@ -88,10 +88,10 @@ impl BudgetAccount {
 
     /// Records what a job that has ended leaves of its plan.
     pub(super) fn keep_plan(&mut self, job: &str, ended: &Reservation) {
-        let is_known = self.forget_plan(ended) || ended.plan.is_none();
+        self.forget_plan(ended);
         let left = ended
             .remaining_releases()
-            .filter(|left| is_known && left.contains_key(&Operation::Training));
+            .filter(|left| !ended.may_lack_charges && left.contains_key(&Operation::Training));
         let Some(left) = left else { return };
         let first =
             || PlanBalance { scope_keys: ended.scope_keys.clone(), ..PlanBalance::default() };
@@ -107,13 +107,11 @@ impl BudgetAccount {
         self.plans.push(plan);
     }
 
-    /// Removes the plan that a job continued, so that no other job can, and returns whether it was known.
-    pub(super) fn forget_plan(&mut self, ended: &Reservation) -> bool {
-        let position = ended
-            .plan
-            .as_ref()
-            .and_then(|own| self.plans.iter().position(|plan| plan.jobs == own.jobs));
-        position.map(|position| self.plans.swap_remove(position)).is_some()
+    /// Removes the plan that a job continued, so that no other job can.
+    pub(super) fn forget_plan(&mut self, ended: &Reservation) {
+        if let Some(own) = &ended.plan {
+            self.plans.retain(|plan| plan.jobs != own.jobs);
+        }
     }
 }
 

@@ -28,6 +28,8 @@ pub struct Reservation {
     pub(super) tables: BTreeSet<(Operation, String)>,
     /// What earlier jobs have left of the plan that this job completes.
     pub(super) plan: Option<PlanBalance>,
+    /// Whether another ledger, which may have charged this job too, was absorbed while the job was open.
+    pub(super) may_lack_charges: bool,
     /// Number of charged releases of each kind.
     used: BTreeMap<Operation, u32>,
     /// Renyi divergence charged under an adaptive plan, in which each release has its own cost.
@@ -57,6 +59,7 @@ impl Reservation {
             tables,
             used,
             plan: None,
+            may_lack_charges: false,
             adaptive_rdp: 0.0,
         }
     }

@@ -102,3 +102,11 @@ fn continuations_make_no_release_beyond_their_plan() {
     node.ledger.forfeit_open_jobs(AT, &node.identity).unwrap();
     assert!(matches!(node.open("e", "s", &rest(Some("b"), 9)), Err(BudgetError::UnknownPlan(_))));
 }
+
+#[test]
+fn a_plan_is_unknown_if_another_ledger_was_absorbed_during_its_job() {
+    let mut node = Fixture::new();
+    node.ledger.account_mut("d").unwrap().absorb(Spent::default(), &DeltaCost::default(), &[], AT);
+    node.ledger.close("a", AT, &node.identity).unwrap();
+    assert!(matches!(node.open("b", "s", &rest(Some("a"), 5)), Err(BudgetError::UnknownPlan(_))));
+}

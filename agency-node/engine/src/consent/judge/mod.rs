@@ -37,6 +37,8 @@ pub struct JobCase<'a> {
     pub colluders: u16,
     /// Whether this node has already accepted the job and reserved its budget.
     pub is_admitted: bool,
+    /// The hash of the job whose model this job trains further, hex.
+    pub predecessor: Option<&'a str>,
     /// Returns the epsilon of this job and of the dataset's jobs of the last 365 days that no data steward approved,
     /// or `None` if the job is already in the budget ledger. Called only if the policy sets a yearly bound.
     pub yearly_epsilon: &'a dyn Fn() -> Option<f64>,
@@ -206,7 +208,11 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
     // pinned roster. An agency that is pinned later does not stop a job in progress.
     let (peers, tolerated) = (consent.peers.len(), case.colluders);
     let required = policy.approval.unreviewed_colluders(peers);
-    if !is_unseen || case.is_admitted || tolerated >= required {
+    // Neither a study nor the policy lets a job go on with one that this agency has stopped.
+    let stopped =
+        case.predecessor.filter(|job| !consent.has_ended(job) && !case.spec.only_evaluates());
+    let stopped = stopped.and_then(|job| consent.effective_refusal(job));
+    if !is_unseen || case.is_admitted || (tolerated >= required && stopped.is_none()) {
         return verdict;
     }
     // A policy that requires no approval has not looked at the stewards' decisions.
@@ -215,6 +221,11 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
         return by_stewards;
     }
     let awaited_stewards = subject.describe_awaited_stewards(&policy.approval, consent);
+    if let Some(refusal) = stopped {
+        return Verdict::Pending(format!(
+            "{awaited_stewards}; the job continues one that was stopped here: {refusal}"
+        ));
+    }
     Verdict::Pending(format!(
         "{awaited_stewards}; the job tolerates {tolerated} colluding agencies, but with {} agencies on the pinned \
          roster, a job needs {required} to run without a review",

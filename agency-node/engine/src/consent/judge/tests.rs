@@ -79,6 +79,7 @@ impl ApprovalFixture {
             colluders: 1,
             study: self.spec.study.as_deref(),
             is_admitted: self.yearly_epsilon.is_none(),
+            predecessor: None,
             yearly_epsilon: &yearly_epsilon,
             now: self.now,
             dataset_version: &version,

@@ -104,6 +104,7 @@ impl StudyFixture {
             colluders: 1,
             study: self.spec.study.as_deref(),
             is_admitted: false,
+            predecessor: None,
             yearly_epsilon: &|| None,
             now: parse_time(self.now),
             dataset_version: &|| Ok(self.version.to_owned()),

@@ -124,6 +124,7 @@ impl Engine {
             rounds: job.plan().rounds_to_permit(),
             colluders: job.plan().thresholds.corrupt,
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
+            predecessor: job.manifest().start.as_ref().map(|start| start.job.as_str()),
             yearly_epsilon: &yearly_epsilon,
             now: now.time(),
             dataset_version: &version,

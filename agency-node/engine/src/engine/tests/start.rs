@@ -10,6 +10,7 @@ use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
 use tributary_wire::session::{JobDecision, JobStart, RefusalCode, ReportCode, StateChunk, ToNode};
 
 use super::scaffold::{assert_variates_consistent, quorum_certificate};
+use crate::consent::{Consent, Decision};
 use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, open_from};
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, outgoing_messages, policy};
@@ -223,4 +224,21 @@ fn offer_without_a_matching_predecessor_is_refused() {
     let mut with_wider_bounds = predecessor.successor(&JOB.replace("max = 10.0", "max = 20.0"));
     let JobDecision::Refused { text, .. } = with_wider_bounds.answer(0) else { panic!("accepted") };
     assert!(text.to_string().contains("data.features must be as in job toy"), "{text}");
+}
+
+#[test]
+fn the_policy_does_not_approve_the_rest_of_a_job_that_a_steward_has_stopped() {
+    let predecessor = FinishedJob::new(JOB);
+    let (mut successor, mut consent) = (predecessor.successor(JOB), Consent::default());
+    let (by, at, reason) = ("jane".into(), "2026-01-01T00:00:00Z".into(), "other plans".into());
+    consent.decide(
+        &predecessor.federation.job.hash().to_string(),
+        Decision::Denied { by, at, reason, message: None },
+    );
+    successor.engines[0].set_consent(consent);
+    assert!(matches!(
+        successor.answer(0),
+        JobDecision::Refused { code: RefusalCode::NotApproved, .. }
+    ));
+    assert_eq!(successor.answer(1), JobDecision::Accepted);
 }

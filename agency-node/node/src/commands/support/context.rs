@@ -203,6 +203,7 @@ impl CommandContext {
             colluders: plan.thresholds.corrupt,
             study: self.ledger.study_of(&hash, spec),
             is_admitted: self.ledger.has_reservation(&spec.dataset, &hash),
+            predecessor: job.manifest().start.as_ref().map(|start| start.job.as_str()),
             yearly_epsilon: &yearly_epsilon,
             now: self.now.time(),
             dataset_version: &version,
