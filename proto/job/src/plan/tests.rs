@@ -309,7 +309,9 @@ fn decoder_job_parses_and_rejects_invalid_settings() {
 #[test]
 fn a_language_models_evaluation_counts_tokens_and_is_part_of_the_planned_epsilon() {
     let evaluated = format!("{LANGUAGE_MODEL_JOB}\n[evaluation]\nevery = 10\nkeep = \"best\"\n");
-    let plan = plan(&evaluated);
+    let mut keyed = manifest(&evaluated);
+    keyed.spec.data.key_column = keyed.spec.data.person_column.clone();
+    let plan = Job::new(keyed).unwrap().plan().clone();
     let evaluation = plan.evaluation().unwrap();
     assert_eq!((evaluation.vector_len, evaluation.holdout), (3, 0.2));
     assert_eq!(evaluation.unit, Unit::Person);

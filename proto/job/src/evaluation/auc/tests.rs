@@ -42,7 +42,7 @@ fn normal(rng: &mut u64) -> f64 {
     (-2.0 * uniform(rng).ln()).sqrt() * (std::f64::consts::TAU * uniform(rng)).cos()
 }
 
-/// A job at epsilon 2 with one final evaluation, among agencies that have 25,000 records together.
+/// A job at epsilon 2 with one final evaluation, among agencies that have 25,000 records with a key.
 fn job(holdout: f64, agencies: usize) -> Job {
     let names: Vec<String> = (0..agencies).map(|agency| format!("a{agency}")).collect();
     let line = JOB.lines().find(|line| line.trim().starts_with("agencies")).unwrap();
@@ -50,7 +50,9 @@ fn job(holdout: f64, agencies: usize) -> Job {
     let (text, _) = text.split_once("[secure_aggregation]").unwrap();
     let text = format!("{text}[evaluation]\nholdout = {holdout}\n");
     let declared = vec![25_000 / agencies as u64; agencies];
-    let spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&declared);
+    let mut spec = JobSpec::from_toml(&text).unwrap();
+    spec.data.key_column = Some("id".into());
+    spec.resolve_defaults(&declared);
     let mut manifest = Manifest { spec, version: Version::NEWEST.number(), ..manifest(&text) };
     manifest.roster.iter_mut().for_each(|entry| entry.declared_records = declared[0]);
     Job::new(manifest).unwrap()

@@ -464,7 +464,7 @@ fn a_continuation_keeps_the_split_of_its_model() {
     let file = JobSpec::from_toml(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n")).unwrap();
     let mut for_older_agency = file.clone();
     for_older_agency.limit_version(Version::OF_RELEASE_0_5);
-    for (earlier, version) in [(&file, Version::FIFTEEN), (&for_older_agency, Version::FOURTEEN)] {
+    for (earlier, version) in [(&file, Version::SIXTEEN), (&for_older_agency, Version::FOURTEEN)] {
         let earlier =
             Manifest { spec: earlier.with_resolved_defaults(&[1000; 5]), ..manifest(JOB) };
         assert_eq!(Version::minimum_for(&earlier.spec), version);

@@ -17,6 +17,13 @@ fn job(epsilon: f64, sections: &str) -> JobSpec {
     JobSpec::from_toml(&job_toml(epsilon, sections)).unwrap()
 }
 
+/// Resolves the defaults of a job whose records have a key.
+fn keyed(text: &str, records: u64) -> JobSpec {
+    let mut job = JobSpec::from_toml(text).unwrap();
+    job.data.key_column = Some("id".into());
+    job.with_resolved_defaults(&[records; 5])
+}
+
 fn with_fairness(evaluation: &str, settings: &str) -> String {
     format!("{GROUPS}{evaluation}[fairness]\n{settings}\n{GATE}")
 }
@@ -71,6 +78,18 @@ fn rounds_on_held_out_records_use_most_of_the_budget_without_raising_the_trainin
 }
 
 #[test]
+fn without_a_key_the_rounds_on_held_out_records_take_a_quarter_of_the_budget() {
+    for epsilon in [0.1, 2.0] {
+        for sections in [EVALUATION, &with_fairness(EVALUATION_EVERY_ROUND, "")] {
+            let job = job(epsilon, sections).with_resolved_defaults(&[1000; 5]);
+            let share = budget_share(&job, &[Operation::Evaluation, Operation::Fairness]);
+            assert!((0.24..=0.25).contains(&share), "{epsilon}, {sections}: {share}");
+            assert!(plan(&job).epsilon().unwrap().unwrap().epsilon <= epsilon);
+        }
+    }
+}
+
+#[test]
 fn attribution_takes_a_small_share_from_training() {
     use Operation::{Attribution, Direction, Evaluation, Fairness, Statistics};
     let job = job(0.3, &with_fairness(EVALUATION, "attribution = true"));
@@ -100,7 +119,7 @@ fn defaults_meet_the_target_epsilon_with_unusual_privacy_settings_models_and_tab
         (job_toml(0.3, EVALUATION_EVERY_ROUND), 1_300_000),
         (evaluated.clone(), 20_000_000),
     ] {
-        let job = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5]);
+        let job = keyed(&text, records);
         let plan = Plan::expected(&job, &[records; 5], false).expect(&text);
         let epsilon = plan.epsilon().unwrap().unwrap().epsilon;
         assert!(epsilon <= job.privacy.epsilon.unwrap(), "{epsilon}: {text}");
@@ -121,7 +140,7 @@ fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
     let explicit = with_fairness("[evaluation]\nnoise_multiplier = 6.0\n", "");
     let explicit = job_toml(2.0, &explicit)
         .replace("[privacy]", "[privacy]\nstatistics_noise_multiplier = 9.0");
-    let job = JobSpec::from_toml(&explicit).unwrap().with_resolved_defaults(&[1000; 5]);
+    let job = keyed(&explicit, 1000);
     assert_eq!([Statistics, Evaluation].map(|kind| noise(&plan(&job), kind)), [9.0, 6.0]);
     let share = budget_share(&job, &[Statistics, Evaluation, Fairness]);
     assert!((0.93..=0.95).contains(&share), "{share}");
