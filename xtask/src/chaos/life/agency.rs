@@ -171,9 +171,9 @@ impl Agency {
         call(self.command(&format!("setup {options}")).arg(invitation), &self.log("-cli"))?;
         let backoff = [("max_backoff_seconds = 30", "max_backoff_seconds = 1")];
         edit_config(&self.home.join("node/node.toml"), &[&backoff[..], settings].concat())?;
-        if matches!(self.purpose, Purpose::Refreshes { .. }) {
+        if matches!(self.purpose, Purpose::Refreshes { is_database: true, .. }) {
             let reread = [("database_reread_seconds = 3600", "database_reread_seconds = 1")];
-            return edit_config(&self.home.join("node/node.toml"), &reread);
+            edit_config(&self.home.join("node/node.toml"), &reread)?;
         }
         if self.purpose == Purpose::Queries && rng.below(4) > 0 {
             let by_default = format!("max_rounds = 1\nmax_epsilon_per_year = {:?}", limit / 2.0);

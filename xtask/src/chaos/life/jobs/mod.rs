@@ -42,7 +42,8 @@ pub struct JobsArgs {
     pub jobs: Option<u64>,
     /// Instead of killing processes, run N jobs with consecutive seeds in which every agency's table changes every few
     /// rounds, and compare their models with those of undisturbed jobs. Odd seeds have a key column. The seeds 2, 3, 6,
-    /// 7 and so on read PostgreSQL, which must be installed, and the others read files.
+    /// 7 and so on read PostgreSQL, which must be installed, and the others read files. Multiples of 5 train trees, and
+    /// the others a logistic regression.
     #[arg(long, value_name = "N", group = "seeds", conflicts_with_all = ["kills", "steps", "aggregators", "rounds"])]
     pub refreshes: Option<u64>,
     /// With --jobs or --refreshes, the number of jobs that run side by side.

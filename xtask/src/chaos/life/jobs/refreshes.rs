@@ -12,7 +12,7 @@ use tributary_flights::files;
 use tributary_launcher::Postgres;
 
 use super::stays::{CARD, KEY, Stays};
-use super::training::{EPSILON, ROUNDS, Training, as_researcher, simulate};
+use super::training::{EPSILON, Training, as_researcher, simulate};
 use super::{JobsArgs, outcome, run_seeds};
 use crate::chaos::draw::ChaosRng;
 use crate::chaos::ledgers;
@@ -21,11 +21,12 @@ use crate::chaos::life::federation::Federation;
 use crate::chaos::life::model::NAMES;
 
 const AGENCIES: usize = 3;
+const ROUNDS: u32 = 20;
 const ROWS: usize = 2000;
 const TEST_ROWS: usize = 10_000;
 
 /// The number of rounds from one refresh to the next.
-const REFRESH_ROUNDS: u32 = 4;
+const REFRESH_ROUNDS: u32 = 3;
 
 /// The fewest refreshes that every node must have read while the job was running.
 const MIN_REFRESHES: usize = 3;
@@ -137,10 +138,11 @@ impl Sequence {
             2.0 * EPSILON
         );
         let study = as_researcher(&federation, &request)?;
+        let family = if seed.is_multiple_of(5) { "trees" } else { "mlp --set model.hidden=[]" };
         // With a learning curve, rounds on training records and on held-out records alternate.
         let draft = format!(
             "job new {DATASET} --target back --evaluate --epsilon {EPSILON} --set training.rounds={ROUNDS} \
-             --set evaluation.every=6"
+             --set evaluation.every=7 --family {family}"
         );
         files::write(&work.join("job.toml"), as_researcher(&federation, &draft)?)?;
         let submit = format!("job submit job.toml --study {study}");
@@ -169,7 +171,7 @@ impl Sequence {
             let status =
                 training.wait_until("due for a refresh", |status| status.round >= next_round)?;
             next_round = status.round + REFRESH_ROUNDS;
-            if status.is_done() || next_round >= status.rounds {
+            if status.is_done() || next_round + 1 >= status.rounds {
                 break;
             }
             training.federation.relay.set_delay(DELAYS.1);

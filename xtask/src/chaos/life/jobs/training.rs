@@ -19,7 +19,7 @@ use crate::chaos::life::federation::Federation;
 pub(super) const EPSILON: f64 = 2.0;
 
 /// The number of training rounds, and the additional ones of a job that begins with an upgrade.
-pub(super) const ROUNDS: u32 = 30;
+const ROUNDS: u32 = 30;
 const UPGRADE_ROUNDS: u32 = 20;
 
 /// The refusal codes on which an agency's staff act.
