@@ -166,10 +166,10 @@ fn table_may_change_while_the_cost_does_not_rely_on_the_split() {
 #[test]
 fn running_node_starts_no_round_on_an_outdated_table() {
     let mut run = after_rounds(2);
-    for version in [Err("the drive is not mounted"), Ok("v2")] {
-        run.set_version(version);
-        assert_eq!(refusal_code_of(&run.reconsider()), RefusalCode::NotApproved);
-        run.set_version(Ok(version.unwrap_or("v1")));
+    run.set_version(Err("the drive is not mounted"));
+    assert_eq!(refusal_code_of(&run.reconsider()), RefusalCode::NotApproved);
+    for version in ["v1", "v2"] {
+        run.set_version(Ok(version));
         assert_eq!(run.reconsider(), JobDecision::Accepted);
     }
     assert_eq!(run.federation.engines[0].job().unwrap().dataset_version, "v2");

@@ -154,7 +154,16 @@ fn query_that_cannot_resume_ends_and_leaves_the_training_job_running() {
     let version = federation.versions[0].clone();
     *version.lock().unwrap() = Err("the drive is not mounted".to_owned());
     federation.resume_queries(0);
+    assert_eq!(federation.engines[0].load_failures().len(), 1);
     *version.lock().unwrap() = Ok("v1".to_owned());
+    federation.reconsider(0);
+    assert!(federation.engines[0].jobs.query.as_ref().unwrap().is_loaded());
+    // The query has waited for its table, but does not wait for a missing column.
+    federation.engines[0] = federation.rebuild_engine(0, &federation.persisted[0]);
+    federation.change_table(0, "other\n1\n");
+    let datasets = federation.setup(0).datasets;
+    federation.engines[0].replace_datasets(datasets);
+    federation.resume_queries(0);
     let engine = &federation.engines[0];
     assert!(engine.job().is_some() && engine.jobs.query.is_none());
     assert!(engine.ledger().is_closed(&query_job.hash().to_string()));
