@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
-use tributary_tests::{Federation, Job, SHORT_TIMEOUT};
+use tributary_tests::{Federation, Job, SHORT_TIMEOUT, table};
 
 /// Waits for a hold after more than `earlier` rounds, and returns the number of rounds.
 fn wait_for_hold(federation: &Federation, job: &str, earlier: u64) -> u64 {
@@ -21,20 +21,22 @@ fn wait_for_hold(federation: &Federation, job: &str, earlier: u64) -> u64 {
 #[test]
 fn empty_export_holds_a_job_until_it_is_repaired_or_accepted() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
-    // Tables of 300 records need little noise for a loss to show within a few rounds.
+    let records = table(0, 1500);
     for node in &federation.nodes {
-        node.edit("policy.toml", |text| text.replace("epsilon_per_job = 2", "epsilon_per_job = 8"));
+        node.add_dataset("visits", &records, &[]);
+        node.write_policy(&["visits"], 3);
     }
     federation.serve_nodes();
-    let tables: Vec<_> = federation.nodes.iter().map(|node| node.dir().join("toy.csv")).collect();
+    let tables: Vec<_> =
+        federation.nodes.iter().map(|node| node.dir().join("visits.csv")).collect();
     let export = |agency: usize, text: &str| {
         let partial = tables[agency].with_extension("new");
         fs::write(&partial, text).unwrap();
         fs::rename(&partial, &tables[agency]).unwrap();
     };
-    let records = fs::read_to_string(&tables[0]).unwrap();
     let header = records.split_inclusive('\n').next().unwrap();
-    let text = Job { epsilon: "8.0".into(), ..federation.job(150) }.to_toml();
+    let text =
+        Job { epsilon: "2.0".into(), dataset: "visits".into(), ..federation.job(150) }.to_toml();
     let text = text
         .replace("[training]", "[training]\nrecount = true")
         .replace("sampling_rate = 0.1", "sampling_rate = 1.0");
