@@ -112,8 +112,8 @@ causes! {
     Hours = "hours", None, "the operating hours of {}";
     Reply = "reply", None, "{} to check the job and read the table";
     Slot = "slot", None, "other jobs at {} to free a slot";
-    BudgetReserved = "budget-reserved", None, "other jobs at {} to free the privacy budget that they have reserved";
-    BudgetHeld = "budget-held", Some(HeldJobSubmitter), "a held job to free the privacy budget that it has reserved at {}";
+    BudgetReserved = "budget-reserved", None, "other jobs at {} to end, which may free the privacy budget that it lacks";
+    BudgetHeld = "budget-held", Some(HeldJobSubmitter), "a held job at {} to end, which may free the privacy budget that it lacks";
     AgencyRevoked = "agency-revoked", Some(AggregatorOperator), "an operator, because the membership of {} is revoked";
     SubmitterLeft = "submitter-left", Some(AggregatorOperator), "a decision, because its submitter has lost access";
     EmptyRounds = "empty-rounds", Some(Submitter), "a user to resume it, because too many rounds have stayed empty";

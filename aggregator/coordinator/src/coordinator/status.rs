@@ -148,9 +148,7 @@ impl Coordinator {
             PauseReason::NotAccepted { .. } => {
                 self.with_deferrals("agencies are reviewing the offer")
             }
-            PauseReason::AgenciesBusy { .. } => {
-                "waiting for a free slot at busy agencies".to_owned()
-            }
+            PauseReason::AgenciesBusy { .. } => "waiting for busy agencies".to_owned(),
             PauseReason::TooFewAgencies { .. } => {
                 self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
             }
