@@ -9,6 +9,7 @@ import signal
 import sys
 from collections import Counter
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ MAX_TEXT_BYTES = 64 << 20
 
 def convert_file(path: Path, seconds: int, mebibytes: int) -> tuple[bytes, dict[str, int]]:
     """Returns the file's text in UTF-8 and the counts of what was left out. Raises ``Refused``."""
+    _warm_up()
     reading, writing = os.pipe()
     child = os.fork()
     if child == 0:
@@ -47,6 +49,12 @@ def convert_file(path: Path, seconds: int, mebibytes: int) -> tuple[bytes, dict[
     if "problem" in result:
         raise Refused(result["problem"])
     return result["text"].encode(), result["left_out"]
+
+
+@cache
+def _warm_up() -> None:
+    """Lets the HTML libraries compile their patterns once, instead of in every child process."""
+    read_document("page.html", b"text", Counter())
 
 
 def _limit_process(seconds: int, mebibytes: int) -> None:
