@@ -21,7 +21,7 @@ fn wait_for_hold(federation: &Federation, job: &str, earlier: u64) -> u64 {
 #[test]
 fn empty_export_holds_a_job_until_it_is_repaired_or_accepted() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
-    let records = table(0, 1500);
+    let records = table::table(0, 1500);
     for node in &federation.nodes {
         node.add_dataset("visits", &records, &[]);
         node.write_policy(&["visits"], 3);
