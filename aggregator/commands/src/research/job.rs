@@ -102,6 +102,7 @@ pub enum JobCommand {
     /// Let a held job start or go on, such as after `job hold` or too many empty rounds.
     #[command(alias = "release")]
     Resume {
+        /// The job.
         #[command(flatten)]
         job_arg: JobArg,
         /// Go on although the count of usable records has collapsed. Without this option, such a job is held again unless the
