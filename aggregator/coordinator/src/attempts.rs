@@ -90,7 +90,7 @@ impl AttemptPolicy {
         let plan = job.plan();
         // A lost evaluation leaves the model without metrics, and is no reason to end the job.
         let loses_training = self.is_paid && next.operation.operation.is_training();
-        if loses_training && self.empty_rounds >= job.max_total_empty_rounds() {
+        if loses_training && self.empty_rounds >= job.plan().max_total_empty_rounds() {
             return Err(AttemptError::SpareAttemptsSpent(self.empty_rounds));
         }
         // A persistent failure, such as model parameters that become non-finite, ends the job once charged attempts

@@ -178,7 +178,7 @@ pub fn replay_with<E: From<EvidenceError>>(
         visit(plan, &state)?;
     }
     check_end(plan, &job_log, &state)?;
-    if job_log.empty_rounds() > job.max_total_empty_rounds() {
+    if job_log.empty_rounds() > job.plan().max_total_empty_rounds() {
         let problem = "shows more empty rounds than the plan allows";
         return Err(EvidenceError::refused("job log", problem).into());
     }

@@ -314,7 +314,7 @@ pub fn may_name_study(job: &Job, study: &str) -> bool {
     job.spec()
         .study
         .as_ref()
-        .is_some_and(|own| own == study || job.version() >= crate::Version::SIXTEEN)
+        .is_some_and(|own| own == study || job.version().allows_successor_studies())
 }
 
 impl SignedWithdrawal {

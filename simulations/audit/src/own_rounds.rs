@@ -17,7 +17,6 @@ use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::{LabelSpec, ModelSpec, PrivacyMode};
 use tributary_job::{Job, JobSpec, Measurement, ModelState, OperationPlan, family};
 
-use super::files::DETECTION_THRESHOLD;
 use super::mechanism::Seed;
 use super::records::{Record, norm, read_records};
 use super::report::{Check, Report, Verdict};
@@ -53,6 +52,11 @@ const STREAM: u32 = 900;
 /// Minimum fraction of the sensitivity that a planted unit must reach in the built-in calibration rounds. A smaller shift
 /// means that planting failed.
 const MIN_CALIBRATION_SHIFT: f64 = 0.5;
+
+/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
+/// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
+/// rounding alone, under the same seed, are below the threshold.
+pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;
 
 /// The prefix of the names of calibration rounds.
 const CALIBRATION: &str = "calibration";

@@ -38,6 +38,8 @@ const PYTHON: [&str; 2] = ["python/src", "agency-node/convert/src"];
 const ALLOWED: &[(&str, &str)] = &[
     ("error: ", "the label of a line on standard error, which scripts read too"),
     ("note: ", "the label of a line on standard error, which scripts read too"),
+    ("warning: ", "the label of a line on standard error, which scripts read too"),
+    ("extensions = ", "a key of a published codebook"),
     (" (uid ", "part of an operator's name in signed records"),
     (" from ", "part of the format in which a published card describes an array"),
     (" time", "part of the format in which a user types the bounds of timestamps"),

@@ -17,6 +17,7 @@
 
 mod account;
 mod advice;
+mod continuations;
 pub mod entry;
 mod error;
 mod forecast;

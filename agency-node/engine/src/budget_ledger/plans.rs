@@ -13,11 +13,6 @@ use serde::{Deserialize, Serialize};
 use tributary_dp::account::Spent;
 use tributary_job::{Job, Operation};
 
-use super::account::BudgetAccount;
-use super::error::BudgetError;
-use super::grant::Grant;
-use super::reservation::Reservation;
-
 /// The point from which a job completes another job's plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,80 +34,17 @@ impl ContinuedJob {
 /// The state of a plan after its ended jobs.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct PlanBalance {
-    jobs: BTreeSet<String>,
+    pub(super) jobs: BTreeSet<String>,
     /// The releases that have not been charged.
-    left: BTreeMap<Operation, u32>,
+    pub(super) left: BTreeMap<Operation, u32>,
     /// The last round with a charge.
-    last_round: Option<u32>,
+    pub(super) last_round: Option<u32>,
     /// The charges to the training units and to the held-out units.
-    charged: [Spent; 2],
+    pub(super) charged: [Spent; 2],
     /// The studies and projects to which all of those charges count.
-    scope_keys: Vec<String>,
+    pub(super) scope_keys: Vec<String>,
     /// The kinds of those charges, each with its `table`.
-    tables: BTreeSet<(Operation, String)>,
-}
-
-impl super::BudgetLedger {
-    /// Like [`Self::tables_read`], for the ended jobs of the plan to which `job` belongs.
-    pub fn tables_of_plan(&self, job: &str) -> Vec<(Operation, &str)> {
-        let plans = self.accounts.values().flat_map(|account| {
-            account.plans.iter().chain(account.open.values().filter_map(|open| open.plan.as_ref()))
-        });
-        let tables = plans.filter(|plan| plan.jobs.contains(job)).flat_map(|plan| &plan.tables);
-        tables.map(|(kind, table)| (*kind, table.as_str())).collect()
-    }
-}
-
-impl BudgetAccount {
-    /// Returns the reservation that a grant would open.
-    ///
-    /// # Errors
-    /// If the grant is for a continuation that this ledger's charges do not allow.
-    pub(super) fn reservation_for(&self, grant: &Grant) -> Result<Reservation, BudgetError> {
-        let mut reservation = Reservation::new(Some(grant.clone()));
-        let Some(ContinuedJob { job, round }) = &grant.continues else { return Ok(reservation) };
-        let has_job = |plan: &PlanBalance| plan.jobs.contains(job);
-        if self.open.contains_key(job)
-            || self.open.values().filter_map(|open| open.plan.as_ref()).any(has_job)
-        {
-            return Err(BudgetError::PlanInUse(job.clone()));
-        }
-        let plan = self.plans.iter().find(|plan| has_job(plan));
-        let plan = plan.ok_or_else(|| BudgetError::UnknownPlan(job.clone()))?;
-        if plan.last_round > Some(*round) {
-            return Err(BudgetError::PlanAdvanced(job.clone()));
-        }
-        reservation.plan = Some(plan.clone());
-        Ok(reservation)
-    }
-
-    /// Records what a job that has ended leaves of its plan.
-    pub(super) fn keep_plan(&mut self, job: &str, ended: &Reservation) {
-        self.forget_plan(ended);
-        let left = ended
-            .remaining_releases()
-            .filter(|left| !ended.may_lack_charges && left.contains_key(&Operation::Training));
-        let Some(left) = left else { return };
-        let first =
-            || PlanBalance { scope_keys: ended.scope_keys.clone(), ..PlanBalance::default() };
-        let mut plan = ended.plan.clone().unwrap_or_else(first);
-        plan.jobs.insert(job.to_owned());
-        plan.left = left;
-        plan.tables.extend(ended.tables.iter().cloned());
-        if let Some(((round, _), _)) = ended.attempts.last_key_value() {
-            plan.last_round = plan.last_round.max(Some(*round));
-            plan.scope_keys.retain(|key| ended.scope_keys.contains(key));
-        }
-        plan.charged = plan.plus(ended.part_costs(|kind, _| ended.used(kind)));
-        self.plans.push(plan);
-    }
-
-    /// Removes the plan that a job continued, so that no other job can.
-    pub(super) fn forget_plan(&mut self, ended: &Reservation) {
-        if let Some(own) = &ended.plan {
-            self.plans.retain(|plan| plan.jobs != own.jobs);
-        }
-    }
+    pub(super) tables: BTreeSet<(Operation, String)>,
 }
 
 impl PlanBalance {
@@ -143,7 +75,7 @@ impl PlanBalance {
         larger(self.plus(costs)).since(larger(self.charged))
     }
 
-    fn plus(&self, [trained, held_out]: [Spent; 2]) -> [Spent; 2] {
+    pub(super) fn plus(&self, [trained, held_out]: [Spent; 2]) -> [Spent; 2] {
         [self.charged[0].plus(trained), self.charged[1].plus(held_out)]
     }
 }

@@ -4,8 +4,9 @@
 //! assertion. A different job, dataset, version or agency requires a new statement.
 
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use time::{Duration, OffsetDateTime};
+use tributary_job::catalogue::Study;
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, Identity, VerifyingKey};
 
@@ -206,3 +207,8 @@ fn digest(statement: &str) -> Digest {
 pub fn parse_time(text: &str) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(text, &Rfc3339).ok()
 }
+
+/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
+/// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
+/// rounding alone, under the same seed, are below the threshold.
+pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;

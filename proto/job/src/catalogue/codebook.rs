@@ -12,7 +12,7 @@ use tributary_value::matching::fold;
 
 use super::card::check_required_line;
 use super::column::MAX_NAME_CHARS;
-use super::{CardError, ColumnCard, MAX_COLUMNS, SharedCodebook};
+use super::{CardError, ColumnCard, MAX_COLUMNS};
 use crate::spec::ErrorCollector;
 
 /// The end of the name of a card file that lies beside its table, as in `visits.card.toml`.
@@ -53,14 +53,6 @@ pub struct Codebook {
 }
 
 impl Codebook {
-    /// Parses and validates a codebook, or the column descriptions of a whole dataset card.
-    ///
-    /// # Errors
-    /// All mistakes in the file, with a suggestion for each unknown key.
-    pub fn from_toml(text: &str) -> Result<Self, CardError> {
-        Ok(SharedCodebook::parse_columns(text)?.codebook)
-    }
-
     /// Reads a card file's column descriptions without validating them.
     pub(super) fn from_table(mut table: toml::Table) -> Result<Self, CardError> {
         table.retain(|key, _| !OTHER_CARD_KEYS.contains(&key));

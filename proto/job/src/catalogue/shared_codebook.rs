@@ -33,6 +33,16 @@ pub struct SharedCodebook {
 
 extension_fields!(SharedCodebook { "key" => codebook.key });
 
+impl Codebook {
+    /// Parses and validates a codebook, or the column descriptions of a whole dataset card.
+    ///
+    /// # Errors
+    /// All mistakes in the file, with a suggestion for each unknown key.
+    pub fn from_toml(text: &str) -> Result<Self, CardError> {
+        Ok(SharedCodebook::parse_columns(text)?.codebook)
+    }
+}
+
 impl SharedCodebook {
     /// Parses and validates a codebook. Of a whole dataset card, it takes the title, the description and the columns.
     ///
@@ -93,7 +103,7 @@ impl SharedCodebook {
     }
 
     /// Reads everything but the title and the description.
-    pub(super) fn parse_columns(text: &str) -> Result<Self, CardError> {
+    fn parse_columns(text: &str) -> Result<Self, CardError> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let unmarked =
             text.strip_prefix(EXTENSIONS_MARK).filter(|rest| rest.starts_with("extensions = "));

@@ -29,6 +29,7 @@ use crate::operation::Operation;
 use crate::plan::attempt::Summands;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
+use crate::spec::schedule::FAIRNESS_OPERATIONS;
 use outline::PlanResult;
 
 /// The behaviour of an operation.
@@ -129,6 +130,20 @@ impl OperationPlan {
     pub fn may_have_remarks(&self) -> bool {
         self.operation == Operation::Statistics || !self.has_headroom()
     }
+}
+
+/// Returns the published sums that a state keeps, each with its kind of round.
+pub(crate) fn stored_sums<'a>(
+    plan: &Plan,
+    state: &'a mut ModelState,
+) -> Vec<(Operation, &'a mut Vec<i64>)> {
+    let counts = state.row_counts.iter_mut().map(|sum| (Operation::Statistics, sum));
+    let evaluations = state.evaluations.iter_mut().flat_map(|kept| &mut kept.sums);
+    let comparisons = state.kept_sums.iter_mut().flatten().filter(|_| plan.gate.is_some());
+    counts
+        .chain(evaluations.map(|sum| (Operation::Evaluation, sum)))
+        .chain(FAIRNESS_OPERATIONS.into_iter().zip(comparisons))
+        .collect()
 }
 
 #[cfg(test)]

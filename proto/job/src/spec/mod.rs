@@ -52,7 +52,7 @@ pub use crate::family::{
 pub use crate::validation::SpecError;
 pub(crate) use crate::validation::{ErrorCollector, check_line, check_name, require};
 pub(crate) use derived_defaults::concentrated_mu;
-pub use derived_defaults::{OmittedSettings, PLACEHOLDER_RECORDS, epsilon_per_evaluation};
+pub use derived_defaults::{OmittedSettings, epsilon_per_evaluation};
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
@@ -61,6 +61,11 @@ pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 pub use version::{Party, describe_lost_defaults};
+
+/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
+/// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
+/// rounding alone, under the same seed, are below the threshold.
+pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED_AGENCIES: usize = 20_000;

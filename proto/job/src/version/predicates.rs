@@ -11,6 +11,18 @@ impl Version {
         self < Self::SIXTEEN
     }
 
+    /// Whether a job with too many empty rounds is held instead of ended. Earlier verifiers refuse more of them.
+    #[must_use]
+    pub fn resumes_after_empty_rounds(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
+    /// Whether a source statement may name the study that took a job over, in place of the manifest's.
+    #[must_use]
+    pub fn allows_successor_studies(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether a job's privacy cost holds even if its tables change between rounds. In earlier versions, an edited record
     /// could move between the training set and the held-out set, although it was charged for only one of them.
     #[must_use]

@@ -23,15 +23,11 @@ use tributary_federation::error::SimulationError;
 
 use super::mechanism::Seed;
 use super::moments::Moments;
+use super::own_rounds::DETECTION_THRESHOLD;
 use super::records::norm;
 use super::report::{Check, Report, Verdict};
 use super::statistics::normal_critical_value;
 use super::{Effort, SIGNIFICANCE_PER_CHECK};
-
-/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
-/// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
-/// rounding alone, under the same seed, are below the threshold.
-pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;
 
 /// Minimum fraction of the sensitivity that the most influential planted unit must reach. A smaller shift means that
 /// planting failed.

@@ -4,13 +4,15 @@
 //! The verdict is a pure function of its inputs. A refusal by any one steward stops a job, and an approval that fails
 //! any check is treated as absent.
 
+pub mod lapse;
+
 use time::OffsetDateTime;
 use tributary_job::{JobSpec, Operation};
 
+use self::lapse::Lapse;
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck, with_derived_columns};
 use super::error::{ApprovalError, VersionError};
-use super::lapse::Lapse;
 use super::statement::SignedApproval;
 use super::studies::{self, JobAccess};
 use super::validity::{ApprovalLapse, ApprovalSubject, SubjectKind};

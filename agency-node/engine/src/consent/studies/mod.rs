@@ -7,13 +7,14 @@
 
 use std::collections::BTreeMap;
 
-use time::{Duration, OffsetDateTime};
+use time::OffsetDateTime;
 use tributary_job::catalogue::{DatasetCard, Study, Terms, TermsMatch, fit};
 
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck};
 use super::error::{ApprovalError, UnreadableCard, VersionError};
 use super::judge::{ApprovalBasis, JobCase, Verdict};
+pub use super::statement::study_end;
 use super::statement::{SignedApproval, parse_time};
 use super::validity::{ANY_VERSION, ApprovalLapse, ApprovalSubject, SubjectKind};
 use super::{Consent, projects, review};
@@ -123,11 +124,6 @@ pub fn read_terms(cards: &BTreeMap<String, String>, dataset: &str) -> CardTerms 
 pub fn read_card(cards: &BTreeMap<String, String>, dataset: &str) -> CardLookup {
     let card = cards.get(dataset).map(|text| DatasetCard::from_canonical(text)).transpose();
     card.map_err(|problem| UnreadableCard { dataset: dataset.to_owned(), problem })
-}
-
-/// The moment at which a study's last day is over, in UTC.
-pub fn study_end(study: &Study) -> Option<OffsetDateTime> {
-    parse_time(&format!("{}T00:00:00Z", study.until))?.checked_add(Duration::DAY)
 }
 
 /// Determines the status of a study.

@@ -5,7 +5,6 @@ mod consent;
 mod fairness;
 mod held_out;
 mod keys;
-mod lapses;
 mod loading;
 mod neighbours;
 mod offers;

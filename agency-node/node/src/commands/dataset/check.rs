@@ -187,7 +187,7 @@ pub(super) async fn store_mapping(
         if *find_dataset(&storage.datasets().await?, name)? != *before {
             anyhow::bail!("another process has just changed {name}; nothing was changed");
         }
-        super::key::check_mapping(&storage, before, &records)
+        super::confirmed_key::check_mapping(&storage, before, &records)
             .await
             .with_context(unchanged_context)?;
         let at = context::now(&storage).await?.0;

@@ -3,6 +3,7 @@
 pub(super) mod add;
 pub(crate) mod card;
 pub(super) mod check;
+mod confirmed_key;
 mod declare;
 pub(crate) mod disclosure;
 mod exposure;

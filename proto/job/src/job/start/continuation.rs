@@ -12,8 +12,8 @@ use crate::job::Job;
 use crate::manifest::Manifest;
 use crate::model::recounts::Recounts;
 use crate::model::state::ModelState;
-use crate::plan::{Operation, OperationPlan, Plan, PlanError};
-use crate::spec::schedule::FAIRNESS_OPERATIONS;
+use crate::plan::{OperationPlan, Plan, PlanError};
+use crate::round_kinds::stored_sums;
 use crate::spec::stage::Continuation;
 use crate::spec::{JobSpec, SecureAggregationSpec};
 
@@ -138,14 +138,8 @@ impl Job {
         new: &Manifest,
     ) -> Result<ModelState, StartError> {
         let plan = Plan::expected(&new.spec, &declared(new), true)?;
-        let counts = state.row_counts.iter_mut().map(|sum| (Operation::Statistics, sum));
-        let evaluations = state.evaluations.iter_mut().flat_map(|kept| &mut kept.sums);
-        let comparisons = state.kept_sums.iter_mut().flatten().filter(|_| plan.gate.is_some());
-        let sums = counts
-            .chain(evaluations.map(|sum| (Operation::Evaluation, sum)))
-            .chain(FAIRNESS_OPERATIONS.into_iter().zip(comparisons));
         // The scale of a stored sum depends on the roster if a table is very large.
-        for (kind, sum) in sums {
+        for (kind, sum) in stored_sums(&plan, &mut state) {
             let Some((before, after)) =
                 self.plan().for_operation(kind).zip(plan.for_operation(kind))
             else {
@@ -154,7 +148,9 @@ impl Job {
             let factor =
                 (after.scale() * after.sampling_rate()) / (before.scale() * before.sampling_rate());
             sum.iter_mut().for_each(|value| *value = (*value as f64 * factor).round() as i64);
-            if kind != Operation::Statistics && after.from_lanes(&after.to_lanes(sum)) != *sum {
+            if (kind.is_evaluation() || kind.compares_groups())
+                && after.from_lanes(&after.to_lanes(sum)) != *sum
+            {
                 return Err(unusable_state(
                     "the remaining agencies have too few of the evaluated records",
                 ));

@@ -160,18 +160,15 @@ impl Plan {
             None => self.attempt(operation, AttemptKind::Tolerant, cohort),
         }
     }
-}
 
-impl crate::Job {
-    /// Returns the most training rounds that may stay empty in the whole job. From manifest version 16 on, a user may
+    /// Returns the most training rounds that may stay empty in the whole job. If the manifest version allows it, a user may
     /// resume the job after every [`Plan::max_empty_rounds`] of them, which costs no privacy budget.
     #[must_use]
     pub fn max_total_empty_rounds(&self) -> u32 {
-        let planned = self.plan().max_empty_rounds;
-        if planned > 0 && self.version() >= Version::SIXTEEN {
-            self.spec().training.rounds - 1
+        if self.max_empty_rounds > 0 && self.main().version.resumes_after_empty_rounds() {
+            self.schedule.training.saturating_sub(1)
         } else {
-            planned
+            self.max_empty_rounds
         }
     }
 }

@@ -16,16 +16,15 @@ mod tree_sizes;
 mod trees;
 
 use super::training::calibration;
-use super::{JobSpec, ModelSpec, OptimiserKind, PrivacySpec, TrainingSpec, recipe};
+use super::{
+    JobSpec, ModelSpec, OptimiserKind, PLACEHOLDER_RECORDS, PrivacySpec, TrainingSpec, recipe,
+};
 use crate::family::trees::Method;
 use crate::version::Version;
 use measurements::OpenNoise;
 pub(crate) use measurements::concentrated_mu;
 pub use measurements::epsilon_per_evaluation;
 use trees::OpenTreeSettings;
-
-/// Assumed records per agency until the declared counts are known.
-pub const PLACEHOLDER_RECORDS: u64 = 10_000;
 
 /// The default clip norm in privacy mode `none`. It is large enough to clip few records, and small enough for fine
 /// quantisation.

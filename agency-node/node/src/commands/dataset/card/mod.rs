@@ -22,7 +22,7 @@ use tributary_settings::nearest::nearest;
 
 pub(crate) use self::template::toml_key;
 use super::exposure::exposure_warnings;
-use super::{fit, key};
+use super::{confirmed_key, fit};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::dataset::disclosure;
 use crate::commands::support::context::{self, command_event};
@@ -223,7 +223,7 @@ pub(crate) async fn publish_card(
     card: &DatasetCard,
     now: &Now,
 ) -> anyhow::Result<String> {
-    let published = key::carry_over(storage, card).await?;
+    let published = confirmed_key::carry_over(storage, card).await?;
     let outcome = store_card(storage, &published, now).await?;
     Ok(match card.key.as_ref().filter(|_| published.key.is_none() && card.person.is_none()) {
         Some(key) => format!(
@@ -242,7 +242,7 @@ pub(super) async fn store_card(
     now: &Now,
 ) -> anyhow::Result<String> {
     let (name, version, text) = (&card.facts.dataset, card.facts.version, card.to_canonical()?);
-    let key_change = key::describe_change(storage, name, card.key.as_deref()).await?;
+    let key_change = confirmed_key::describe_change(storage, name, card.key.as_deref()).await?;
     let outcome = format!("{name}: card {version} is published, {}{key_change}", short_hash(&text));
     audit_card_change(storage, outcome.clone(), now).await?;
     let remark = super::new_version::record_card_change(storage, name, Some(card), &now.0).await?;
@@ -256,7 +256,7 @@ pub(crate) async fn withdraw_card(
     name: &str,
     now: &Now,
 ) -> anyhow::Result<String> {
-    let key_change = key::describe_change(storage, name, None).await?;
+    let key_change = confirmed_key::describe_change(storage, name, None).await?;
     let outcome = format!("{name} no longer has a card{key_change}");
     audit_card_change(storage, outcome.clone(), now).await?;
     let remark = super::new_version::record_card_change(storage, name, None, &now.0).await?;

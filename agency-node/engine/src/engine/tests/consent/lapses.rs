@@ -4,11 +4,11 @@ use tributary_job::Operation;
 use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_wire::session::{JobDecision, RefusalCode, RefusalDetail};
 
-use super::consent::ConsentFixture;
-use super::studies::{attach_study_to_job, revoke};
+use super::ConsentFixture;
 use crate::budget_ledger::BudgetLedger;
 use crate::consent::{Approval, Decision};
 use crate::engine::Now;
+use crate::engine::tests::studies::{attach_study_to_job, revoke};
 use crate::fixtures::studies::{canonical, study};
 
 /// Returns a node that has accepted a job whose study ends on 2 January, with the hashes of job and study.

@@ -7,11 +7,10 @@ use time::OffsetDateTime;
 use tributary_job::catalogue::Study;
 use tributary_wire::session::RefusalDetail;
 
-use super::judge::{ApprovalBasis, JobCase, Verdict, judge_job, stewards_verdict};
-use super::statement::parse_time;
-use super::studies::study_end;
-use super::validity::{ApprovalSubject, SubjectKind};
-use super::{Consent, Decision};
+use super::{ApprovalBasis, JobCase, Verdict, judge_job, stewards_verdict};
+use crate::consent::statement::{parse_time, study_end};
+use crate::consent::validity::{ApprovalSubject, SubjectKind};
+use crate::consent::{Consent, Decision};
 use crate::policy::Policy;
 
 /// The latest event that ended the agency's consent to a job.
