@@ -208,7 +208,7 @@ pub fn parse_time(text: &str) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(text, &Rfc3339).ok()
 }
 
-/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
-/// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
-/// rounding alone, under the same seed, are below the threshold.
-pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;
+/// The moment at which a study's last day is over, in UTC.
+pub fn study_end(study: &Study) -> Option<OffsetDateTime> {
+    parse_time(&format!("{}T00:00:00Z", study.until))?.checked_add(Duration::DAY)
+}

@@ -5,10 +5,8 @@
 
 use toml::de::DeTable;
 
-use super::derived_defaults::{
-    CLIP_NORM, DefaultSettings, OmittedSettings, PLACEHOLDER_RECORDS, SAMPLING_RATE,
-};
-use super::{JobSpec, ModelSpec, SecureAggregationSpec};
+use super::derived_defaults::{CLIP_NORM, DefaultSettings, OmittedSettings, SAMPLING_RATE};
+use super::{JobSpec, ModelSpec, PLACEHOLDER_RECORDS, SecureAggregationSpec};
 
 /// Placeholder delta for mode `none`, which does not use it.
 const DELTA: f64 = 1e-6;

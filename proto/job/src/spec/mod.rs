@@ -62,10 +62,8 @@ pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 pub use version::{Party, describe_lost_defaults};
 
-/// Fraction of the sensitivity above which a planted privacy unit (a row or a person) counts as included in a release.
-/// The fraction is the L2 shift that the unit causes in the agency's vector, divided by the sensitivity. Shifts from
-/// rounding alone, under the same seed, are below the threshold.
-pub(crate) const DETECTION_THRESHOLD: f64 = 0.05;
+/// Assumed records per agency until the declared counts are known.
+pub const PLACEHOLDER_RECORDS: u64 = 10_000;
 
 /// Maximum number of agencies in a simulation without masking; real jobs have [`MAX_ROSTER`] at most.
 pub const MAX_SIMULATED_AGENCIES: usize = 20_000;
