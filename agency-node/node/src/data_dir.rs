@@ -24,8 +24,8 @@ use crate::config::{Config, OwnTls};
 use crate::consent::VersionError;
 use crate::datasets::declared::RowCountWatch;
 use crate::datasets::format_changes::FormatWatch;
-use crate::datasets::records::Kind;
 use crate::datasets::records::Records;
+use crate::datasets::records::{Kind, postgres};
 use crate::datasets::usable;
 use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QuerySumComputer};
 use crate::policy::Policy;
@@ -346,9 +346,24 @@ fn dataset_source(
     let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
     let declared_records = row.declared_records;
     let is_database = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
+    let (path, secret) = (PathBuf::from(&row.path), salt.to_owned());
+    let split_origin = Box::new(move || {
+        let config = is_database.then(|| postgres::Config::load(&path).ok()).flatten();
+        let statement = config.map(|config| config.query).unwrap_or_default();
+        tributary_secagg::hash("tributary/split-origin/v1", &[&secret, statement.as_bytes()])
+            .to_string()
+    });
     (
         row.name.clone(),
-        DatasetSource { declared_records, load, compute_sums, read_analysis, version, is_database },
+        DatasetSource {
+            declared_records,
+            load,
+            compute_sums,
+            read_analysis,
+            version,
+            is_database,
+            split_origin,
+        },
     )
 }
 
@@ -506,5 +521,19 @@ mod tests {
             |salt: &[u8]| (dir.sources(&rows, salt)["d"].load)(&spec).unwrap().split_keys_hash();
         assert_eq!(split(&salt), split(&salt));
         assert_ne!(split(&salt), split(&[]));
+        let origin = |salt: &[u8]| (dir.sources(&rows, salt)["d"].split_origin)();
+        assert_ne!(origin(&salt), origin(&[]));
+
+        let mut database = rows[0].clone();
+        database.source.kind = "postgres".into();
+        let origin = |user: &str, key: &str| {
+            let config = format!(
+                "host = 'localhost'\ndatabase = 'd'\nuser = '{user}'\nquery = 'SELECT {key} AS id FROM t'"
+            );
+            std::fs::write(&database.path, config).unwrap();
+            (dir.sources(std::slice::from_ref(&database), &salt)["d"].split_origin)()
+        };
+        assert_eq!(origin("reader", "patient"), origin("other", "patient"));
+        assert_ne!(origin("reader", "patient"), origin("reader", "pseudonym"));
     }
 }

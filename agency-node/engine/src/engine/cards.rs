@@ -57,20 +57,36 @@ impl Engine {
     }
 
     /// Identifies the current confirmation of a job's key, if the job has a key and that key is confirmed.
-    pub(super) fn key_confirmation(&self, spec: &JobSpec) -> Option<&str> {
+    fn key_confirmation(&self, spec: &JobSpec) -> Option<&str> {
         let card = self.parsed_cards.get(&spec.dataset)?.as_ref().ok()?.as_ref()?;
         (card.key.is_some() && card.key == spec.data.key_column)
             .then_some(card.key_confirmation.as_str())
     }
 
-    /// Refuses a job whose plan was charged under another confirmation of its key, since records may have changed sides.
+    /// Identifies the split of a job with a confirmed key, for its charges: the confirmation, followed by the split's origin.
+    pub(super) fn split_identifier(&self, spec: &JobSpec) -> Option<String> {
+        let (confirmation, source) =
+            (self.key_confirmation(spec)?, self.setup.datasets.get(&spec.dataset)?);
+        Some(format!("{confirmation}{}", (source.split_origin)()))
+    }
+
+    /// Stops a job whose plan was charged under another split, since records may have changed sides.
     fn check_confirmation(&self, job: &Job, confirmation: &str) -> Result<(), Deferral> {
         let mut charged = self.ledger.tables_read(&job.hash().to_string());
         if let Some(continued) = ContinuedJob::from_job(job) {
             charged.extend(self.ledger.tables_of_plan(&continued.job));
         }
-        if charged.iter().all(|(kind, named)| kind.part().is_all() || *named == confirmation) {
+        charged.retain(|(kind, _)| !kind.part().is_all());
+        let split = self.split_identifier(job.spec());
+        if charged.iter().all(|(_, named)| Some(*named) == split.as_deref()) {
             return Ok(());
+        }
+        if charged.iter().all(|(_, named)| named.starts_with(confirmation)) {
+            return Err(Deferral::unreadable(format!(
+                "the job began with another SQL statement for {}, or before the node's database was lost, so other records \
+                 may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
+                job.spec().dataset
+            )));
         }
         let problem = "the key has been confirmed anew since the job began, so other records may be held out: submit a new job";
         Err(Refusal::new(RefusalCode::Unsupported, problem).into())

@@ -119,6 +119,9 @@ pub struct DatasetSource {
     pub version: DatasetVersion,
     /// Whether the rows come from a database, whose version does not change with them.
     pub is_database: bool,
+    /// Returns a digest of what decides a record's side of the split besides its key: the node's secret and, for a database,
+    /// the statement that selects the key. It depends on no row.
+    pub split_origin: Box<dyn Fn() -> String + Send>,
 }
 
 /// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The `&[String]` argument lists the

@@ -190,6 +190,7 @@ impl VirtualNode {
         let (files, assets) = (node_setup.assets.clone(), node_setup.assets.clone());
         let source = DatasetSource {
             is_database: false,
+            split_origin: Box::new(String::new),
             declared_records: node_setup.declared_records,
             load: Box::new(move |spec| Dataset::load_csv(&table, spec, &files).map_err(Into::into)),
             compute_sums: query_sum_computer(node_setup.table.clone()),

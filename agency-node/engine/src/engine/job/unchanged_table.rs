@@ -33,7 +33,7 @@ pub(in crate::engine) struct TableDigests {
     /// Whether no later reading can have the digest `loaded`.
     is_single_reading: bool,
     /// What the charges of a job with a key name in place of a table.
-    key_confirmation: Option<String>,
+    keyed_split: Option<String>,
 }
 
 impl ActiveJob {
@@ -88,14 +88,14 @@ impl ActiveJob {
         self.tables
             .loaded
             .as_ref()
-            .or(self.tables.key_confirmation.as_ref())
+            .or(self.tables.keyed_split.as_ref())
             .cloned()
             .unwrap_or_default()
     }
 
-    /// Sets the confirmation of the job's key under which the next attempt runs.
-    pub(in crate::engine) fn set_key_confirmation(&mut self, confirmation: Option<String>) {
-        self.tables.key_confirmation = confirmation;
+    /// Sets the identifier of the split by key under which the next attempt runs.
+    pub(in crate::engine) fn set_keyed_split(&mut self, split: Option<String>) {
+        self.tables.keyed_split = split;
     }
 
     /// Refuses to continue a job that needs an unchanged table if an earlier round has read another. A job that is not

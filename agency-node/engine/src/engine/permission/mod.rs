@@ -321,9 +321,9 @@ impl Engine {
             self.pause_or_end_job(now, hash, &deferral, out);
             return false;
         }
-        let confirmation = self.key_confirmation(job.job.spec()).map(str::to_owned);
+        let split = self.split_identifier(job.job.spec());
         if let Some(job) = self.jobs.get_mut(hash).filter(|_| is_round_start) {
-            job.set_key_confirmation(confirmation);
+            job.set_keyed_split(split);
             // A job whose round starts is no longer held, and occupies its slot again.
             job.rank = None;
         }

@@ -139,6 +139,11 @@ fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
     federation.restart(0);
     confirm(&mut federation.engines[0], "first");
     assert_eq!(federation.answer(0), JobDecision::Accepted);
+    for (origin, is_accepted) in [("another secret", false), ("", true)] {
+        let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
+        source.split_origin = Box::new(move || origin.to_owned());
+        assert_eq!(federation.answer(0) == JobDecision::Accepted, is_accepted);
+    }
     confirm(&mut federation.engines[0], "second");
     assert_eq!(refusal_code_of(&federation.answer(0)), RefusalCode::Unsupported);
     // A continuation is compared with the same charges.
