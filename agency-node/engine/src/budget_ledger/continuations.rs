@@ -1,6 +1,8 @@
 //! Passes the [balance of a plan](super::plans) from a job that has ended to the job that continues it. This module is
 //! independent of the hash chain.
 
+use std::collections::BTreeSet;
+
 use tributary_job::Operation;
 
 use super::BudgetLedger;
@@ -22,6 +24,13 @@ impl BudgetLedger {
 }
 
 impl BudgetAccount {
+    /// Returns the keys of the studies and projects that may have used the credit of a plan.
+    pub(super) fn credited_scopes(&self) -> BTreeSet<&String> {
+        let ended = self.plans.iter().filter(|plan| plan.jobs.len() > 1);
+        let running = self.open.values().filter_map(|open| open.plan.as_ref());
+        ended.chain(running).flat_map(|plan| &plan.scope_keys).collect()
+    }
+
     /// Returns the reservation that a grant would open.
     ///
     /// # Errors

@@ -89,8 +89,12 @@ impl BudgetLedger {
             if !has_new_spending && delta == DeltaCost::default() && unprotected.is_empty() {
                 continue;
             }
-            let study_spending =
+            let mut study_spending =
                 account.studies_since(prefix_account, absorbed_length > common_prefix_length);
+            for key in account.credited_scopes() {
+                let spent = study_spending.entry(key.clone()).or_default();
+                *spent = spent.plus(account.credited);
+            }
             for name in self.corresponding_accounts(dataset, &other_ledger)? {
                 let local_account = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
                 // Renyi divergence grows with the order, so a cost at a lower order does not bound the cost at this

@@ -213,8 +213,8 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
     // Neither a study nor the policy lets a job go on with one that this agency has stopped.
     let stopped =
         case.predecessor.filter(|job| !consent.has_ended(job) && !case.spec.only_evaluates());
-    let stopped = stopped.and_then(|job| consent.effective_refusal(job));
-    if !is_unseen || case.is_admitted || (tolerated >= required && stopped.is_none()) {
+    let stopped = stopped.and_then(|job| consent.refusal(job));
+    if !is_unseen || (stopped.is_none() && (case.is_admitted || tolerated >= required)) {
         return verdict;
     }
     // A policy that requires no approval has not looked at the stewards' decisions.

@@ -235,10 +235,12 @@ fn the_policy_does_not_approve_the_rest_of_a_job_that_a_steward_has_stopped() {
         &predecessor.federation.job.hash().to_string(),
         Decision::Denied { by, at, reason, message: None },
     );
-    successor.engines[0].set_consent(consent);
+    successor.engines[0].set_consent(consent.clone());
     assert!(matches!(
         successor.answer(0),
         JobDecision::Refused { code: RefusalCode::NotApproved, .. }
     ));
     assert_eq!(successor.answer(1), JobDecision::Accepted);
+    successor.engines[1].set_consent(consent);
+    assert_ne!(successor.answer(1), JobDecision::Accepted);
 }
