@@ -138,7 +138,7 @@ pub struct JobStatus {
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "RowAccount::serialize_with_summary")]
     pub row_account: Option<RowAccount>,
-    /// Why a finished training job has no row account.
+    /// Why a finished training job has no row account, or when its rows were counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_note: Option<String>,
     /// The warnings about rows that were left out or changed.
@@ -441,7 +441,7 @@ impl JobStatus {
         facts.extend(sits_out.map(|(agency, why)| ("inactive", format!("{agency}: {why}"))));
         facts.push(("survivors", self.survivors_last.join(", ")));
         let rows = self.row_account.as_ref().map(RowAccount::summary);
-        facts.extend(rows.or_else(|| self.row_note.clone()).map(|line| ("data", line)));
+        facts.extend(rows.into_iter().chain(self.row_note.clone()).map(|line| ("data", line)));
         let warnings = self.row_warnings.iter();
         facts.extend(warnings.map(|warning| ("warning", warning.clone())));
         facts.push(("fairness", self.describe_fairness()));

@@ -100,10 +100,19 @@ pub async fn counted_rows(store: &Store, id: &str, job: &Job) -> Result<CountedR
     let mut state = state_without_parameters(job.plan(), 1, &[], &[]);
     load_row_counts(store, id, job.plan(), &mut state).await?;
     let (plan, spec) = (job.plan(), job.spec());
-    let (account, warnings) = (
+    let (account, mut warnings) = (
         plan.row_account(spec, &state),
         plan.row_warnings(spec, &state, tributary_job::DeclaredCounts::RoundedUp),
     );
+    if state.recounts.is_some() {
+        let sums = evaluation_sums(store, id, plan).await?;
+        warnings.extend(
+            job.evaluation_count_warning(
+                &state,
+                sums.iter().map(|(round, sum)| (*round, &sum[..])),
+            ),
+        );
+    }
     Ok(CountedRows { account, warnings })
 }
 

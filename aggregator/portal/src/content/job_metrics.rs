@@ -93,7 +93,8 @@ impl JobMetrics {
         from_job_log.remarks.extend(rows.warnings);
         from_job_log.remarks.extend(planned.spec().first_rows_warning());
         let note = planned.spec().uncounted_rows_note().map(str::to_owned);
-        from_job_log.rows = rows.account.map(|account| account.summary()).or(note);
+        let when = planned.row_account_note().map(|note| format!(" {note}")).unwrap_or_default();
+        from_job_log.rows = rows.account.map(|account| account.summary() + &when).or(note);
         if job.state == tributary_store::JobState::Done {
             from_job_log
                 .remarks

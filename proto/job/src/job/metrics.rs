@@ -92,6 +92,40 @@ impl Job {
         Some(quality)
     }
 
+    /// Returns a warning if the last evaluation among the published `sums` lacks records that training counted. Only an
+    /// evaluation that counts each record once can show that.
+    pub fn evaluation_count_warning<'a>(
+        &self,
+        state: &ModelState,
+        sums: impl IntoIterator<Item = (u32, &'a [u8])>,
+    ) -> Option<String> {
+        let data = &self.spec().data;
+        if !data.has_label() || data.person_column.is_some() {
+            return None;
+        }
+        let is_evaluation =
+            |round| self.plan.operation(round).is_some_and(|plan| plan.operation.is_evaluation());
+        let (_, sum) = sums.into_iter().filter(|(round, _)| is_evaluation(*round)).last()?;
+        let (values, source) = self.read_sum(sum, self.evaluation_source()?)?;
+        let found = Quality::from_sum(&values, &source)?.records;
+        let variance = source.sigma * source.sigma * values.len() as f64;
+        let expected = self.plan.expects_more_held_out(state, found, variance)?;
+        Some(format!(
+            "The last evaluation counted about {found:.0} records instead of about {expected:.0}, so its metrics may not \
+             describe the data. An export was broken, an agency was absent, or many records share one key. `tributary \
+             evaluate` measures the model again."
+        ))
+    }
+
+    /// Returns the sentence that dates the row account of a job whose tables may change.
+    #[must_use]
+    pub fn row_account_note(&self) -> Option<&'static str> {
+        let applies = self.version().allows_changing_tables()
+            && self.spec().counts_rows()
+            && !self.spec().only_evaluates();
+        applies.then_some("The rows were checked before training; later exports may have differed.")
+    }
+
     /// Whether an evaluation round's packed sum counts clearly more records than its noise alone would.
     pub(crate) fn evaluation_exceeds_noise(&self, sum: &[u8]) -> bool {
         let read = self.evaluation_source().and_then(|source| self.read_sum(sum, source));

@@ -11,7 +11,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The share of the units that may disappear without counting as a collapse.
-const TOLERATED_LOSS: f64 = 0.05;
+pub(crate) const TOLERATED_LOSS: f64 = 0.05;
 
 /// The most rounds whose counts are averaged to find a loss.
 const MAX_WINDOW: usize = 64;

@@ -95,6 +95,9 @@ pub struct ModelCard {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(serialize_with = "RowAccount::serialize_with_summary")]
     pub row_account: Option<RowAccount>,
+    /// When the rows were counted, if the tables may have changed since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_note: Option<String>,
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
@@ -246,6 +249,9 @@ impl ModelCard {
         } else {
             DeclaredCounts::Exact
         };
+        let row_account = plan.row_account(spec, state);
+        let mut row_warnings = plan.row_warnings(spec, state, declared);
+        row_warnings.extend(job.evaluation_count_warning(state, sums.iter().copied()));
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {
@@ -291,8 +297,9 @@ impl ModelCard {
                 named: if author.name_agencies { named.collect() } else { Vec::new() },
                 min_survivors: plan.thresholds.u_min,
             },
-            row_account: plan.row_account(spec, state),
-            row_warnings: plan.row_warnings(spec, state, declared),
+            row_note: row_account.as_ref().and(job.row_account_note()).map(str::to_owned),
+            row_account,
+            row_warnings,
             origin: None,
         })
     }

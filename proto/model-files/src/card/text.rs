@@ -390,6 +390,7 @@ impl ModelCard {
             Section::new("Data").paragraph(Text::from_markdown(intro)).table(table.rows(rows));
         let account = self.row_account.iter().map(|account| Text::from(account.counts_line()));
         let section = account
+            .chain(self.row_note.clone().map(Text::from))
             .chain(self.row_warnings.iter().map(|warning| Text::strong(warning)))
             .fold(section, Section::paragraph);
         let Some(Origin { terms, markings, withdrawn }) = &self.origin else { return section };

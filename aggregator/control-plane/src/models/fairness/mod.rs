@@ -132,6 +132,7 @@ pub async fn status(
         // The status must remain readable if the sum is lost or archived.
         && let Ok(rows) = published_sums::counted_rows(store, &job.id, &planned).await
     {
+        status.row_note = rows.account.as_ref().and(planned.row_account_note()).map(str::to_owned);
         (status.row_account, status.row_warnings) = (rows.account, rows.warnings);
         let clipping = published_sums::mean_warning(store, &job.id, &planned).await;
         status.row_warnings.extend(clipping.ok().flatten());
@@ -139,7 +140,7 @@ pub async fn status(
     if status.state == JobState::Done
         && let Ok(spec) = job.spec()
     {
-        status.row_note = spec.uncounted_rows_note().map(str::to_owned);
+        status.row_note = spec.uncounted_rows_note().map(str::to_owned).or(status.row_note);
         status.row_warnings.extend(spec.first_rows_warning());
     }
     if matches!(status.state, JobState::Done | JobState::Failed) {

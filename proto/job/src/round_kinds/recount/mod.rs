@@ -6,7 +6,7 @@ use tributary_dp::Unit;
 
 use super::Round;
 use crate::model::recounts::{
-    AcceptedCount, Collapse, CollapseTest, PooledMean, Recount, Recounts,
+    AcceptedCount, Collapse, CollapseTest, PooledMean, Recount, Recounts, TOLERATED_LOSS,
 };
 use crate::model::state::ModelState;
 use crate::plan::Plan;
@@ -18,6 +18,9 @@ const MAX_DISCARDED_ROUNDS: u32 = 3;
 
 /// The statistics round's count of changed rows is added to that of unchanged rows from this many standard deviations on.
 const MIN_CHANGE_DEVIATIONS: f64 = 5.0;
+
+/// The margin of the one comparison with an evaluation's count, which chance exceeds in fewer than 1 of 1,000 jobs.
+const EVALUATION_DEVIATIONS: f64 = 3.1;
 
 /// Records the round's count in `next`, and returns whether the rest of the sum is to be applied. If not, `next` is
 /// complete. Only the last two values of the round's sum are read, unless it is `unrotated`.
@@ -116,6 +119,23 @@ impl Plan {
     #[must_use]
     pub fn has_lost_more(&self, state: &ModelState, accepted: AcceptedCount) -> bool {
         state.read_recounts().is_below(accepted, &self.collapse_test())
+    }
+
+    /// Returns the number of held-out units that the training rounds imply, if an evaluation has counted clearly fewer.
+    /// `variance` is that of the noise in `found`.
+    pub(crate) fn expects_more_held_out(
+        &self,
+        state: &ModelState,
+        found: f64,
+        variance: f64,
+    ) -> Option<f64> {
+        let share = self.main.holdout * self.evaluation()?.sampling_rate();
+        let (total, total_variance) = state.read_recounts().mean().estimate()?;
+        let expected = share * total;
+        let variance =
+            variance + share * share * total_variance + expected / (1.0 - self.main.holdout);
+        ((1.0 - TOLERATED_LOSS) * expected - found > EVALUATION_DEVIATIONS * variance.sqrt())
+            .then_some(expected)
     }
 
     fn collapse_test(&self) -> CollapseTest {

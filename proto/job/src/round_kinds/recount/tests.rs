@@ -180,3 +180,26 @@ fn counts_add_at_most_two_percent_to_the_noise_and_fit_into_a_lane() {
     older.limit_version(Version::OF_RELEASE_0_6);
     assert_eq!(older.with_resolved_defaults(&[1000; 5]).training.recount, None);
 }
+
+#[test]
+fn an_evaluation_that_lacks_records_is_reported() {
+    let text = job_text("sampling_rate = 1.0")
+        + "[evaluation]\nholdout = 0.2\nbins = 4\nnoise_multiplier = 10.0\n";
+    let job = job(&text);
+    let (mut state, last) = (job.initial_state(), job.plan().rounds - 1);
+    while state.completed < last {
+        state = job.apply(&state, &sum_of(&job, &state, 4000.0), 5).unwrap();
+    }
+    let warning = |records: f64| {
+        let operation = job.plan().evaluation().unwrap();
+        let mut counts = vec![0; operation.vector_len as usize];
+        counts[0] = (records * operation.scale()) as i64;
+        job.evaluation_count_warning(
+            &state,
+            [(last, &operation.pack(&operation.to_lanes(&counts))[..])],
+        )
+    };
+    assert_eq!(warning(940.0), None);
+    assert!(warning(650.0).unwrap().contains("about 650 records instead of about 1000"));
+    assert!(job.row_account_note().is_some());
+}
