@@ -63,7 +63,7 @@ const AGENCIES: [Agency; 5] = [
 const ROSTER_PROMPT: &str = "The fingerprint that all agencies have confirmed";
 
 /// The prompts of `node setup` without a codebook that precede the roster confirmation, each with its answer.
-const INTERVIEW: [(&str, &str); 22] = [
+const INTERVIEW: [(&str, &str); 23] = [
     ("Path of the table file", "visits.csv"),
     ("[visits]", ""),
     // The prompt is repeated until the answer names a column.
@@ -90,6 +90,7 @@ const INTERVIEW: [(&str, &str); 22] = [
     ("Column admitted (dates)", "2020-01-01..2024-12-31"),
     ("Use this mapping", ""),
     ("to all researchers", "yes"),
+    ("never changes and is not a row number", ""),
 ];
 
 const PASSPHRASE: &str = "a passphrase for a test";

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::catalogue::card_digest;
 use tributary_job::extensions::plain_form;
-use tributary_job::{Job, JobSpec};
+use tributary_job::{Job, JobSpec, Operation, Start};
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 use tributary_wire::{Capability, DatasetName};
 
@@ -67,29 +67,39 @@ impl Engine {
     pub(super) fn split_identifier(&self, spec: &JobSpec) -> Option<String> {
         let (confirmation, source) =
             (self.key_confirmation(spec)?, self.setup.datasets.get(&spec.dataset)?);
-        Some(format!("{confirmation}{}", (source.split_origin)()))
+        Some(format!("{confirmation}:{}", (source.split_origin)()))
     }
 
     /// Stops a job whose plan was charged under another split, since records may have changed sides.
     fn check_confirmation(&self, job: &Job, confirmation: &str) -> Result<(), Deferral> {
+        let same_dataset = |start: &&Start| {
+            start.stages.last().is_some_and(|stage| stage.dataset == job.spec().dataset)
+        };
+        let predecessor = job.manifest().start.as_ref().filter(same_dataset);
+        let earlier =
+            predecessor.map(|start| self.ledger.tables_of_plan(&start.job)).unwrap_or_default();
         let mut charged = self.ledger.tables_read(&job.hash().to_string());
         if let Some(continued) = ContinuedJob::from_job(job) {
             charged.extend(self.ledger.tables_of_plan(&continued.job));
         }
         charged.retain(|(kind, _)| !kind.part().is_all());
+        // A later stage or an evaluation has its own budget, but would report training records as held out.
+        let is_other = |(_, named): &(Operation, &str)| {
+            named.split_once(':').is_some_and(|(own, _)| own != confirmation)
+        };
+        if charged.iter().chain(&earlier).any(is_other) {
+            let problem = "the key was confirmed anew after training began, so other records may be held out: train a new model, or use --from-job without [evaluation]";
+            return Err(Refusal::new(RefusalCode::Unsupported, problem).into());
+        }
         let split = self.split_identifier(job.spec());
         if charged.iter().all(|(_, named)| Some(*named) == split.as_deref()) {
             return Ok(());
         }
-        if charged.iter().all(|(_, named)| named.starts_with(confirmation)) {
-            return Err(Deferral::unreadable(format!(
-                "the job began with another SQL statement for {}, or before the node's database was lost, so other records \
+        Err(Deferral::unreadable(format!(
+            "the job began with another SQL statement for {}, or before the node's database was lost, so other records \
                  may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
-                job.spec().dataset
-            )));
-        }
-        let problem = "the key has been confirmed anew since the job began, so other records may be held out: submit a new job";
-        Err(Refusal::new(RefusalCode::Unsupported, problem).into())
+            job.spec().dataset
+        )))
     }
 
     /// Returns a dataset's card as canonical JSON, with its extensions or in its plain form.

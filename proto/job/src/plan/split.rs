@@ -22,7 +22,8 @@ impl Plan {
         if !spec.has_two_parts()
             || !version.allows_changing_tables()
             || spec.data.key_column.is_some()
-            || spec.continuation.is_some()
+            // A later job keeps the split of its model, whatever keys are confirmed.
+|| is_continuation
         {
             return None;
         }

@@ -148,7 +148,7 @@ fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
     assert_eq!(refusal_code_of(&federation.answer(0)), RefusalCode::Unsupported);
     // A continuation is compared with the same charges.
     let charged = federation.engines[0].ledger().tables_of_plan(&federation.job.hash().to_string());
-    assert_eq!(Vec::from_iter(charged.iter().map(|(_, named)| *named)), ["first"; 2]);
+    assert_eq!(Vec::from_iter(charged.iter().map(|(_, named)| *named)), ["first:"; 2]);
 }
 
 #[test]
