@@ -63,7 +63,7 @@ const AGENCIES: [Agency; 5] = [
 const ROSTER_PROMPT: &str = "The fingerprint that all agencies have confirmed";
 
 /// The prompts of `node setup` without a codebook that precede the roster confirmation, each with its answer.
-const INTERVIEW: [(&str, &str); 23] = [
+const INTERVIEW: [(&str, &str); 22] = [
     ("Path of the table file", "visits.csv"),
     ("[visits]", ""),
     // The prompt is repeated until the answer names a column.
@@ -90,7 +90,6 @@ const INTERVIEW: [(&str, &str); 23] = [
     ("Column admitted (dates)", "2020-01-01..2024-12-31"),
     ("Use this mapping", ""),
     ("to all researchers", "yes"),
-    ("never changes and is not a row number", ""),
 ];
 
 const PASSPHRASE: &str = "a passphrase for a test";
@@ -181,6 +180,7 @@ fn without_a_codebook_the_prompts_describe_persons_dates_and_spellings() {
         terminal.answer(question, answer);
     }
     terminal.expect("admitted: 1 (33.3 %) of the values are beyond the bounds");
+    terminal.answer("never changes and is not a row number", "");
     terminal.answer(ROSTER_PROMPT, "later");
     terminal.expect("next: ");
     let card = fixture.run("tributary node dataset card visits --show --data-dir a").ok();

@@ -97,7 +97,7 @@ impl Engine {
         }
         Err(Deferral::unreadable(format!(
             "the job began with another SQL statement for {}, or before the node's database was lost, so other records \
-                 may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
+             may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
             job.spec().dataset
         )))
     }
