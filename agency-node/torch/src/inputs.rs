@@ -90,7 +90,7 @@ impl Inputs {
     }
 
     /// Returns rows `start..end` as one tensor per column, padded to `rows` rows. The padding rows do not affect the
-    /// loss.
+    /// loss. Every pass of training or evaluation begins here, so this also reports progress.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -101,6 +101,7 @@ impl Inputs {
         rows: usize,
         device: Device,
     ) -> Result<Vec<Tensor>, TchError> {
+        tributary_training::remote::report_progress();
         let tensor = |column: &Column| {
             let width = column.width.unwrap_or(1);
             let (range, padded_length) = (start * width..end * width, rows * width);

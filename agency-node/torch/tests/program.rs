@@ -2,15 +2,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+use std::io::{Read, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
-use tributary_training::remote::{ProcessPool, Program, RemoteTrainer};
+use tributary_training::remote::{Network, ProcessPool, Program, RemoteTrainer};
 use tributary_training::{Batch, Compute, Rows, Trainer};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tributary-trainer");
@@ -126,4 +130,39 @@ fn start_failures_report_their_cause() {
         !direct_run.status.success() && stderr.contains("not meant to be run by hand"),
         "{stderr}"
     );
+}
+
+/// Sends a frame whose arrays hold `zeros` zeros, and returns the header of the first response.
+fn exchange(stream: &mut UnixStream, header: &Value, zeros: usize) -> Value {
+    let header = header.to_string().into_bytes();
+    let mut length = (header.len() as u32).to_ne_bytes();
+    stream.write_all(&[length.to_vec(), header, vec![0; 4 * zeros]].concat()).unwrap();
+    stream.read_exact(&mut length).unwrap();
+    let mut response = vec![0; u32::from_ne_bytes(length) as usize];
+    stream.read_exact(&mut response).unwrap();
+    serde_json::from_slice(&response).unwrap()
+}
+
+#[test]
+fn training_and_evaluation_report_progress_before_their_answer() {
+    let (model, inputs) = model(6);
+    let parameters = model.parameters(inputs, 1).unwrap() as usize;
+    let network = Network { model, inputs, outputs: 1, adapters: None };
+    for method in [json!({"Clipped": {"clip_norm": 1.0}}), json!("Predict")] {
+        let (mut stream, input) = UnixStream::pair().unwrap();
+        let (_liveness, output) = UnixStream::pair().unwrap();
+        let mut child = Command::new(PROGRAM)
+            .stdin(OwnedFd::from(input))
+            .stdout(OwnedFd::from(output))
+            .spawn()
+            .unwrap();
+        let started =
+            exchange(&mut stream, &json!({"version": 6, "compute": Compute::default()}), 0);
+        let call = json!({"network": network, "method": method, "writes_cache": false,
+            "parameters": parameters, "values": inputs, "width": inputs, "labels": 1});
+        let first = exchange(&mut stream, &call, parameters + inputs + 1);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(first, "Progress", "{method} after {started}");
+    }
 }

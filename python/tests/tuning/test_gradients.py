@@ -66,6 +66,22 @@ class Batches(unittest.TestCase):
         self.assert_equal_sums(single, units, failures=1)
         self.assertGreater(max(shape[0] for shape in shapes), 10)
 
+    def test_progress_follows_every_pass_even_within_one_unit(self):
+        passes, reports = [], []
+        single = checked(small_task(lambda *_: passes.append(None)))
+        batched, rows = with_batches(single), [row(49)] * 30
+        person = [(each, 0.0) for each in rows]
+        for compute in (
+            lambda report: clipping.clipped_sum(single, [person], 1.0, report),
+            lambda report: clipping.clipped_sum(batched, [person], 1.0, report),
+            torch.no_grad()(lambda report: batched.losses(rows, report)),
+        ):
+            passes.clear()
+            reports.clear()
+            compute(lambda: reports.append(len(passes)))
+            self.assertGreater(len(passes), 1)
+            self.assertEqual((len(reports), set(reports)), (len(rows), set(range(1, len(passes) + 1))))
+
     def test_a_record_that_fails_or_overflows_costs_only_its_own_unit(self):
         def is_marked(inputs):
             return (inputs[0][:, :3] == 49).all(dim=1)

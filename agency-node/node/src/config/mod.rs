@@ -62,8 +62,8 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gradient_checkpointing: Option<bool>,
     /// Maximum seconds that a trainer program may go without replying or reporting progress before it is terminated and
-    /// the attempt fails. The transformers trainer reports progress after each record, and the libtorch trainer every
-    /// few thousand rows.
+    /// the attempt fails. Both trainer programs report progress with each microbatch, so this limits one microbatch
+    /// and the loading of a model, but not a round.
     #[serde(default = "default_trainer_seconds")]
     pub trainer_seconds: u64,
     /// Policy file, relative to this file.

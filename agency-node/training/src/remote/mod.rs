@@ -12,6 +12,7 @@ mod descent;
 mod find;
 mod frame;
 mod program;
+mod progress;
 #[cfg(test)]
 mod python_tests;
 mod queue;
@@ -30,6 +31,7 @@ pub use client::RemoteTrainer;
 pub use confinement::Confinement;
 pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, transformers_program};
 pub use program::{Library, ProcessPool, Program, TrainerStatus, exec_trainer};
+pub use progress::report_progress;
 pub use server::{Backend, serve};
 pub use split::SplitTrainer;
 

@@ -6,6 +6,7 @@
 use std::io;
 use std::num::NonZeroUsize;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 
 use crate::batch::{Batch, Rows};
 use crate::compute::Compute;
@@ -15,6 +16,7 @@ use tributary_data::Assets;
 use super::call::{Answer, Call, Method, Network, Refusal, Start, StartReply, VERSION};
 use super::descent::ReceivedBatches;
 use super::frame;
+use super::progress::with_reports;
 
 /// Maximum number of cached networks. In a simulation, all agencies use the same neural network, and so need only one
 /// cache entry.
@@ -58,6 +60,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
         ))
     };
     frame::write(&mut stream, &started, &[])?;
+    let reports = Arc::new(stream.try_clone()?);
     let mut cache: Vec<(Network, Box<dyn Trainer>)> = Vec::new();
     while let Some(call) = frame::read::<Call>(&mut stream)? {
         let arguments = Arguments::read(&mut stream, &call)?;
@@ -70,7 +73,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
         };
         // This placeholder is overwritten when `work` runs.
         let mut result = Err(TrainerError::NonFinite);
-        let mut work = || result = arguments.execute(trainer, &call);
+        let mut work = || result = with_reports(&reports, || arguments.execute(trainer, &call));
         match call.threads {
             Some(threads) => backend.with_threads(threads, &mut work),
             None => work(),

@@ -17,6 +17,8 @@ Frame = Union[bytes, bytearray]
 LENGTH = struct.Struct("=I")
 #: Bytes for each entry of an answer, by its kind; others have a header alone.
 ENTRIES = {"Sum": 8, "Numbers": 4, "Losses": 24}
+#: The header of a frame that only says that the answer is still being computed.
+PROGRESS = "Progress"
 
 
 def receive(end: socket.socket, following: Callable[[Any], int]) -> Optional[bytearray]:
@@ -60,8 +62,10 @@ def of_call(call: dict[str, Any]) -> int:
     return 4 * (call["parameters"] + call["values"] + call["labels"] + (call["units"] or 0))
 
 
-def of_answer(answer: dict[str, Any]) -> int:
+def of_answer(answer: Any) -> int:
     """Of an answer."""
+    if answer == PROGRESS:
+        return 0
     ((kind, about),) = answer.items()
     return ENTRIES[kind] * about["length"] if kind in ENTRIES else 0
 

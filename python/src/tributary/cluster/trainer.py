@@ -69,6 +69,8 @@ class Trainer:
         try:
             self._end.sendall(frame)
             answer = frames.receive(self._end, following)
+            while answer is not None and frames.header(answer) == frames.PROGRESS:
+                answer = frames.receive(self._end, following)
         except ConnectionError:
             pass
         if answer is None:

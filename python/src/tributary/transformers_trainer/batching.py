@@ -82,10 +82,13 @@ class BatchedTask(IsolatedTask):
         gradients = self._map(rows, self._gradients, lambda row: self.task.gradient(row, 0.0))
         return (itertools.islice(gradients, len(unit)) for unit in ordered)
 
-    def losses(self, rows: Sequence[torch.Tensor]) -> list[Losses | None]:
+    def losses(self, rows: Sequence[torch.Tensor], on_record: Callable[[], None] = lambda: None) -> list[Losses | None]:
         """The result of ``LanguageTask.losses`` for each row."""
         order = sorted(range(len(rows)), key=lambda place: count_tokens(rows[place]))
-        found = dict(zip(order, self._map((rows[place] for place in order), self._losses, self.task.losses)))
+        found = {}
+        for index, losses in zip(order, self._map((rows[place] for place in order), self._losses, self.task.losses)):
+            found[index] = losses
+            on_record()
         return [found[place] for place in range(len(rows))]
 
     def agrees_with_single_records(self) -> bool:

@@ -7,7 +7,7 @@ is computed from those same 64-bit values. So the clip norm holds at any precisi
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 import torch
@@ -28,7 +28,9 @@ class ClippedSum:
     within: int = 0
 
 
-def clipped_sum(isolated: IsolatedTask, units: Iterable[Iterable[Record]], clip_norm: float) -> ClippedSum:
+def clipped_sum(
+    isolated: IsolatedTask, units: Iterable[Iterable[Record]], clip_norm: float, on_record: Callable[[], None] = lambda: None
+) -> ClippedSum:
     """Sums the units' gradients, each clipped to ``clip_norm``. Skips units with a failed or non-finite gradient."""
     task = isolated.task
     result = ClippedSum(torch.zeros_like(task.model.values, dtype=torch.float64))
@@ -39,6 +41,7 @@ def clipped_sum(isolated: IsolatedTask, units: Iterable[Iterable[Record]], clip_
             is_valid = is_valid and gradient is not None
             if gradient is not None:
                 own += gradient
+            on_record()
         norm = float(own.norm()) * slack
         if not (is_valid and math.isfinite(norm)):
             result.non_finite += 1

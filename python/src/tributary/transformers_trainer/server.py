@@ -34,7 +34,7 @@ Answer = tuple[Any, bytes]
 
 
 class Call:
-    """A call with its parameters and records. Iterating the records reports progress, resetting the caller's timer."""
+    """A call with its parameters and records. Each report of progress resets the caller's timer."""
 
     def __init__(self, header: Mapping[str, Any], channel: Channel) -> None:
         def read(count: int, dtype: type) -> Any:
@@ -52,16 +52,20 @@ class Call:
         self._channel.write("Progress")
         self._reported = time.monotonic()
 
+    def finish_record(self) -> None:
+        """Reports that a record has been computed, unless the last report is recent."""
+        if time.monotonic() - self._reported >= PROGRESS_INTERVAL:
+            self.report_progress()
+
     def records(self) -> Iterator[Record]:
-        """Rows with their labels."""
+        """Rows with their labels, for a reader that computes each before it takes the next."""
         for record in zip(self.rows, self._labels):
-            if time.monotonic() - self._reported >= PROGRESS_INTERVAL:
-                self.report_progress()
             yield record
+            self.finish_record()
 
     def units(self) -> Iterator[Iterator[Record]]:
         """The records of each privacy unit. One unit must be read to its end before the next."""
-        records = self.records()
+        records = zip(self.rows, self._labels)
         return (itertools.islice(records, length) for length in self._lengths)
 
 
@@ -107,7 +111,8 @@ class Server:
             task.set_centre(call.header.get("centre"))
         task.model.values.copy_(call.parameters)
         if method == "Sum" or (isinstance(method, dict) and "Clipped" in method):
-            result = clipped_sum(isolated, call.units(), math.inf if method == "Sum" else method["Clipped"]["clip_norm"])
+            clip_norm = math.inf if method == "Sum" else method["Clipped"]["clip_norm"]
+            result = clipped_sum(isolated, call.units(), clip_norm, call.finish_record)
             if method == "Sum" and result.non_finite:
                 return {"Refused": "NonFinite"}, b""
             counts = {"length": len(result.total), "non_finite": result.non_finite, "within": result.within}
@@ -144,7 +149,7 @@ def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
     task, rows = isolated.task, (row for row, _ in call.records())
     if isinstance(task, LanguageTask) and method == "WindowLosses":
         if isinstance(isolated, BatchedTask):
-            scored = isolated.losses(list(rows))
+            scored = isolated.losses(list(call.rows), call.finish_record)
         else:
             scored = [isolated.compute(task.losses, row) for row in rows]
         losses = numpy.array([own or (0.0, 0.0, 0.0) for own in scored], numpy.float64)
