@@ -22,7 +22,7 @@ pub struct CardSpec {
     pub limits: Option<String>,
     /// Whether the model card and the other files of a signed release list each agency's name and declared (public)
     /// record count. If false, these files give only the number of agencies and the sum of their declared record
-    /// counts.
+    /// counts. A language model's card also gives the largest agency's share in whole percent, without its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub name_agencies: bool,
 }

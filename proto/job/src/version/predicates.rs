@@ -17,6 +17,12 @@ impl Version {
         self >= Self::SIXTEEN
     }
 
+    /// Whether a language model's card gives the largest agency's share of the declared records.
+    #[must_use]
+    pub fn states_largest_share(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether a source statement may name the study that took a job over, in place of the manifest's.
     #[must_use]
     pub fn allows_successor_studies(self) -> bool {

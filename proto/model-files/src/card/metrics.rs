@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
     Interval, Keep, Metric, OWN_LOSS, ScoreSums, SelectionRules, optimism, z_score,
 };
+use tributary_job::spec::PrivacyMode;
 use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState};
 
@@ -38,6 +39,10 @@ pub struct Quality {
     /// For a language model whose evaluation counts each once: `texts`, `persons` or `agencies`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counted: Option<String>,
+    /// The largest agency's share of the declared records, in whole percent. Present from manifest version 16 on, for a
+    /// language model whose metrics give larger agencies more weight.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub largest_agency_percent: Option<u8>,
     /// Standard deviation of the noise in each count, in units of records.
     pub noise: f64,
     /// Number of evaluations that the job planned, including any that did not run.
@@ -195,6 +200,7 @@ pub(super) fn quality(
         of_released: chosen.is_some(),
         records: pointwise.records,
         counted: per_record::counted_units(job).map(str::to_owned),
+        largest_agency_percent: largest_agency_percent(job),
         noise: match scores {
             Some(_) => ScoreSums::count_noise(source.sigma),
             None => source.sigma * job.plan().rows_per_count(state),
@@ -204,6 +210,15 @@ pub(super) fn quality(
         base: scores.map(|scores| per_record::base_figures(job, &scores)).unwrap_or_default(),
         optimism,
     })
+}
+
+/// See [`Quality::largest_agency_percent`].
+pub(super) fn largest_agency_percent(job: &Job) -> Option<u8> {
+    let spec = job.spec();
+    let is_pooled = spec.data.is_language_model() && spec.privacy.mode != PrivacyMode::Silo;
+    let largest = job.manifest().roster.iter().map(|entry| entry.declared_records).max()?;
+    let percent = 100.0 * largest as f64 / job.declared_records().max(1) as f64;
+    (is_pooled && job.version().states_largest_share()).then_some(percent.round() as u8)
 }
 
 /// Returns the loss of a custom network without a label, that of a constant prediction, and the network's own metrics;

@@ -126,6 +126,26 @@ fn card_reports_the_best_of_three_evaluations() {
     assert!(!text.contains("north") && !card.to_json().unwrap().contains("north"));
 }
 
+#[test]
+fn a_language_model_states_the_largest_share_from_version_16_on() {
+    let language = include_str!("../../../../simulations/scenarios/babble-job.toml");
+    let percent = |text: &str, version| {
+        let mut manifest = Manifest { version, ..manifest(text) };
+        // The second agency has three times the records of all others together.
+        manifest.roster[1].declared_records = 3000 * (manifest.roster.len() as u64 - 1);
+        metrics::largest_agency_percent(&Job::new(manifest).unwrap())
+    };
+    assert_eq!(
+        [percent(language, 16), percent(language, 15), percent(JOB, 16)],
+        [Some(75), None, None]
+    );
+
+    let mut card = card(JOB, &[(700, 80)]);
+    assert!(!card.to_json().unwrap().contains("largest_agency"));
+    card.quality.as_mut().unwrap().largest_agency_percent = Some(75);
+    assert!(card.to_string().contains("the largest declared 75 % of the records"));
+}
+
 /// The unit of the loss depends on the type of job, not on a column's name.
 #[test]
 fn label_name_does_not_affect_the_loss_unit() {

@@ -229,9 +229,16 @@ impl ModelCard {
                 legacy::selection_bias(metric, *amount),
             );
         }
+        let pooling_note = quality.largest_agency_percent.map(|percent| {
+            format!(
+                "The scores pool all agencies, of which the largest declared {percent} % of the records. They can \
+                 improve even if the model becomes worse at the smaller agencies."
+            )
+        });
         let table = Table::new_text("Quality of the model", headings);
         Section::new("Quality")
             .paragraph(intro)
+            .paragraph(pooling_note.unwrap_or_default())
             .paragraph(personal)
             .paragraph(Text::from_markdown(unmeasured_note))
             .table(table.rows(quality.figures.iter().map(row)))
