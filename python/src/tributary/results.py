@@ -132,6 +132,7 @@ class Run:
         """One row for each agency with test rows of its own, scored under the ``shared`` model and under its own (``alone``).
 
         ``predicted`` and ``observed`` are the means of ``outcome``. The frame is empty if the rows were split at random.
+        A tuned language model also has ``base_perplexity`` and ``shared_perplexity``.
         """
         lines = []
         for site in self.summary.get("sites", {}).get("agencies", []):

@@ -31,11 +31,24 @@ class Tuned:
     run: Run
 
     def __repr__(self) -> str:
-        return f"<tuned by a simulated federation: {self.run.folder}>"
+        ratios, clauses = self.ratios_to_base, []
+        if ratios:
+            gaining = sum(ratio < 1 for ratio in ratios.values())
+            clauses.append(f"beats its base at {gaining} of {len(self.run.summary['agencies'])} agencies")
+        if losing := [agency for agency, ratio in ratios.items() if ratio > 1]:
+            clauses.append(f"worse at {', '.join(losing)}")
+        clauses.append(f"tuned by a simulated federation: {self.run.folder}")
+        return f"<{'; '.join(clauses)}>"
 
     def __fspath__(self) -> str:
         """The results folder, so that the model can be the ``base`` of a later stage."""
         return str(self.run.folder)
+
+    @property
+    def ratios_to_base(self) -> dict[str, float]:
+        """For each agency with test texts of its own, the model's perplexity on them divided by the base's. Below 1 is a gain."""
+        sites = self.run.summary.get("sites", {}).get("agencies", [])
+        return {site["agency"]: site["shared_perplexity"] / site["base_perplexity"] for site in sites if "shared_perplexity" in site}
 
     @property
     def row_account(self) -> dict[str, Any] | None:

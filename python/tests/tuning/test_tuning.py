@@ -120,6 +120,13 @@ class Tuning(unittest.TestCase):
                 self.assertAlmostEqual(after, answer_loss(loaded, tokenizer, held_out), places=3)
                 self.assertLess(after, before)
 
+                with (out / "data/b/held-out.csv").open(encoding="utf-8", newline="") as file:
+                    own = [json.loads(row["messages"]) for row in csv.DictReader(file)]
+                change = answer_loss(loaded, tokenizer, own) - answer_loss(model, tokenizer, own)
+                self.assertAlmostEqual(math.log(tuned.ratios_to_base["b"]), change, places=3)
+                verdict = re.match(r"<(beats its base at \d of 3 agencies)", repr(tuned))[1]
+                self.assertIn(f"<h1>The shared model {verdict}", (out / "report.html").read_text(encoding="utf-8"))
+
                 question = conversation(1)[:-1]
                 # A space at the end of the prompt was learned as part of the answer's first token.
                 prompt = tokenizer.apply_chat_template(question, add_generation_prompt=True, tokenize=False).rstrip(" ")

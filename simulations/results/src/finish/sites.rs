@@ -58,6 +58,15 @@ pub(super) fn measure(
             is_harmed = reference.is_surely_above(&spec.data, &parts, spec.agencies.len());
         }
         let alone = own.map(|(alone, _)| alone);
+        let mut base_perplexity = None;
+        if spec.model.tunes_language_model() && !spec.only_evaluates() {
+            // Adapters of zeros leave the base unchanged.
+            let zeros = vec![0.0; parameters.len()];
+            let base = (zeros.as_slice(), normalisation);
+            let scores =
+                trainers::with_all_cores(|| evaluator.measure_on(test, base, &mut |_| {}))?;
+            base_perplexity = perplexity(&scores);
+        }
         agencies.push(Site {
             agency: agency.clone(),
             test_records: test.len() as u64,
@@ -65,12 +74,19 @@ pub(super) fn measure(
             alone: alone.and_then(|alone| metric(&spec.data, &alone)),
             is_harmed,
             mean,
+            base_perplexity,
+            shared_perplexity: base_perplexity.and(perplexity(&shared)),
         });
         shared_scores.push(shared);
         own_scores.extend(alone);
     }
     let (shared, alone) = (within(&spec.data, &shared_scores), within(&spec.data, &own_scores));
     Ok((!agencies.is_empty()).then_some(Sites { shared, alone, agencies }))
+}
+
+/// Returns a language model's perplexity. That of a diverged model stays finite, because JSON has no infinity.
+fn perplexity(evaluation: &Evaluation) -> Option<f64> {
+    evaluation.log_loss.filter(|loss| !loss.is_nan()).map(|loss| loss.exp().min(f64::MAX))
 }
 
 /// Returns the primary metric, which [`Summary::metric_name`] names, if it is defined.

@@ -32,7 +32,7 @@ pub fn section(summary: &Summary) -> Markup {
     let three_decimals = |value: f64| format!("{value:.3}");
     let rounds =
         |agency: &str| format!("{} of {}", summary.rounds_survived(agency), summary.rounds);
-    let columns: [(Column<'_>, Vec<Option<String>>); 11] = [
+    let columns: [(Column<'_>, Vec<Option<String>>); 14] = [
         (Text("agency"), cells(&|agency| Some(agency.to_owned()))),
         (
             Number("declared records"),
@@ -41,6 +41,18 @@ pub fn section(summary: &Summary) -> Markup {
         (
             Number("own test records"),
             cells(&|agency| Some(format_thousands(site(agency)?.test_records))),
+        ),
+        (
+            Number("base perplexity"),
+            cells(&|agency| site(agency)?.base_perplexity.map(three_decimals)),
+        ),
+        (
+            Number("shared perplexity"),
+            cells(&|agency| site(agency)?.shared_perplexity.map(three_decimals)),
+        ),
+        (
+            Number("shared ÷ base"),
+            cells(&|agency| site(agency)?.ratio_to_base().map(three_decimals)),
         ),
         (Number(&headings[0]), cells(&|agency| site(agency)?.shared.map(three_decimals))),
         (Text("best local model"), cells(&|agency| Some(model(agency)?.best.clone()))),

@@ -6,6 +6,7 @@ pub use tributary_value::number::format_thousands;
 use tributary_federation::error::join_truncated;
 
 use crate::summary::Summary;
+use crate::summary::base::BaseComparison;
 use crate::summary::sites::Verdict;
 use crate::summary::trend::Convergence;
 
@@ -36,14 +37,17 @@ const NOT_BETTER: &str = "In this run it does not beat the best single-agency mo
 const LOSS_TOLERANCE: f64 = 0.01;
 
 /// Returns the headline of a run, which states the privacy guarantee, how the model compares with the baselines, and
-/// which agencies it harms.
+/// which agencies it harms. That of a tuned language model begins with the agencies that gain on its base.
 pub fn headline(summary: &Summary) -> String {
+    let mut sentences = Vec::new();
+    sentences.extend(BaseComparison::new(summary).map(|base| base.verdict()));
+    sentences.push(overall_outcome(summary));
     let harmed = summary.harmed_sites();
-    if harmed.is_empty() {
-        return overall_outcome(summary);
+    if !harmed.is_empty() {
+        let names = join_truncated(harmed.iter().map(|site| site.agency.as_str()), ", ");
+        sentences.push(format!("The shared model harms {names}."));
     }
-    let names = join_truncated(harmed.iter().map(|site| site.agency.as_str()), ", ");
-    format!("{} The shared model harms {names}.", overall_outcome(summary))
+    sentences.join(" ")
 }
 
 fn overall_outcome(summary: &Summary) -> String {
@@ -254,6 +258,37 @@ mod tests {
     }
 
     #[test]
+    fn a_tuned_model_leads_with_the_agencies_that_gain_on_its_base() {
+        let tuned = |perplexities: &[f64]| {
+            let site = |(agency, perplexity): (&str, &f64)| Site {
+                agency: agency.to_owned(),
+                test_records: 300,
+                shared: None,
+                alone: None,
+                is_harmed: false,
+                mean: None,
+                base_perplexity: Some(40.0),
+                shared_perplexity: Some(*perplexity),
+            };
+            let agencies = ["a", "b", "c"].into_iter().zip(perplexities).map(site).collect();
+            Summary { sites: Some(Sites { shared: None, alone: None, agencies }), ..example() }
+        };
+        for (summary, verdict, median) in [
+            (tuned(&[10.0, 44.0, 60.0]), "1 of 3 agencies; it is worse at c, b.", "1.100"),
+            (tuned(&[10.0, 40.0, 30.0]), "2 of 3 agencies.", "0.750"),
+            (tuned(&[10.0, 30.0]), "2 of 3 agencies; 1 could not be scored.", "0.500"),
+        ] {
+            let (words, lines) = (headline(&summary), summary.lines());
+            assert!(
+                words.starts_with(&format!("The shared model beats its base at {verdict}")),
+                "{words}"
+            );
+            assert!(lines[0].starts_with(&format!("vs base    {median} ")), "{lines:?}");
+            assert_eq!(lines[1].contains("model adapt"), verdict.contains("worse"));
+        }
+    }
+
+    #[test]
     fn headline_follows_the_agencies_own_test_rows() {
         // On the common test table, the shared model beats every single-agency model.
         let with_sites = |shared: [f64; 3]| {
@@ -264,6 +299,8 @@ mod tests {
                 alone: Some(0.67),
                 is_harmed: false,
                 mean: None,
+                base_perplexity: None,
+                shared_perplexity: None,
             };
             let agencies = ["a", "b", "c"].into_iter().zip(shared).map(site).collect();
             let shared = Some(shared.iter().sum::<f64>() / 3.0);

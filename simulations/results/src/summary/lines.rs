@@ -6,6 +6,7 @@ use tributary_job::evaluation::Calibration;
 use tributary_model_files::card::calibration;
 use tributary_value::terminal::printable;
 
+use super::base::BaseComparison;
 use super::{Summary, site_table};
 
 /// A warning or a note about the results of a run.
@@ -34,7 +35,8 @@ pub enum Topic {
 impl Summary {
     /// Returns the main results, each line beginning with its label.
     pub fn lines(&self) -> Vec<String> {
-        let mut lines = self.quality_lines();
+        let mut lines = BaseComparison::new(self).map(|base| base.lines()).unwrap_or_default();
+        lines.extend(self.quality_lines());
         lines.extend(site_table::lines(self));
         lines.extend(self.backdoor_success.map(|share| {
             format!(

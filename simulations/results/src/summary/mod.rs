@@ -2,6 +2,7 @@
 //!
 //! Unknown fields are rejected on reading, so that a report is never rendered from a file of another format.
 
+pub(crate) mod base;
 pub mod lines;
 mod site_table;
 pub mod sites;

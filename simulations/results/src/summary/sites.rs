@@ -45,6 +45,19 @@ pub struct Site {
     pub is_harmed: bool,
     /// The shared model's mean prediction and the observed mean, for the outcome in which they differ most.
     pub mean: Option<Mean>,
+    /// For a tuned language model, the perplexity of its pretrained base without any adapters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base_perplexity: Option<f64>,
+    /// For a tuned language model, its own perplexity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_perplexity: Option<f64>,
+}
+
+impl Site {
+    /// Returns the shared model's perplexity divided by that of its base. The agency gains if it is below 1.
+    pub fn ratio_to_base(&self) -> Option<f64> {
+        Some(self.shared_perplexity? / self.base_perplexity?)
+    }
 }
 
 /// How many agencies are better or worse off with the shared model than with their own.
