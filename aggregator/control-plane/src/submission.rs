@@ -282,7 +282,7 @@ pub fn time_note(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<String>
     let declared = declared_records(spec, entries).filter(|_| spec.model.tunes_language_model())?;
     let plan = Plan::expected(spec, &declared, false).ok()?;
     let time = TuningTime::new(spec, &plan)?.describe_for_declared(&declared)?;
-    Some(format!("note: training is expected to take {time}"))
+    Some(format!("note: the job is expected to take {time}"))
 }
 
 /// Returns the records that each of the job's agencies declares in `entries`, if all do.

@@ -2,19 +2,13 @@
 //! privacy noise.
 
 use serde::Serialize;
-use tributary_data::{Dataset, PADDING};
-use tributary_dp::Unit;
 use tributary_federation::tables::data::Tables;
 use tributary_job::plan::{TableSize, TuningTime};
-use tributary_job::spec::MAX_RECORDS_PER_PERSON;
-use tributary_job::{JobSpec, Normalisation, Plan};
+use tributary_job::{JobSpec, Plan};
 use tributary_render::Section;
 use tributary_training::Compute;
 use tributary_training::compute::Precision;
 use tributary_training::trainers::Footprint;
-
-/// The number of a table's rows from which the mean length of its rows is estimated.
-const MEASURED_ROWS: usize = 2000;
 
 /// Number of passes over the data below which a warning is given.
 const MIN_PASSES: f64 = 0.5;
@@ -35,10 +29,10 @@ pub struct TuningPlan {
     /// If the lengths of the texts are unknown, the processor seconds for short texts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub core_seconds_with_short_texts: Option<f64>,
-    /// The time of all training rounds at real nodes, in words; absent for a classifier.
+    /// The time of training and evaluation at real nodes, in words; absent for a classifier.
     #[serde(skip)]
     time_at_nodes: Option<String>,
-    /// The same for a simulation, if its tables were read.
+    /// The time of training in a simulation, if its tables were read.
     #[serde(skip)]
     simulated_time: Option<String>,
     /// The L2 norm of a round's noise divided by that of the largest possible average gradient; absent in mode `none`.
@@ -49,14 +43,15 @@ pub struct TuningPlan {
 
 impl TuningPlan {
     /// Computes the estimates. `declared` holds each agency's declared record count, and `tables` the sizes of their
-    /// tables, or nothing if these are unknown. Returns `None` in the same cases as [`TuningTime::new`].
+    /// tables, or nothing if these are unknown. Returns `None` in the same cases as [`TuningTime::new`], and for a
+    /// job that only evaluates.
     pub fn new(
         spec: &JobSpec,
         plan: &Plan,
         declared: &[u64],
         tables: &[TableSize],
     ) -> Option<Self> {
-        let time = TuningTime::new(spec, plan)?;
+        let time = TuningTime::new(spec, plan).filter(|_| !spec.only_evaluates())?;
         let footprint = |precision| {
             Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })
         };
@@ -64,17 +59,18 @@ impl TuningPlan {
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
         let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
         let (rounds, sampling_rate) = (plan.schedule.training, plan.batch / records);
-        let node_seconds = |table: &TableSize| time.node_seconds_per_round(*table);
+        let node_seconds = |table: &TableSize| time.round_seconds(plan.main(), table);
         let slowest = tables.iter().map(node_seconds).reduce(f64::max);
-        let [short, long] = time.assumed_tables(declared.iter().copied().max()?);
-        let time_at_nodes = match slowest {
+        let largest = declared.iter().copied().max()?;
+        let (short, long) = (time.short_texts(largest), TableSize::upper_bound(largest));
+        let job_seconds = tables.iter().map(|table| time.job_seconds(table)).reduce(f64::max);
+        let time_at_nodes = match job_seconds {
             Some(seconds) => time
                 .describe(seconds)
                 .map(|time| format!("{time} on one processor core of the largest agency")),
             None => time.describe_for_declared(declared),
         };
-        let simulated_time =
-            slowest.and_then(|_| time.describe(time.simulated_seconds_per_round(tables)));
+        let simulated_time = slowest.and_then(|_| time.describe(time.simulated_seconds(tables)));
         let memory = spec.model.family().memory(&spec.data);
         let memory = memory.frozen.saturating_add(memory.microbatch.unwrap_or(0));
         Some(Self {
@@ -148,23 +144,6 @@ impl TuningPlan {
 
 /// Measures the training tables of a job, whose defaults need not be resolved yet.
 pub fn measure_tables(spec: &JobSpec, tables: &Tables) -> Vec<TableSize> {
-    let windows = spec.resolved_windows_per_text(&tables.declared_records(spec.privacy.mode));
-    let windows = windows.unwrap_or(MAX_RECORDS_PER_PERSON) as usize;
-    let clips_texts = spec.privacy.mode.is_private() && spec.unit() == Unit::Record;
-    let measure = |data: &Dataset| {
-        let rows = data.texts().filter(|_| clips_texts).map_or(data.len(), |texts| {
-            (0..texts.len() as u32).map(|text| texts.all_rows_of(text).len().min(windows)).sum()
-        });
-        let tokens = spec.data.text.as_ref().map(|text| mean_tokens(data).min(text.context.into()));
-        TableSize { rows: rows as u64, tokens }
-    };
-    tables.silos.iter().map(|(_, data)| measure(data)).collect()
-}
-
-/// Returns the mean number of tokens in evenly spaced rows of a table of texts.
-fn mean_tokens(data: &Dataset) -> f64 {
-    let step = data.len().div_ceil(MEASURED_ROWS).max(1);
-    let (rows, mut tokens) = ((0..data.len() as u32).step_by(step).collect::<Vec<_>>(), Vec::new());
-    data.features(&rows, &Normalisation::identity(0), &mut tokens);
-    tokens.iter().filter(|token| **token != PADDING).count() as f64 / rows.len().max(1) as f64
+    let silos = tables.silos.iter().zip(tables.declared_records(spec.privacy.mode));
+    silos.map(|((_, data), declared)| data.table_size(&spec.data, declared)).collect()
 }

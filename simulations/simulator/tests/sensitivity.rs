@@ -79,6 +79,7 @@ fn checks_of(operation: Operation) -> &'static [&'static str] {
             "answers.training",
             "documents.training",
             "drawn-windows.training",
+            "drawn-persons.training",
             "head.centring",
             "rounds.calibration-totals",
             "rounds.calibration-residuals",
@@ -91,6 +92,8 @@ fn checks_of(operation: Operation) -> &'static [&'static str] {
             "agency.evaluation",
             "answers.evaluation",
             "documents.evaluation",
+            "drawn-windows.evaluation",
+            "drawn-persons.evaluation",
         ],
         Operation::Query => &[
             "planted.mean",
@@ -131,6 +134,8 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
         let setting = format!("{DOCUMENTS}data.max_windows_per_text = {windows}\n");
         jobs.push(("drawn-windows", job("record", [DECODER, &setting])));
     }
+    let setting = format!("{DOCUMENTS}data.max_windows_per_text = 2\n");
+    jobs.push(("drawn-persons", job("person", [DECODER, &setting])));
     let mut largest = Shifts::new();
     for (seed, (name, job)) in (0..).zip(jobs) {
         for (round, shift) in measure_rounds(job, &subject, seed).unwrap() {

@@ -15,7 +15,6 @@ use super::row_log::{Origin, RowLog};
 use super::{CategoryCoverage, Dataset, Feature, TableId};
 use crate::chunked::ChunkedRows;
 use crate::holdout::{ContentHash, SplitSecret};
-use crate::person_sample::MAX_ROWS;
 use crate::persons::{Grouping, Groups, WindowGrouping};
 use crate::table::cells::TypedRow;
 use crate::table::omissions::Omissions;
@@ -231,7 +230,9 @@ impl Builder {
                 (retained, excess.iter().copied().map(u64::from).sum());
             dataset.log.add_excess(&excess);
             if samples_large_units {
-                persons.choose_samples(MAX_ROWS, |row| dataset.cell_hashes.row(row as usize)[0]);
+                persons.choose_samples(windows_per_text, |row| {
+                    dataset.cell_hashes.row(row as usize)[0]
+                });
             }
             dataset.persons = Some(persons);
         }

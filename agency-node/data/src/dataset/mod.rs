@@ -14,6 +14,7 @@ mod inputs;
 mod moments;
 mod reading;
 mod row_log;
+mod size;
 mod split;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,9 +1,10 @@
 //! An evaluation round, which sums prediction histograms and losses over the privacy units that are held out of
 //! training.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
-use tributary_data::Persons;
+use tributary_data::{Dataset, Persons};
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
@@ -20,17 +21,23 @@ impl Contribution for Evaluation {
     /// If the privacy unit is the agency, the contribution is the mean over the agency's held-out records.
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let held_out = input.sample()?;
-        if let Some(models) = input.operation.per_record {
-            return sum_per_record(input, &held_out, models);
-        }
         let RoundInput { operation, data, persons, full_parameters, state, .. } = *input;
         let scale = input.job.and_then(|(job, _)| job.plan().person_scale(state));
-        // A language model is too slow to score every window of a long document.
-        let rows_of = if scale.is_some() { Persons::all_rows_of } else { Persons::rows_of };
-        let units: Vec<&[u32]> = match persons {
+        let grouped_rows: Option<Vec<_>> = persons.map(|persons| {
+            let rows = |unit: &u32| match scale {
+                Some(_) => Cow::Borrowed(persons.all_rows_of(*unit)),
+                None if operation.draws_windows() => scored_rows(data, persons, *unit),
+                None => Cow::Borrowed(persons.rows_of(*unit)),
+            };
+            held_out.iter().map(rows).collect()
+        });
+        let units: Vec<&[u32]> = match &grouped_rows {
             None => held_out.chunks(1).collect(),
-            Some(persons) => held_out.iter().map(|person| rows_of(persons, *person)).collect(),
+            Some(units) => units.iter().map(|rows| &rows[..]).collect(),
         };
+        if let Some(models) = operation.per_record {
+            return sum_per_record(input, units, models);
+        }
         let normalisation = &state.normalisation;
         if let Some(scoring) = input.job.and_then(|(job, _)| job.network_scoring()) {
             let (trainer, parameters) = (&mut *input.trainer, full_parameters);
@@ -83,6 +90,19 @@ impl Contribution for Evaluation {
     }
 }
 
+/// Returns as many rows of a text or person as a training round uses, from anywhere among them.
+///
+/// The sample depends only on the unit's own tokens. It is thus the same in all evaluations, which early stopping compares,
+/// and no other unit can change it. All windows seed it, because many texts may begin with the same template.
+fn scored_rows<'a>(data: &Dataset, units: &'a Persons, unit: u32) -> Cow<'a, [u32]> {
+    let rows = units.rows_of(unit);
+    if rows.len() <= units.max_drawn_rows() {
+        return Cow::Borrowed(rows);
+    }
+    let key = rows.iter().fold(0, |key, row| data.window_draws(*row, key)());
+    units.draw_rows(unit, data.window_draws(rows[0], key))
+}
+
 /// Sums [`person_rows_value`] over the persons of the rows `held_out`.
 fn sum_person_rows(persons: &Persons, held_out: &[u32]) -> f64 {
     let held_out: HashSet<&u32> = held_out.iter().collect();
@@ -94,20 +114,19 @@ fn sum_person_rows(persons: &Persons, held_out: &[u32]) -> f64 {
 /// Computes the vector of a language model's evaluation in which each text or person counts once.
 fn sum_per_record(
     input: &mut RoundInput<'_>,
-    held_out: &[u32],
+    held_out: Vec<&[u32]>,
     models: ScoredModels,
 ) -> Result<LocalSum, ContributionError> {
     let RoundInput { operation, data, persons, full_parameters, .. } = *input;
     let units: Vec<&[u32]> = match (persons, data.persons().or(data.texts())) {
-        (Some(persons), _) => held_out.iter().map(|person| persons.rows_of(*person)).collect(),
         // Without noise, or if the privacy unit is the agency, `held_out` lists rows. All rows of a text or person are on
         // the same side of the split.
         (None, Some(groups)) if operation.release().is_none() || operation.unit == Unit::Silo => {
-            let held_out: HashSet<&u32> = held_out.iter().collect();
+            let held_out: HashSet<&u32> = held_out.into_iter().flatten().collect();
             let groups = (0..groups.len() as u32).map(|group| groups.rows_of(group));
             groups.filter(|rows| rows.first().is_some_and(|row| held_out.contains(row))).collect()
         }
-        (None, _) => held_out.chunks(1).collect(),
+        _ => held_out,
     };
     let sum = per_record::contribution(input.trainer, full_parameters, data, &units, models)?;
     Ok(finish(sum, operation, &units))
@@ -117,4 +136,39 @@ fn sum_per_record(
 fn finish(sum: BoundedSum, operation: &OperationPlan, units: &[&[u32]]) -> LocalSum {
     let sum = if operation.unit == Unit::Silo { sum.into_agency_mean(units.len()) } else { sum };
     LocalSum { rows: ComputedRows::from_units(units), ..sum.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::spec::DataSpec;
+
+    use super::*;
+
+    /// Returns the positions of the scored windows of texts that differ only in the last of their four windows.
+    fn positions(settings: &str, texts: std::ops::Range<u32>) -> Vec<u32> {
+        let text = "text = { column = 'text', context = 8, tokenizer.kind = 'bytes' }";
+        let spec: DataSpec =
+            toml::from_str(&format!("{settings}\nmax_windows_per_text = 1\n{text}")).unwrap();
+        let rows: Vec<_> = texts.map(|number| format!("{number},a{number:030}")).collect();
+        let table = format!("who,text\n{}\n", rows.join("\n"));
+        let data = Dataset::read_csv(table.as_bytes(), &spec).unwrap();
+        let units = data.persons().or(data.texts()).unwrap();
+        let scored =
+            (0..units.len() as u32).flat_map(|unit| scored_rows(&data, units, unit).into_owned());
+        scored.map(|row| row % 4).collect()
+    }
+
+    #[test]
+    fn scored_windows_are_spread_over_a_text_and_independent_of_other_texts() {
+        for settings in ["", "person_column = 'who'"] {
+            let all = positions(settings, 0..1000);
+            assert_eq!(all.len(), 1000);
+            for position in 0..4 {
+                // The mean is 250, and the standard deviation is 14.
+                let count = all.iter().filter(|scored| **scored == position).count();
+                assert!((190..310).contains(&count), "{position}: {count}");
+            }
+            assert_eq!(positions(settings, 1..1000), all[1..]);
+        }
+    }
 }

@@ -7,8 +7,6 @@
 use std::ops::Range;
 
 use tributary_data::Dataset;
-use tributary_dp::{Part, Unit};
-use tributary_job::spec::MAX_RECORDS_PER_PERSON;
 use tributary_job::{JobSpec, OperationPlan};
 
 /// The numbers of rows for which a round has computed gradients or scores.
@@ -39,34 +37,6 @@ impl ComputedRows {
         }
         counts
     }
-}
-
-/// Returns the number of rows to which a round on held-out units is padded after it has scored `scored` rows.
-///
-/// The first step follows from the agency's `declared` records, and has room for one more unit of the largest size. It
-/// is doubled until the rows fit, so that the duration shows only the number of doublings.
-pub(crate) fn padded_held_out_rows(
-    spec: &JobSpec,
-    operation: &OperationPlan,
-    declared: u64,
-    scored: usize,
-) -> usize {
-    if operation.release().is_none() || operation.operation.part() != Part::HeldOut {
-        return scored;
-    }
-    let rate = operation.holdout * operation.sampling_rate();
-    let mean = rate * declared as f64;
-    // `data.max_windows_per_text` limits only training rounds.
-    let largest_unit = match operation.unit {
-        Unit::Person => spec.data.records_per_person(),
-        Unit::Record if spec.data.has_documents() && operation.groups_texts(spec) => {
-            MAX_RECORDS_PER_PERSON
-        }
-        Unit::Record | Unit::Silo => 1,
-    };
-    let step =
-        OperationPlan::padding_bound(mean, mean * (1.0 - rate)) + largest_unit.max(1) as usize;
-    step * scored.div_ceil(step).next_power_of_two()
 }
 
 /// Returns the number of rows to which a training round on this table is padded.
@@ -101,22 +71,22 @@ pub(crate) fn missing_rows(
 }
 
 /// Returns the most rows of a stratum that a round can use, which it does if it samples every privacy unit. The windows of a
-/// text beyond the job's limit do not count, so one text changes the result by at most that limit.
+/// text or person beyond the job's limit do not count, so one unit changes the result by at most that limit.
 fn drawable_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
     data: &Dataset,
     stratum: &Range<usize>,
 ) -> usize {
-    let is_grouped = spec.data.has_documents() && operation.groups_texts(spec);
-    let Some(texts) = data.texts().filter(|_| is_grouped && !stratum.is_empty()) else {
+    let is_limited = operation.limits_windows(spec) && !stratum.is_empty();
+    let Some(units) = data.persons().or(data.texts()).filter(|_| is_limited) else {
         return stratum.len();
     };
-    let drawable = |text| {
-        let windows = texts.all_rows_of(text).iter();
+    let drawable = |unit| {
+        let windows = units.all_rows_of(unit).iter();
         let within = windows.filter(|row| stratum.contains(&(**row as usize)));
-        within.take(texts.max_drawn_rows()).count()
+        within.take(units.max_drawn_rows()).count()
     };
-    (0..texts.len() as u32).map(drawable).sum()
+    (0..units.len() as u32).map(drawable).sum()
 }
 
 #[cfg(test)]
@@ -126,8 +96,8 @@ mod tests {
     use super::*;
     use crate::fixtures::read_texts;
 
-    /// Returns the rows to which a job with the text settings `text` pads an empty sample from a table.
-    fn padding_rows(text: &str, max_windows: Option<u32>, lengths: &[usize]) -> usize {
+    /// Returns a job with the text settings `text`.
+    fn job(text: &str, max_windows: Option<u32>) -> JobSpec {
         let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
         let job = job.replace(
             "mode = \"none\"",
@@ -138,9 +108,37 @@ mod tests {
         )
         .unwrap();
         spec.data.max_windows_per_text = max_windows;
-        let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
-        let data = read_texts(lengths, max_windows);
-        missing_rows((&spec, plan.main()), (&data, 0), ComputedRows::default())[1].1
+        spec
+    }
+
+    /// Returns the rows to which a job pads an empty sample from a table, and checks that the estimate agrees.
+    fn padding_of(spec: &JobSpec, data: &Dataset) -> usize {
+        let plan = Plan::expected(spec, &[10_000; 3], false).unwrap();
+        let rows = missing_rows((spec, plan.main()), (data, 0), ComputedRows::default())[1].1;
+        assert_eq!(
+            rows as u64,
+            plan.main().computed_rows(spec, &data.table_size(&spec.data, 10_000))
+        );
+        rows
+    }
+
+    fn padding_rows(text: &str, max_windows: Option<u32>, lengths: &[usize]) -> usize {
+        padding_of(&job(text, max_windows), &read_texts(lengths, max_windows))
+    }
+
+    #[test]
+    fn a_person_is_padded_like_a_text() {
+        let mut spec = job(PLAIN, Some(4));
+        spec.privacy.mode = tributary_job::spec::PrivacyMode::Person;
+        spec.data.person_column = Some("who".into());
+        let mut reading = spec.data.clone();
+        reading.text =
+            toml::from_str("column = 'text'\ncontext = 8\ntokenizer.kind = 'bytes'").ok();
+        let rows: Vec<_> =
+            (0..3000).map(|row| format!("{},a note of three windows", row / 3)).collect();
+        let table = format!("who,text\n{}\n", rows.join("\n"));
+        let data = Dataset::read_csv(table.as_bytes(), &reading).unwrap();
+        assert_eq!(padding_of(&spec, &data), padding_rows(PLAIN, Some(4), &[9; 1000]));
     }
 
     const PLAIN: &str = "column = \"text\"";

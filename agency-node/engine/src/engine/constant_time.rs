@@ -23,7 +23,7 @@ use crate::contribution::{
     clipped_gradients, clipped_gradients_of_units, merge_parameters, unit_grouping,
 };
 
-/// Computes and discards the gradients of at least `rows` rows in a stratum (a range of row indices) of the table. One
+/// Computes and discards the gradients of `rows` rows in a stratum (a range of row indices) of the table. One
 /// stratum has the rows that are in the trainer's cache, and so are faster to process; the other has the remaining
 /// rows. Whole privacy units are drawn at random, so that the rows are grouped as in a real sample.
 ///
@@ -101,8 +101,9 @@ pub(super) fn score_padding(
     Ok(())
 }
 
-/// Draws privacy units until they have at least `rows` rows in a stratum, and returns these rows of each. A unit supplies as
-/// many rows as in a real sample. In a table that is sorted by date, most persons have rows in both strata.
+/// Draws privacy units until they have `rows` rows in a stratum, and returns these rows of each. A unit supplies as
+/// many rows as in a real sample, except for the last. In a table that is sorted by date, most persons have
+/// rows in both strata.
 fn draw_units(
     persons: &Persons,
     (stratum, rows): (&Range<usize>, usize),
@@ -116,7 +117,8 @@ fn draw_units(
     let (mut units, mut count) = (Vec::new(), 0);
     while count < rows && !candidates.is_empty() {
         let unit = candidates[(rng.next_u64() % candidates.len() as u64) as usize];
-        let drawn = persons.draw_from(within(unit).collect(), || rng.next_u64());
+        let mut drawn = persons.draw_from(within(unit).collect(), || rng.next_u64());
+        drawn.truncate(rows - count);
         count += drawn.len();
         units.push(drawn);
     }
@@ -139,5 +141,6 @@ mod tests {
         rows.sort_unstable();
         rows.dedup();
         assert_eq!(rows, (5..20).collect::<Vec<_>>());
+        assert_eq!(draw_units(data.texts().unwrap(), (&(5..20), 7), &mut rng).concat().len(), 7);
     }
 }

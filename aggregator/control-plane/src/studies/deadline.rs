@@ -1,7 +1,7 @@
 //! Warns a submitter whose study ends before the job is expected to. The estimate uses only public numbers.
 
 use tributary_job::catalogue::Study;
-use tributary_job::plan::TuningTime;
+use tributary_job::plan::{TableSize, TuningTime};
 use tributary_job::{JobSpec, Plan};
 use tributary_value::calendar::format_utc_date;
 
@@ -40,8 +40,7 @@ fn tuning_seconds(spec: &JobSpec, declared: &[u64]) -> Option<f64> {
     let largest = declared.iter().copied().max().filter(|_| spec.model.tunes_language_model())?;
     let plan = Plan::expected(spec, declared, false).ok()?;
     let time = TuningTime::new(spec, &plan)?;
-    let [_, long_texts] = time.assumed_tables(largest);
-    Some(time.node_seconds_per_round(long_texts) * f64::from(plan.schedule.training))
+    Some(time.job_seconds(&TableSize::upper_bound(largest)))
 }
 
 #[cfg(test)]

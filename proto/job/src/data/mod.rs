@@ -98,8 +98,9 @@ pub struct DataSpec {
     /// rows are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_records_per_person: Option<u32>,
-    /// For plain texts without a person column, in a private job: the maximum number of a text's windows that one training
-    /// round uses, up to 256. Each round draws them anew from a longer text. A larger value makes nodes compute more
+    /// For plain texts in a private job: the maximum number of a text's windows that one training round uses, up to 256.
+    /// In manifest version 16, it also limits evaluations, and with a person column all of a person's texts
+    /// together. Each round draws them anew from a longer text. A larger value makes nodes compute more
     /// padding, also for short texts. In a job with `passes`, the default is 4,096 divided by all declared texts, and at
     /// least 1; otherwise it is 256. Needs version 0.6.0 at every agency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -279,7 +280,7 @@ impl DataSpec {
         self.person_limit().unwrap_or(MAX_RECORDS_PER_PERSON)
     }
 
-    /// Returns the maximum number of a text's windows that one private training round uses.
+    /// Returns the maximum number of a text's or person's windows that one private training round uses.
     pub fn windows_per_text(&self) -> u32 {
         self.max_windows_per_text.unwrap_or(MAX_RECORDS_PER_PERSON)
     }
@@ -410,9 +411,6 @@ impl DataSpec {
         let problem = match self.max_windows_per_text {
             Some(_) if !self.has_documents() => {
                 "applies only to plain texts without a label, which are split into windows: remove it".to_owned()
-            }
-            Some(_) if self.person_column.is_some() => {
-                "does not apply with a person column: use data.max_records_per_person".to_owned()
             }
             None | Some(1..=MAX_RECORDS_PER_PERSON) => return Ok(()),
             Some(_) => format!("must be between 1 and {MAX_RECORDS_PER_PERSON}"),

@@ -1,9 +1,13 @@
-//! How many rows a training round computes at a node, including the padding that hides the size of its sample, and how long
-//! that takes for a pretrained model. It depends only on the job and on the sizes that the caller gives.
+//! How many rows a round computes at a node, including the padding that hides the size of its sample, and how long that takes
+//! for a pretrained model. Nodes pad by these functions, so estimates and time limits agree with their work. They depend only
+//! on the job and on the sizes that the caller gives.
 
-use tributary_dp::Unit;
+use std::collections::BTreeMap;
+
+use tributary_dp::{Part, Unit};
 
 use super::{OperationPlan, Plan};
+use crate::evaluation::ScoredModels;
 use crate::spec::{JobSpec, MAX_RECORDS_PER_PERSON, ModelSpec};
 
 /// The padding bound, in standard deviations above the mean sample size. Under the normal approximation, one sample in
@@ -20,6 +24,12 @@ const CORE_FLOPS: f64 = 5e10;
 /// Operations per parameter and token: two forward and two backward. A frozen base needs no weight gradients.
 const FLOPS_PER_PARAMETER: f64 = 4.0;
 
+/// Operations of attention per block, pair of tokens and unit of the model's width: four forward and eight backward.
+const FLOPS_OF_ATTENTION: f64 = 12.0;
+
+/// The time to score a row with one model, relative to the time for its gradient.
+const SCORING_COST: f64 = 0.5;
+
 /// The overhead per transformer block of computing one record on its own, as nodes do. Measured with pythia-14m.
 const SECONDS_PER_BLOCK: f64 = 0.008;
 
@@ -27,6 +37,38 @@ const SECONDS_PER_BLOCK: f64 = 0.008;
 const SHORT_TEXT_TOKENS: u32 = 32;
 
 impl OperationPlan {
+    /// Whether a privacy unit consists of the windows of plain texts, of which a round uses a limited number.
+    #[must_use]
+    pub fn limits_windows(&self, spec: &JobSpec) -> bool {
+        spec.data.has_documents()
+            && match self.unit {
+                Unit::Record => self.groups_texts(spec),
+                Unit::Person => true,
+                Unit::Silo => false,
+            }
+    }
+
+    /// Whether `data.max_windows_per_text` applies to this operation.
+    #[must_use]
+    pub fn draws_windows(&self) -> bool {
+        self.operation.is_training() || self.version.limits_evaluated_windows()
+    }
+
+    /// Returns the most rows that a round uses of one privacy unit.
+    fn rows_per_unit(&self, spec: &JobSpec) -> u32 {
+        let largest = self.largest_unit(spec);
+        if self.draws_windows() { largest.min(spec.data.windows_per_text()) } else { largest }
+    }
+
+    /// Like [`Self::rows_per_unit`], without regard to `data.max_windows_per_text`.
+    fn largest_unit(&self, spec: &JobSpec) -> u32 {
+        match self.unit {
+            Unit::Person => spec.data.records_per_person().max(1),
+            Unit::Record if self.limits_windows(spec) => MAX_RECORDS_PER_PERSON,
+            Unit::Record | Unit::Silo => 1,
+        }
+    }
+
     /// Returns the number of rows to which a training round's computation is padded, so that its duration hides the sample
     /// size. The sample is drawn from `rows` rows. Returns 0 if the duration reveals nothing about a sample.
     #[must_use]
@@ -48,57 +90,128 @@ impl OperationPlan {
     /// `rows`. Models whose rows are cheap omit the factor `1 - q`, which gives them a wider margin.
     #[must_use]
     pub fn max_sampled_rows(&self, spec: &JobSpec, rows: usize) -> usize {
-        let rows_per_unit = match self.unit {
-            Unit::Record if spec.data.has_documents() && self.groups_texts(spec) => {
-                spec.data.windows_per_text()
-            }
-            Unit::Person => spec.data.records_per_person(),
-            Unit::Record | Unit::Silo => 1,
-        };
         let rate = self.sampling_rate();
         let mean = rate * rows as f64;
         let unsampled = if spec.model.tunes_language_model() { 1.0 - rate } else { 1.0 };
-        Self::padding_bound(mean, mean * unsampled * f64::from(rows_per_unit)).min(rows)
+        padding_bound(mean, mean * unsampled * f64::from(self.rows_per_unit(spec))).min(rows)
     }
 
-    /// Returns the number of rows to which a sample with this mean and variance of its size is padded.
+    /// Returns the number of rows to which a round on held-out units is padded after it has scored `scored` rows.
+    ///
+    /// The first step follows from the agency's `declared` records, and has room for one more unit of the largest size. It
+    /// is doubled until the rows fit, so that the duration shows only the number of doublings. The last step has room for
+    /// the most windows of all those records, and is doubled only if the table exceeds its declared size.
     #[must_use]
-    pub fn padding_bound(mean: f64, variance: f64) -> usize {
-        (mean + PADDING_STANDARD_DEVIATIONS * variance.sqrt()) as usize
+    pub fn padded_held_out_rows(&self, spec: &JobSpec, declared: u64, scored: usize) -> usize {
+        if self.release().is_none() || self.operation.part() != Part::HeldOut {
+            return scored;
+        }
+        let records = self.max_held_out_rows(declared, 1);
+        let windows = if self.limits_windows(spec) { self.rows_per_unit(spec) } else { 1 };
+        // The room does not shrink with the job's limit on windows, because smaller steps would reveal more.
+        let room = self.largest_unit(spec) as usize;
+        let first = records.saturating_add(room);
+        let last = records.saturating_mul(windows as usize).saturating_add(room);
+        let doubled = |step: usize| {
+            step.saturating_mul(
+                scored.div_ceil(step).checked_next_power_of_two().unwrap_or(usize::MAX),
+            )
+        };
+        if scored <= last { doubled(first).min(last) } else { doubled(last) }
     }
 
-    /// Returns the number of rows that a training round computes at a node with `rows` rows, including the padding.
+    /// Like [`Self::max_sampled_rows`], for the held-out units.
+    fn max_held_out_rows(&self, rows: u64, rows_per_unit: u32) -> usize {
+        let rate = self.holdout * self.sampling_rate();
+        let mean = rate * rows as f64;
+        padding_bound(mean, mean * (1.0 - rate) * f64::from(rows_per_unit))
+    }
+
+    /// Returns the number of rows to which one round applies the model at a node, including the padding. It is 0 unless the
+    /// round trains or scores held-out units.
     #[must_use]
-    pub fn computed_rows(&self, spec: &JobSpec, rows: u64) -> u64 {
+    pub fn computed_rows(&self, spec: &JobSpec, table: &TableSize) -> u64 {
+        let rows = self.drawable_rows(spec, table);
+        let expected = |rate: f64| (rate * rows as f64).ceil() as u64;
+        if self.operation.part() == Part::HeldOut {
+            let scored = match table.units {
+                Some(_) => expected(self.holdout * self.sampling_rate()) as usize,
+                None => self.max_held_out_rows(rows, self.rows_per_unit(spec)).min(rows as usize),
+            };
+            return self.padded_held_out_rows(spec, table.declared, scored) as u64;
+        }
         let sampled = match (spec.training.local, self.local_steps) {
+            _ if !self.operation.is_training() => 0,
             (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
             (Some(local), None) => u64::from(local.epochs).saturating_mul(rows),
-            (None, _) => (self.sampling_rate() * rows as f64).ceil() as u64,
+            (None, _) => expected(self.sampling_rate()),
         };
         sampled.max(self.padded_rows(spec, rows as usize) as u64)
     }
 
-    /// Returns the most rows that a training round uses of one declared record. It exceeds 1 only if whole texts are
-    /// declared.
-    #[must_use]
-    pub fn rows_per_declared_record(&self, spec: &JobSpec) -> u32 {
-        let declares_texts =
-            spec.data.has_documents() && self.unit == Unit::Record && self.groups_texts(spec);
-        if declares_texts { spec.data.windows_per_text() } else { 1 }
+    /// Returns the rows that a round would use if it took every privacy unit.
+    pub(super) fn drawable_rows(&self, spec: &JobSpec, table: &TableSize) -> u64 {
+        let limit = u64::from(self.rows_per_unit(spec));
+        match &table.units {
+            _ if !self.limits_windows(spec) => table.rows(),
+            Some(units) => units.iter().map(|(rows, count)| limit.min(*rows) * count).sum(),
+            // Each declared record may be a privacy unit of its own, whose texts reach the limit.
+            None => table.declared.saturating_mul(limit),
+        }
     }
 }
 
-/// The size of an agency's table, as far as it determines the time of a round.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct TableSize {
-    /// The rows or windows that a round would use at a sampling rate of 1.
-    pub rows: u64,
-    /// The mean number of tokens in a row; `None` if the rows fill the model's input.
-    pub tokens: Option<f64>,
+/// Returns the number of rows to which a sample with this mean and variance of its size is padded.
+fn padding_bound(mean: f64, variance: f64) -> usize {
+    (mean + PADDING_STANDARD_DEVIATIONS * variance.sqrt()) as usize
 }
 
-/// Estimates the time to fine-tune a pretrained model on one processor core, from a count of operations. Start-up,
-/// evaluation and communication are not included.
+/// The size of an agency's table, as far as it determines the work of a round.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TableSize {
+    declared: u64,
+    /// The number of texts, persons or records with each number of rows; `None` if only `declared` is known.
+    units: Option<BTreeMap<u64, u64>>,
+    /// The mean number of tokens in a row; `None` if the rows fill the model's input.
+    tokens: Option<f64>,
+}
+
+impl TableSize {
+    /// Returns the table with the most work among those with `declared` records. Estimates for it are public.
+    #[must_use]
+    pub fn upper_bound(declared: u64) -> Self {
+        Self { declared, units: None, tokens: None }
+    }
+
+    /// Returns the size of a known table, from the rows of each text, person or record, and from the mean tokens of a row.
+    /// Estimates for it must stay at the agency.
+    #[must_use]
+    pub fn measured(
+        declared: u64,
+        unit_rows: impl Iterator<Item = usize>,
+        tokens: Option<f64>,
+    ) -> Self {
+        let mut units = BTreeMap::new();
+        unit_rows.for_each(|rows| *units.entry(rows as u64).or_default() += 1);
+        Self { declared, units: Some(units), tokens }
+    }
+
+    /// Returns the declared number of records.
+    #[must_use]
+    pub fn declared(&self) -> u64 {
+        self.declared
+    }
+
+    /// Returns all rows or windows of a known table, and otherwise the declared records.
+    #[must_use]
+    pub fn rows(&self) -> u64 {
+        let units = self.units.as_ref();
+        units.map_or(self.declared, |units| units.iter().map(|(rows, count)| rows * count).sum())
+    }
+}
+
+/// Estimates the time to fine-tune and evaluate a pretrained model on one processor core, from a count of operations.
+/// Start-up, reading, communication and repeated attempts are not included.
 #[derive(Debug, Clone, Copy)]
 pub struct TuningTime<'a> {
     spec: &'a JobSpec,
@@ -106,85 +219,104 @@ pub struct TuningTime<'a> {
     /// The parameters that a token is multiplied with, which exclude the table of input embeddings.
     parameters: f64,
     blocks: u32,
+    width: u32,
     /// The length of a full row, in tokens or image patches.
     positions: u32,
 }
 
 impl<'a> TuningTime<'a> {
-    /// Returns `None` for a model without a pretrained base, for a job that only evaluates, and for a job with
-    /// `training.local`, which reads all records in every round.
+    /// Returns `None` for a model without a pretrained base, and for a job with `training.local`, which
+    /// reads all records in every round.
     #[must_use]
     pub fn new(spec: &'a JobSpec, plan: &'a Plan) -> Option<Self> {
         let context = spec.data.text.as_ref().map(|text| text.context);
         let table = |vocabulary: u32, width: u32| f64::from(vocabulary) * f64::from(width);
-        let (parameters, blocks, positions) = match &spec.model {
+        let (parameters, blocks, width, positions) = match &spec.model {
             ModelSpec::Pretrained(model) => {
                 let base = &model.resolved.network;
                 let inputs = if base.tied { 0.0 } else { table(base.vocabulary, base.width) };
-                (base.parameter_count() as f64 - inputs, base.layers, context?)
+                (base.parameter_count() as f64 - inputs, base.layers, base.width, context?)
             }
             ModelSpec::Transformers(model) => {
                 let base = &model.resolved.architecture;
                 let outputs =
                     if base.task.has_head() { 0.0 } else { table(base.vocabulary, base.width) };
                 let positions = context.unwrap_or(base.positions);
-                (base.linear_parameters as f64 + outputs, base.layers, positions)
+                (base.linear_parameters as f64 + outputs, base.layers, base.width, positions)
             }
             _ => return None,
         };
-        let sums_gradients = spec.training.local.is_none() && !spec.only_evaluates();
-        sums_gradients.then_some(Self { spec, plan, parameters, blocks, positions })
+        let sums_gradients = spec.training.local.is_none();
+        sums_gradients.then_some(Self { spec, plan, parameters, blocks, width, positions })
     }
 
-    /// Returns the seconds of a training round at a real node, including its padding.
+    /// Returns the seconds of one round of an operation at a real node, including its padding.
     #[must_use]
-    pub fn node_seconds_per_round(&self, table: TableSize) -> f64 {
-        let rows = self.plan.main().computed_rows(self.spec, table.rows) as f64;
-        rows * (self.seconds_per_row(table) + SECONDS_PER_BLOCK * f64::from(self.blocks))
+    pub fn round_seconds(&self, operation: &OperationPlan, table: &TableSize) -> f64 {
+        let cost = match operation.per_record {
+            _ if operation.operation.is_training() => 1.0,
+            Some(ScoredModels::ModelAndBase) => 2.0 * SCORING_COST,
+            Some(ScoredModels::Model) | None => SCORING_COST,
+        };
+        let rows = operation.computed_rows(self.spec, table) as f64;
+        cost * rows * (self.seconds_per_row(table) + SECONDS_PER_BLOCK * f64::from(self.blocks))
     }
 
-    /// Returns the processor seconds of a training round of all agencies in a simulation, which pads nothing and computes
+    /// Returns the seconds of all rounds that the job runs at a real node.
+    #[must_use]
+    pub fn job_seconds(&self, table: &TableSize) -> f64 {
+        let seconds = |operation: &OperationPlan| {
+            let rounds = (self.plan.first_round..self.plan.rounds)
+                .filter(|round| self.plan.schedule.operation(*round) == Some(operation.operation));
+            rounds.count() as f64 * self.round_seconds(operation, table)
+        };
+        self.plan.releases().map(seconds).sum()
+    }
+
+    /// Returns the processor seconds of all training rounds of all agencies in a simulation, which pads nothing and computes
     /// in batches.
     #[must_use]
-    pub fn simulated_seconds_per_round(&self, tables: &[TableSize]) -> f64 {
+    pub fn simulated_seconds(&self, tables: &[TableSize]) -> f64 {
         let main = self.plan.main();
-        let seconds = tables.iter().map(|table| table.rows as f64 * self.seconds_per_row(*table));
-        main.sampling_rate() * (1.0 - main.holdout) * seconds.sum::<f64>()
+        let seconds = tables
+            .iter()
+            .map(|table| main.drawable_rows(self.spec, table) as f64 * self.seconds_per_row(table));
+        let passes =
+            main.sampling_rate() * (1.0 - main.holdout) * f64::from(self.plan.schedule.training);
+        passes * seconds.sum::<f64>()
     }
 
-    /// Returns the tables with the shortest and with the longest texts that matter, for an agency whose texts have unknown
-    /// lengths.
+    /// Returns the table of an agency whose declared records are all short texts.
     #[must_use]
-    pub fn assumed_tables(&self, declared: u64) -> [TableSize; 2] {
-        let windows = self.plan.main().rows_per_declared_record(self.spec);
-        [
-            TableSize { rows: declared, tokens: Some(self.short_tokens().into()) },
-            TableSize { rows: declared.saturating_mul(windows.into()), tokens: None },
-        ]
+    pub fn short_texts(&self, declared: u64) -> TableSize {
+        TableSize {
+            declared,
+            units: Some([(1, declared)].into()),
+            tokens: Some(self.short_tokens().into()),
+        }
     }
 
-    /// Describes the time of all training rounds at real nodes, from the agencies' declared records alone. Returns `None` for
-    /// a classifier, whose nodes may cache most of their work.
+    /// Describes the upper bound on the job's time at real nodes, from the agencies' declared records alone. Returns `None`
+    /// for a classifier, whose nodes may cache most of their work.
     #[must_use]
     pub fn describe_for_declared(&self, declared: &[u64]) -> Option<String> {
-        let tables = self.assumed_tables(declared.iter().copied().max()?);
-        let [short, long] = tables.map(|table| self.describe(self.node_seconds_per_round(table)));
-        let windows = self.plan.main().rows_per_declared_record(self.spec);
-        let (short_tokens, long_tokens) = (self.short_tokens(), windows * self.positions);
-        let shorter = (short_tokens < long_tokens)
-            .then_some(short?)
-            .map(|short| format!(", or {short} with texts of {short_tokens} tokens"));
+        let largest = declared.iter().copied().max()?;
+        let long = self.describe(self.job_seconds(&TableSize::upper_bound(largest)))?;
+        let short = self.describe(self.job_seconds(&self.short_texts(largest)))?;
+        // If the agency is the privacy unit, nothing limits the windows of a text.
+        let is_unlimited = self.spec.data.has_documents() && self.plan.main().unit == Unit::Silo;
+        let scope = if is_unlimited { " for each window of an average text" } else { "" };
+        let shorter = (short != long)
+            .then(|| format!(", or {short} with texts of {} tokens", self.short_tokens()));
         Some(format!(
-            "{} on one processor core of the largest agency with texts of {long_tokens} tokens or more{}",
-            long?,
+            "at most {long} on one processor core of the largest agency{scope}{}",
             shorter.unwrap_or_default()
         ))
     }
 
-    /// Describes the time of all training rounds, as in "about 12 min". Returns `None` for a classifier.
+    /// Describes a time, as in "about 12 min". Returns `None` for a classifier.
     #[must_use]
-    pub fn describe(&self, seconds_per_round: f64) -> Option<String> {
-        let seconds = seconds_per_round * f64::from(self.plan.schedule.training);
+    pub fn describe(&self, seconds: f64) -> Option<String> {
         self.spec.model.tunes_language_model().then(|| match seconds {
             ..90.0 => format!("about {:.0} s", seconds.ceil()),
             90.0..5400.0 => format!("about {:.0} min", seconds / 60.0),
@@ -197,9 +329,11 @@ impl<'a> TuningTime<'a> {
         SHORT_TEXT_TOKENS.min(self.positions)
     }
 
-    fn seconds_per_row(&self, table: TableSize) -> f64 {
+    fn seconds_per_row(&self, table: &TableSize) -> f64 {
         let tokens = table.tokens.unwrap_or(self.positions.into());
-        tokens * FLOPS_PER_PARAMETER * self.parameters / CORE_FLOPS
+        let attention =
+            FLOPS_OF_ATTENTION * f64::from(self.blocks) * f64::from(self.width) * tokens;
+        tokens * (FLOPS_PER_PARAMETER * self.parameters + attention) / CORE_FLOPS
     }
 }
 
@@ -224,6 +358,67 @@ mod tests {
 
     const DRAFT: &str = "passes = \"auto\"";
 
+    /// Returns a table of texts or persons that have the same number of windows.
+    fn table(units: u64, windows: usize) -> TableSize {
+        TableSize::measured(units, (0..units).map(|_| windows), Some(41.0))
+    }
+
+    /// Returns a job that holds out a tenth of 10,000 records at each agency.
+    fn evaluated(has_persons: bool, windows: Option<u32>, version: Version) -> (JobSpec, Plan) {
+        let mut spec = job("evaluation.holdout = 0.1", 3);
+        if has_persons {
+            spec.privacy.mode = crate::spec::PrivacyMode::Person;
+            spec.data.person_column = Some("who".into());
+        }
+        spec.limit_version(version);
+        spec.resolve_defaults(&[10_000; 3]);
+        spec.data.max_windows_per_text = windows;
+        let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
+        assert_eq!(plan.main().version, version);
+        (spec, plan)
+    }
+
+    #[test]
+    fn the_public_bound_covers_texts_of_any_length_and_the_evaluation() {
+        // Five standard deviations above the mean, 1,150 units are held out.
+        for (has_persons, limit, version, scored_windows) in [
+            (false, Some(4), Version::SIXTEEN, 4),
+            (true, Some(4), Version::SIXTEEN, 4),
+            (false, Some(4), Version::FIFTEEN, 256),
+            (true, None, Version::FIFTEEN, 256),
+        ] {
+            let (spec, plan) = evaluated(has_persons, limit, version);
+            let (bound, evaluation) = (TableSize::upper_bound(10_000), plan.evaluation().unwrap());
+            assert_eq!(evaluation.computed_rows(&spec, &bound), 1150 * scored_windows + 256);
+            for operation in [plan.main(), evaluation] {
+                let rows = [1, 3, 100, 5000]
+                    .map(|windows| operation.computed_rows(&spec, &table(10_000, windows)));
+                assert!(rows.is_sorted() && rows[0] < rows[3], "{rows:?}");
+                assert_eq!(rows[3], operation.computed_rows(&spec, &bound));
+            }
+            let time = TuningTime::new(&spec, &plan).unwrap();
+            let training =
+                f64::from(plan.schedule.training) * time.round_seconds(plan.main(), &bound);
+            let evaluations =
+                (time.job_seconds(&bound) - training) / time.round_seconds(evaluation, &bound);
+            assert!((evaluations - 1.0).abs() < 1e-6, "{evaluations}");
+        }
+    }
+
+    #[test]
+    fn a_limit_on_windows_adds_no_step_to_the_padding_of_a_declared_table() {
+        let steps = |limit, scored: usize| {
+            let (spec, plan) = evaluated(false, limit, Version::SIXTEEN);
+            let padded =
+                |rows| plan.evaluation().unwrap().padded_held_out_rows(&spec, 10_000, rows);
+            assert!((0..=scored).all(|rows| padded(rows) >= rows));
+            (0..scored).filter(|rows| padded(*rows) != padded(rows + 1)).collect::<Vec<_>>()
+        };
+        assert_eq!(steps(None, 4856), [1406, 2812]);
+        assert_eq!(steps(Some(4), 4856), [1406, 2812]);
+        assert_eq!(steps(Some(4), 10_000), [1406, 2812, 4856, 9712]);
+    }
+
     #[test]
     fn a_draft_computes_little_more_than_its_sample_of_short_texts() {
         let computed = |head: &str, agencies: usize| {
@@ -232,7 +427,7 @@ mod tests {
             Plan::expected(&spec, &declared, false)
                 .unwrap()
                 .main()
-                .computed_rows(&spec, declared[0])
+                .computed_rows(&spec, &table(declared[0], 1))
         };
         // With a tenth of the texts held out, the mean samples are 375 and 112.5.
         assert_eq!([computed(DRAFT, 3), computed(DRAFT, 10)], [512, 177]);
@@ -261,7 +456,7 @@ mod tests {
         );
         draft.data.max_windows_per_text = Some(7);
         assert_eq!(limit(&draft, 700), Some(7));
-        for (windows, person) in [(0, None), (257, None), (7, Some("who".to_owned()))] {
+        for (windows, person) in [(0, None), (257, None), (0, Some("who".to_owned()))] {
             (draft.data.max_windows_per_text, draft.data.person_column) = (Some(windows), person);
             assert!(
                 draft.data.validate().unwrap_err().to_string().contains("max_windows_per_text")
@@ -288,15 +483,19 @@ mod tests {
         let spec = job(DRAFT, 10).with_resolved_defaults(&[1000; 10]);
         let plan = Plan::expected(&spec, &[1000; 10], false).unwrap();
         // These are the dimensions of pythia-14m.
-        let time =
-            TuningTime { parameters: 7.6e6, blocks: 6, ..TuningTime::new(&spec, &plan).unwrap() };
-        let table = TableSize { rows: 1000, tokens: Some(41.0) };
-        let simulated = time.simulated_seconds_per_round(&[table; 10]) / 1250.0;
-        let at_node = time.node_seconds_per_round(table) / 177.0;
+        let time = TuningTime {
+            parameters: 7.6e6,
+            blocks: 6,
+            width: 128,
+            ..TuningTime::new(&spec, &plan).unwrap()
+        };
+        let table = table(1000, 1);
+        let at_node = time.round_seconds(plan.main(), &table) / 177.0;
+        let simulated =
+            time.simulated_seconds(&vec![table; 10]) / 1250.0 / f64::from(plan.schedule.training);
         assert!((simulated - 0.025).abs() < 0.001 && (at_node - 0.073).abs() < 0.001);
-        let describe = |seconds: f64| time.describe(seconds / f64::from(plan.schedule.training));
-        assert_eq!(describe(720.0).unwrap(), "about 12 min");
-        assert_eq!(describe(9000.0).unwrap(), "about 2.5 h");
+        assert_eq!(time.describe(720.0).unwrap(), "about 12 min");
+        assert_eq!(time.describe(9000.0).unwrap(), "about 2.5 h");
         assert!(
             time.describe_for_declared(&[1000; 10]).unwrap().ends_with("with texts of 32 tokens")
         );

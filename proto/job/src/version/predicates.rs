@@ -23,6 +23,18 @@ impl Version {
         self >= Self::SIXTEEN
     }
 
+    /// Whether `data.max_windows_per_text` also limits evaluations, which otherwise score up to 256 windows of a text.
+    #[must_use]
+    pub fn limits_evaluated_windows(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
+    /// Whether the memory that a policy limits includes several windows of each declared text.
+    #[must_use]
+    pub fn counts_memory_of_windows(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether a source statement may name the study that took a job over, in place of the manifest's.
     #[must_use]
     pub fn allows_successor_studies(self) -> bool {

@@ -481,9 +481,7 @@ impl ActiveJob {
                     let entry = self.job.manifest().roster.get(usize::from(self.own_index.0));
                     let (declared, scored) =
                         (entry.map_or(0, |entry| entry.declared_records), vector.rows.cached);
-                    let padded = contribution::padding::padded_held_out_rows(
-                        spec, operation, declared, scored,
-                    );
+                    let padded = operation.padded_held_out_rows(spec, declared, scored);
                     let model = (&self.state, self.client_state.as_ref().map(ClientState::value));
                     constant_time::score_padding(
                         padded - scored,

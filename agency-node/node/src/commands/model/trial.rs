@@ -79,13 +79,8 @@ fn report(
         .context("the policy refuses this job's model")?;
     let measurement = measure(job, trainers, policy, usize::from(options.records))?;
     let (spec, operation) = (job.spec(), job.plan().main());
-    let rows = operation.computed_rows(spec, declared_records);
-    let windows = operation.rows_per_declared_record(spec);
-    let long_texts = (windows > 1).then(|| {
-        let rows = operation.computed_rows(spec, declared_records.saturating_mul(windows.into()));
-        let seconds = measurement.seconds_per_record * rows as f64;
-        format!("{seconds:.1}, if each text is {windows} times as long as the context")
-    });
+    let rows = operation
+        .computed_rows(spec, &tributary_job::plan::TableSize::upper_bound(declared_records));
     let seconds = measurement.seconds_per_record * rows as f64;
     let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));
     let host_bytes: u64 = measurement.usage.iter().map(|usage| usage.host_bytes).sum();
@@ -102,7 +97,6 @@ fn report(
         ("memory estimate that the policy checks", gib(estimated_bytes)),
         ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),
         ("estimated seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
-        ("seconds per round with long texts", long_texts.unwrap_or_default()),
     ];
     let refusal =
         policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));

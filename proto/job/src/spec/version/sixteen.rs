@@ -29,4 +29,12 @@ pub(super) static ALL: &[Feature] = &[
         name: "completing another job's plan",
         outdated_message: "the installed version cannot complete the plan of another job",
     },
+    Feature {
+        is_used_by: |spec| {
+            spec.data.max_windows_per_text.is_some() && spec.data.person_column.is_some()
+        },
+        field: "data.max_windows_per_text",
+        name: "a limit on the windows of a person",
+        outdated_message: "the installed version cannot limit the windows of a person that a round uses",
+    },
 ];
