@@ -63,16 +63,9 @@ class Comparison:
         train, validation, test = (part[part["site"] == site] for part in (self.train, self.validation, self.test))
         return train, validation.head(VALIDATION_TEXTS), test
 
-    def remember(self, name: str, compute: Callable[[], Any]) -> Any:
-        """Computes a result, unless the folder has it."""
-        path = self.folder / f"{name}.json"
-        if not path.exists():
-            path.write_text(json.dumps(compute()), encoding="utf-8")
-        return json.loads(path.read_bytes())
-
     def scores(self, name: str, model: Callable[[], Any]) -> torch.Tensor:
         """A model's scores for each test text."""
-        return torch.tensor(self.remember(name, lambda: plain_peft.score(model(), self.tokenize(self.test)).tolist()))
+        return torch.tensor(remember(self.folder, name, lambda: plain_peft.score(model(), self.tokenize(self.test)).tolist()))
 
     def shared(self) -> Any:
         """Runs the federation, in which only the agencies and the simulator's own test texts are set."""
@@ -101,12 +94,20 @@ class Comparison:
         sites = self.sites()
         train, validation, _ = self.own_texts(sites[len(sites) // 2])
         search = functools.partial(plain_peft.search, self.options.base, self.tokenize(train), self.tokenize(validation))
-        settings = plain_peft.Settings(*self.remember("settings", search))
+        settings = plain_peft.Settings(*remember(self.folder, "settings", search))
         return plain_peft.train(self.options.base, self.tokenize(self.own_texts(site)[0]), settings)
 
     def sites(self) -> list[str]:
         """The scored sites, smallest first."""
         return [site for site in self.train["site"].value_counts(ascending=True).index if site in set(self.test["site"])]
+
+
+def remember(folder: Path, name: str, compute: Callable[[], Any]) -> Any:
+    """Computes a result, unless the folder has it."""
+    path = folder / f"{name}.json"
+    if not path.exists():
+        path.write_text(json.dumps(compute()), encoding="utf-8")
+    return json.loads(path.read_bytes())
 
 
 def describe(scores: torch.Tensor, alone: torch.Tensor) -> str:

@@ -310,6 +310,25 @@ fn a_shared_model_is_compared_with_training_alone() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn a_shared_model_of_documents_is_scored_at_every_site() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let mut corpus = "site,text,split\n".to_owned();
+    for row in 0..150 {
+        let split = ["train", "train", "train", "validation", "test"][row % 5];
+        writeln!(corpus, "s{},\"Ward {row} is full.\nAsk your doctor.\",{split}", row % 3).unwrap();
+    }
+    fs::write(scripts.path("corpus.csv"), corpus).unwrap();
+    let line = r#"training/documents.py corpus.csv --tune {"rounds":2} --local --local-passes 1 --out out"#;
+    scripts.run(line, "Without template paragraphs: 30 test pages with 120 words");
+
+    // A repeated command trains nothing.
+    fs::remove_dir_all(scripts.path("out/shared")).unwrap();
+    scripts.run(line, "adapted ÷ s1 alone");
+    assert!(!scripts.path("out/shared").exists());
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn a_private_classifier_is_compared_with_a_pooled_one() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     // The layout of WordNet's `data.noun`: an offset, a category, and the definition after a bar.
