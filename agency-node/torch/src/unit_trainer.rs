@@ -8,6 +8,7 @@ use std::fmt::Debug;
 
 use tributary_job::Centre;
 use tributary_training::cache::CacheStatus;
+use tributary_training::decoding::Decoding;
 use tributary_training::trainer::{NetworkValues, check_call, check_parameters};
 use tributary_training::{
     Batch, Batches, ClippedSum, EventLosses, Rows, TokenLosses, Trainer, TrainerError,
@@ -264,6 +265,22 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         check_parameters(self.dimension(), parameters)?;
         self.load_parameters(parameters)?;
         self.family.next_logits(&self.core, texts)
+    }
+
+    fn generate(
+        &mut self,
+        parameters: &[f32],
+        text: &[f32],
+        decoding: &Decoding,
+    ) -> Result<Vec<u32>, TrainerError> {
+        check_parameters(self.dimension(), parameters)?;
+        self.load_parameters(parameters)?;
+        decoding.continue_text(text, |text| {
+            let mut logits = self.family.next_logits(&self.core, Rows::new(text, text.len())?)?;
+            // A base may have more embeddings than its tokenizer has tokens.
+            logits.truncate(self.family.outputs());
+            Ok(logits)
+        })
     }
 
     fn window_tokens(&self) -> usize {

@@ -10,6 +10,7 @@ pub mod built_in;
 pub mod cache;
 pub mod checkpoint;
 pub mod compute;
+pub mod decoding;
 mod error;
 mod explainable;
 pub mod generation;

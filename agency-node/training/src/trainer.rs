@@ -11,6 +11,7 @@ use tributary_job::Normalisation;
 
 use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
+use crate::decoding::Decoding;
 pub use crate::error::TrainerError;
 use crate::selected_units::SelectedUnits;
 
@@ -252,6 +253,20 @@ pub trait Trainer: Send {
         _parameters: &[f32],
         _texts: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
+        Err(TrainerError::Unsupported { trainer: self.name(), what: "generate text" })
+    }
+
+    /// Returns the tokens with which a language model continues `text`, including their ending. An encoder reads the
+    /// text's input-only tokens. A pretrained model caches keys and values, and has its base's context length.
+    ///
+    /// # Errors
+    /// As [`Trainer::next_logits`].
+    fn generate(
+        &mut self,
+        _parameters: &[f32],
+        _text: &[f32],
+        _decoding: &Decoding,
+    ) -> Result<Vec<u32>, TrainerError> {
         Err(TrainerError::Unsupported { trainer: self.name(), what: "generate text" })
     }
 

@@ -229,10 +229,8 @@ impl<N: CausalNetwork> Family for Decoders<N> {
     ) -> Result<Vec<f32>, TrainerError> {
         let is_in_vocabulary =
             |token: &f32| *token >= 0.0 && (*token as usize) < self.vocabulary_size;
-        if !texts.values().iter().all(is_in_vocabulary) || texts.width() > self.context {
-            return Err(backend_error(
-                "a text has tokens outside the vocabulary or is longer than the context",
-            ));
+        if !texts.values().iter().all(is_in_vocabulary) {
+            return Err(backend_error("a text has tokens outside the vocabulary"));
         }
         let token_ids: Vec<i64> = texts.values().iter().map(|token| *token as i64).collect();
         core.infer(|network, tape, device| {

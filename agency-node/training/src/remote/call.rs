@@ -13,6 +13,7 @@ use super::adapters::AdapterRequest;
 use super::confinement::Confinement;
 use crate::cache::CacheStatus;
 use crate::compute::Compute;
+use crate::decoding::Decoding;
 use crate::trainer::TrainerError;
 
 /// The version of the trainer protocol, which changes with every incompatible change. The caller and the trainer
@@ -90,6 +91,9 @@ pub(super) struct Call {
     pub(super) writes_cache: bool,
     /// The [centre](crate::Batch::centre) of a batch.
     pub(super) centre: Option<Centre>,
+    /// The settings of [`Method::Generate`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) decoding: Option<Decoding>,
     /// Overrides [`Compute::threads`] for this call.
     pub(super) threads: Option<NonZeroUsize>,
     /// Length of the f32 array of parameters.
@@ -125,6 +129,8 @@ pub(super) enum Method {
     /// The call's `labels` array holds the constant predictions.
     NetworkScores,
     NextLogits,
+    /// Continues one row. The response holds the new tokens as numbers.
+    Generate,
     CacheStatus,
     /// Reports peak memory use. Only the transformers trainer supports it.
     Usage,

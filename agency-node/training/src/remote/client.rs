@@ -13,6 +13,7 @@ use tributary_job::{Centre, ParameterLayout};
 
 use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
+use crate::decoding::Decoding;
 use crate::numerics::clipping::ClipNorm;
 use crate::trainer::{
     Batches, ClippedSum, EventLosses, NetworkValues, TokenLosses, Trainer, TrainerError,
@@ -61,6 +62,7 @@ struct Arguments<'a> {
     /// The number of rows of each privacy unit or, for `Method::Descend`, of each batch.
     units: Option<&'a [u32]>,
     centre: Option<&'a Centre>,
+    decoding: Option<&'a Decoding>,
     batched: bool,
 }
 
@@ -137,13 +139,17 @@ impl RemoteTrainer {
     }
 
     fn call(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
-        let Arguments { method, parameters, rows, labels, units, centre, batched } = arguments;
+        let Arguments { method, parameters, rows, labels, units, centre, decoding, batched } =
+            arguments;
+        // Each generated token is a forward pass, so it counts as a row for the limits of the response.
+        let passes = rows.len() + decoding.map_or(0, |decoding| decoding.draws.len());
         let call = |threads: Option<NonZeroUsize>| Call {
             network: self.network.clone(),
             method,
             batched: batched || self.may_batch,
             writes_cache: self.writes_cache,
             centre: centre.cloned(),
+            decoding: decoding.cloned(),
             threads,
             parameters: parameters.len(),
             values: rows.values().len(),
@@ -159,7 +165,7 @@ impl RemoteTrainer {
         ];
         let response = self.process.call(|stream, threads| {
             frame::write(stream, &call(threads), &arrays)?;
-            self.read_response(stream, rows.len())
+            self.read_response(stream, passes)
         });
         let trainer = self.name();
         let response = response.map_err(|message| TrainerError::Backend { trainer, message })?;
@@ -255,12 +261,21 @@ impl RemoteTrainer {
 
 impl<'a> Arguments<'a> {
     fn from_rows(method: Method, parameters: &'a [f32], rows: Rows<'a>) -> Self {
-        Self { method, parameters, rows, labels: &[], units: None, centre: None, batched: false }
+        Self {
+            method,
+            parameters,
+            rows,
+            labels: &[],
+            units: None,
+            centre: None,
+            decoding: None,
+            batched: false,
+        }
     }
 
     fn from_batch(method: Method, parameters: &'a [f32], batch: &Batch<'a>) -> Self {
         let (rows, labels, units) = (batch.rows(), batch.labels(), batch.units());
-        Self { method, parameters, rows, labels, units, centre: batch.centre(), batched: false }
+        Self { labels, units, centre: batch.centre(), ..Self::from_rows(method, parameters, rows) }
     }
 }
 
@@ -392,6 +407,23 @@ impl Trainer for RemoteTrainer {
         };
         match self.call(Arguments { labels, ..Arguments::from_rows(method, parameters, rows) })? {
             Response::Numbers(values) if values.len().is_multiple_of(rows.len()) => Ok(values),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    fn generate(
+        &mut self,
+        parameters: &[f32],
+        text: &[f32],
+        decoding: &Decoding,
+    ) -> Result<Vec<u32>, TrainerError> {
+        check_parameters(self.dimension, parameters)?;
+        let arguments =
+            Arguments::from_rows(Method::Generate, parameters, Rows::new(text, text.len())?);
+        match self.call(Arguments { decoding: Some(decoding), ..arguments })? {
+            Response::Numbers(tokens) if (1..=decoding.draws.len()).contains(&tokens.len()) => {
+                Ok(tokens.into_iter().map(|token| token as u32).collect())
+            }
             _ => Err(unexpected_response()),
         }
     }

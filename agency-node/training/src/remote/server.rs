@@ -201,6 +201,14 @@ impl Arguments {
                 let wanted = NetworkValues::Scores(&self.labels);
                 f32_response(trainer.network_values(parameters, rows, wanted)?)
             }
+            Method::Generate => {
+                let decoding = call.decoding.as_ref().ok_or(TrainerError::Unsupported {
+                    trainer: trainer.name(),
+                    what: "generate text without settings",
+                })?;
+                let tokens = trainer.generate(parameters, &self.values, decoding)?;
+                f32_response(tokens.into_iter().map(|token| token as f32).collect())
+            }
             Method::NextLogits => f32_response(trainer.next_logits(parameters, rows)?),
             Method::WindowLosses => {
                 let window_losses = if call.batched {

@@ -5,6 +5,7 @@
 //! A hash of the unit's own values therefore selects the GPU.
 
 use crate::batch::{Batch, Rows};
+use crate::decoding::Decoding;
 use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError};
 
 /// Several trainers of one model. Each computes a part of every gradient sum, and the first trainer handles all other
@@ -171,6 +172,15 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         wanted: crate::trainer::NetworkValues<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         self.first.network_values(parameters, rows, wanted)
+    }
+
+    fn generate(
+        &mut self,
+        parameters: &[f32],
+        text: &[f32],
+        decoding: &Decoding,
+    ) -> Result<Vec<u32>, TrainerError> {
+        self.first.generate(parameters, text, decoding)
     }
 
     fn next_logits(

@@ -7,6 +7,7 @@ computed, so a record's loss and gradient depend on that record alone.
 from __future__ import annotations
 
 import inspect
+from typing import Any
 
 import torch
 
@@ -96,13 +97,33 @@ class LanguageTask:
 
     def next_logits(self, row: torch.Tensor) -> torch.Tensor:
         """The logits of the token after a text, over the tokenizer's tokens."""
-        record = read_tokens(row, self.vocabulary)
-        if record is None or not len(record[0]):
-            raise Refusal("a text is empty or has tokens outside the tokenizer's vocabulary")
-        tokens, is_learned = record
+        tokens, is_learned = self._read_text(row)
         # A placeholder is appended for the token to predict. Its value does not affect the logits.
         is_learned = torch.cat([is_learned & self._has_encoder, torch.tensor([True])])
         return self.predictions(torch.cat([tokens, tokens[:1]]), is_learned)[0][-1, : self.vocabulary].float()
+
+    def generation_inputs(self, row: torch.Tensor) -> dict[str, Any]:
+        """The arguments with which the base's ``generate`` continues a text."""
+        tokens, is_learned = self._read_text(row)
+        if not self._has_encoder:
+            return {"input_ids": tokens[None].to(self.model.device.name)}
+        inputs = self._encoder_decoder_inputs(tokens[~is_learned], tokens[is_learned])
+        return {**inputs, "decoder_start_token_id": int(inputs["decoder_input_ids"][0, 0])}
+
+    def _read_text(self, row: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
+        record = read_tokens(row, self.vocabulary)
+        if record is None or not len(record[0]):
+            raise Refusal("a text is empty or has tokens outside the tokenizer's vocabulary")
+        return record
+
+    def _encoder_decoder_inputs(self, prompt: torch.Tensor, answer: torch.Tensor) -> dict[str, torch.Tensor]:
+        """What an encoder-decoder reads to predict each token of ``answer``, and the one after it."""
+        end = torch.tensor(self.model.base.config.eos_token_id).reshape(-1)[:1]
+        if not self._follows_tokenizer:
+            # T5's tokenizer ends every input with the end-of-sequence token.
+            prompt = torch.cat([prompt, end])
+        shifted, device = torch.cat([self._decoder_start(end), answer]), self.model.device.name
+        return {"input_ids": prompt[None].to(device), "decoder_input_ids": shifted[None].to(device)}
 
     def _has_targets(self, is_learned: torch.Tensor) -> bool:
         return bool((is_learned if self._has_encoder else is_learned[1:]).any())
@@ -121,12 +142,7 @@ class LanguageTask:
         base, device = self.model.base, self.model.device.name
         if self._has_encoder:
             prompt, answer = tokens[~is_learned], tokens[is_learned]
-            end = torch.tensor(base.config.eos_token_id).reshape(-1)[:1]
-            if not self._follows_tokenizer:
-                # T5's tokenizer ends every input with the end-of-sequence token.
-                prompt = torch.cat([prompt, end])
-            shifted = torch.cat([self._decoder_start(end), answer[:-1]])
-            outputs = base(input_ids=prompt[None].to(device), decoder_input_ids=shifted[None].to(device), use_cache=False)
+            outputs = base(**self._encoder_decoder_inputs(prompt, answer[:-1]), use_cache=False)
             return outputs.logits[0], answer.to(device)
         places = is_learned[1:].nonzero()[:, 0]
         read, targets = tokens[None, : int(places[-1]) + 1].to(device), tokens[1:][places].to(device)

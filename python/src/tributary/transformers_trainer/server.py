@@ -18,6 +18,7 @@ from .batching import BatchedTask, with_batches
 from .classification import ClassificationTask
 from .clipping import clipped_sum
 from .device import Device
+from .generation import generate
 from .isolation import IsolatedTask, Record
 from .language import LanguageTask
 from .protocol import Channel, Refusal
@@ -156,6 +157,8 @@ def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
         return {"Losses": {"length": len(losses)}}, losses.tobytes()
     if isinstance(task, LanguageTask) and method == "NextLogits":
         parts = [isolated.restoring(task.next_logits, row) for row in rows]
+    elif isinstance(task, LanguageTask) and method == "Generate":
+        parts = [isolated.restoring(generate, task, row, call.header["decoding"], call.report_progress) for row in rows]
     elif isinstance(task, ClassificationTask) and method == "Predict":
         found = [isolated.compute(task.predict, row) for row in rows]
         parts = [task.predict_without_input() if part is None else part for part in found]
