@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Union
@@ -13,8 +14,8 @@ from ._program import Output, SimulationError, call
 from ._progress import without_progress
 from .model import check_holds_no_pretrained_model
 
-#: A question, the messages of a conversation so far, or a text for each column of the prompt.
-Prompt = Union[str, Sequence[Mapping[str, Any]], Mapping[str, Any]]
+#: A question or its file, the messages of a conversation so far, or a text for each column of the prompt.
+Prompt = Union[str, Path, Sequence[Mapping[str, Any]], Mapping[str, Any]]
 
 #: What PEFT loads.
 ADAPTER_FILES = ("adapter_config.json", "adapter_model.safetensors")
@@ -24,23 +25,31 @@ DOCUMENT_FILES = ("model.safetensors", "model-card.md", "model-card.json", "priv
 
 def generate_text(folder: Path, prompt: Prompt, max_new_tokens: int, temperature: float, seed: int) -> str:
     """Returns what the model in ``folder`` writes after ``prompt``."""
-    question: dict[str, Any]
-    if isinstance(prompt, str):
-        question = {"question": prompt}
-    elif isinstance(prompt, Mapping):
-        question = {"ask": [f"{column}={text}" for column, text in prompt.items()]}
-    else:
-        question = {"messages": json.dumps(list(prompt))}
-    options = {**question, "tokens": max_new_tokens, "temperature": temperature, "seed": seed, "no_base": True, "progress": None}
+    options = {"tokens": max_new_tokens, "temperature": temperature, "seed": seed, "no_base": True, "progress": None}
     output = Output()
     try:
-        return call("model generate", folder, None, options, without_progress(notes=False), output).text.removesuffix("\n")
+        with tempfile.TemporaryDirectory(prefix="tributary-") as scratch:
+            given = _prompt_option(prompt, Path(scratch, "prompt.json"))
+            call("model generate", folder, None, {**given, **options}, without_progress(notes=False), output)
     except SimulationError as error:
         problem = output.last("error")
         if not any(option["name"] == "ask" for option in problem.get("options", [])):
             raise
         advice = f"pass a dictionary with a text for each column of the prompt ({problem['text']})"
         raise SimulationError(advice, error.code, folder) from None
+    warn(output.warnings)
+    return output.text.removesuffix("\n")
+
+
+def _prompt_option(prompt: Prompt, scratch: Path) -> dict[str, Path]:
+    """The option that names the prompt's file. Any other prompt is written to ``scratch``."""
+    if isinstance(prompt, Path):
+        return {"prompt_file": prompt.expanduser().absolute()}
+    question = prompt if isinstance(prompt, str) else None
+    ask = [f"{column}={text}" for column, text in prompt.items()] if isinstance(prompt, Mapping) else []
+    messages = None if isinstance(prompt, (str, Mapping)) else json.dumps(list(prompt))
+    scratch.write_text(json.dumps([question, ask, messages]), encoding="utf-8")
+    return {"prompt_values": scratch}
 
 
 def save_adapters(folder: Path, target: Path) -> Path:

@@ -67,8 +67,9 @@ class Tuned:
         invisible characters are removed, except line feeds, tabs and zero-width joiners.
 
         Args:
-            prompt: A question or the beginning of a text; a list of messages for a chat model; or a
-                dictionary with a text for each column in the job's prompt template.
+            prompt: A question or the beginning of a text, or the ``Path`` of a text file with it; a list of messages for a
+                chat model; or a dictionary with a text for each column in the job's prompt template. The model has its
+                base's context, and warns if the text does not fit.
             max_new_tokens: The maximum number of tokens to generate.
             temperature: 0 takes the most probable token, and 1 samples from the model's distribution.
             seed: The seed of that sampling.

@@ -52,12 +52,17 @@ impl PromptEncoder {
         &self.columns
     }
 
-    /// Tokenizes the prompt template, filled with one text per column, in the order of `Self::columns`.
+    /// Whether the tokenizer accepts a text. The other methods leave out a text that it does not.
+    pub fn can_encode(&self, text: &str) -> bool {
+        self.tokenizer.encode(text, &mut Vec::new())
+    }
+
+    /// Tokenizes the prompt template, filled with one whole text per column, in the order of `Self::columns`.
     pub fn encode_prompt(&self, cells: &[String]) -> Vec<u32> {
         let mut row = Row::default();
         row.start(1, self.columns.len());
         cells.iter().enumerate().for_each(|(at, cell)| row.set_text(at, cell.as_bytes()));
-        self.answers.prompt_tokens(&row, &self.tokenizer).unwrap_or_default()
+        self.answers.encode_prompt(&row, usize::MAX, &self.tokenizer).unwrap_or_default()
     }
 
     /// The tokens that precede the assistant's answer to these messages; `None` if the model was not trained on
@@ -100,6 +105,16 @@ impl PromptEncoder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_training_context_does_not_cut_a_prompt() {
+        let text = serde_json::json!({
+            "column": "a", "context": 2, "tokenizer": { "kind": "bytes" }, "prompt": "{q}:"
+        });
+        let text = serde_json::from_value(text).unwrap();
+        let encoder = PromptEncoder::open(&text, &Assets::default()).unwrap();
+        assert_eq!(encoder.encode_prompt(&["x".repeat(5000)]).len(), 5001);
+    }
 
     #[test]
     fn a_text_to_continue_begins_as_the_training_texts_did() {

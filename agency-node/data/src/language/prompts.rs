@@ -108,7 +108,7 @@ impl AnswerEncoder {
 
     /// Like [`Self::prompt_tokens`], with at most `max_bytes` of each cell: its last bytes if `prefers_answer` is set,
     /// and its first bytes otherwise. The text between two special tokens is tokenized as a whole.
-    fn encode_prompt(
+    pub(crate) fn encode_prompt(
         &self,
         row: &Row,
         max_bytes: usize,

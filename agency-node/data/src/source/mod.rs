@@ -48,6 +48,7 @@ use crate::error::{DataError, MappingError};
 pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
+pub use format::folder::markup::check_plain;
 pub(crate) use format::folder::record_file_name;
 pub use format::folder::{Appearance, Content, FILE_NAME, Folder, Shape};
 pub use format::json::JsonLines;

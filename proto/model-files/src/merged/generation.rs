@@ -16,6 +16,9 @@ use crate::ModelDescription;
 /// chosen for the model before it was tuned.
 const KEPT_SETTINGS: [&str; 3] = ["bos_token_id", "pad_token_id", "decoder_start_token_id"];
 
+/// The limits that are copied from the base's generation settings, so that both models accept the same prompts.
+const LENGTH_SETTINGS: [&str; 2] = ["max_length", "max_new_tokens"];
+
 /// Returns the tokens at which a tuned language model stops: the one with which its job ended each text, and those of
 /// its base. `base` is a folder with the base's files under any names.
 ///
@@ -44,7 +47,12 @@ impl Generation {
         if let Some(token) = trained.filter(|token| !stop_tokens.contains(token)) {
             stop_tokens.insert(0, token);
         }
-        let mut settings = json!({ "do_sample": false, "max_length": text.context });
+        let mut settings = json!({ "do_sample": false });
+        for key in LENGTH_SETTINGS {
+            if let Some(length) = published.get(key).and_then(Value::as_u64) {
+                settings[key] = length.into();
+            }
+        }
         if let Some(first) = stop_tokens.first() {
             settings["pad_token_id"] = json!(first);
             settings["eos_token_id"] =

@@ -95,7 +95,9 @@ fn run_model(command: ModelCommand) -> Result<()> {
         ModelCommand::Pin { job, out } => pinning::run(&job, &out),
         ModelCommand::Generate(args) => {
             let trainer = configure_trainer(&args.training)?;
-            println!("{}", released::generate(&args.options, trainer)?);
+            let texts = released::generate(&args.options, trainer)?;
+            texts.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+            println!("{texts}");
             Ok(())
         }
         ModelCommand::Adapt { args, output } => adapt::run(&args, output),

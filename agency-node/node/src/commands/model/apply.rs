@@ -104,7 +104,14 @@ impl Generate {
         let model =
             ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
         let host = NodeHost::new(&dir, &context, None);
-        println!("{}", block_in_place(|| generate::run(&host, model.file(), &self.request))?);
+        // Opening a pipe to try it would end its writer.
+        let is_file = |path: &&Path| *path != Path::new("-") && (path.is_file() || !path.exists());
+        if let Some(path) = self.request.prompt.file.as_deref().filter(is_file) {
+            access::check_readable(path, "name `-` and redirect the input")?;
+        }
+        let texts = block_in_place(|| generate::run(&host, model.file(), &self.request))?;
+        warn(&texts.warnings);
+        println!("{texts}");
         Ok(())
     }
 }

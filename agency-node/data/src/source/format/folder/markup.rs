@@ -12,7 +12,10 @@ pub(super) fn has_document_name(file: &Path) -> bool {
 }
 
 /// Refuses a file that is named or begins like such a document, with a phrase that follows the file's name.
-pub(super) fn check_plain(file: &Path, bytes: &[u8]) -> Result<(), &'static str> {
+///
+/// # Errors
+/// If the file needs conversion.
+pub fn check_plain(file: &Path, bytes: &[u8]) -> Result<(), &'static str> {
     let begins_with = |signature: &str| {
         let start = bytes.trim_ascii_start().get(..signature.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(signature.as_bytes()))

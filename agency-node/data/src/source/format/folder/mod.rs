@@ -5,7 +5,7 @@
 //! a defective row rather than an error, so that no single file can make reading the folder fail.
 
 mod image;
-mod markup;
+pub(crate) mod markup;
 
 use std::collections::BTreeSet;
 use std::fs;
