@@ -137,6 +137,7 @@ pub fn run(
     let unscored: Vec<usize> = observed.unscored.iter().map(|row| row.index).collect();
     let values = insert_nan_rows(values, names.len(), &unscored);
     let ids = Identifiers { names: &id_names, cells: &observed.ids };
+    warnings.extend(ids.escape_warning(out));
     let shape = network::shape(&model).filter(|_| !inputs).unwrap_or_else(|| vec![names.len()]);
     output::write((out.as_path(), are_records), ids, (&names, &shape), &values)
         .map_err(InferenceError::io(out))?;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use tributary_value::spreadsheet::escape_formula;
+use tributary_value::spreadsheet::{escape_formula, is_formula};
 
 /// The file name that stands for standard output.
 pub const STANDARD_OUTPUT: &str = "-";
@@ -15,6 +15,19 @@ pub(super) struct Identifiers<'a> {
     pub(super) names: &'a [String],
     /// One cell for each name, row by row.
     pub(super) cells: &'a [Vec<u8>],
+}
+
+impl Identifiers<'_> {
+    /// Returns a warning if the output at `path` has cells that differ from the table's.
+    pub(super) fn escape_warning(self, path: &Path) -> Option<String> {
+        let count = self.cells.iter().filter(|cell| escape_cell(cell).is_some()).count();
+        (count > 0 && !is_npy_path(path)).then(|| {
+            format!(
+                "an apostrophe was put before {count} of the copied cells, which a spreadsheet would run as formulas: \
+                 remove it before you join tables on them"
+            )
+        })
+    }
 }
 
 /// Whether the path names a NumPy `.npy` file.
@@ -49,15 +62,30 @@ pub(super) fn write(
         }
         return file.flush();
     }
+    write_csv(file, ids, names, values)
+}
+
+fn write_csv(
+    file: impl Write,
+    ids: Identifiers<'_>,
+    names: &[String],
+    values: &[f32],
+) -> io::Result<()> {
     let mut csv = csv::Writer::from_writer(file);
     // The names come from the job, which another party may have written.
     csv.write_record(ids.names.iter().chain(names).map(|name| escape_formula(name)))?;
     let mut id_rows = ids.cells.chunks(ids.names.len().max(1));
-    for row in values.chunks(width) {
-        let ids = id_rows.next().unwrap_or_default().iter().cloned();
+    for row in values.chunks(names.len().max(1)) {
+        let ids = id_rows.next().unwrap_or_default().iter();
+        let ids = ids.map(|cell| escape_cell(cell).unwrap_or_else(|| cell.clone()));
         csv.write_record(ids.chain(row.iter().map(|value| value.to_string().into_bytes())))?;
     }
     csv.flush()
+}
+
+/// Returns a cell with a leading apostrophe if it is a formula. The cell need not be UTF-8.
+fn escape_cell(cell: &[u8]) -> Option<Vec<u8>> {
+    is_formula(&String::from_utf8_lossy(cell)).then(|| [b"'".as_slice(), cell].concat())
 }
 
 /// The header of a NumPy file, format 1.0, with an array of 32-bit floats.
@@ -73,4 +101,20 @@ fn numpy_header(rows: usize, shape: &[usize]) -> Vec<u8> {
     }
     header_dict.push('\n');
     [MAGIC, &(header_dict.len() as u16).to_le_bytes(), header_dict.as_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copied_cells_are_never_formulas() {
+        let cells = [b"=1+1.png".to_vec(), b"@\xe9".to_vec(), b"a=b".to_vec(), b"-5".to_vec()];
+        let ids = Identifiers { names: &["file".to_owned(), "label".to_owned()], cells: &cells };
+        let mut csv = Vec::new();
+        write_csv(&mut csv, ids, &["+p".to_owned()], &[0.5, -1.0]).unwrap();
+        assert_eq!(csv, b"file,label,'+p\n'=1+1.png,'@\xe9,0.5\na=b,-5,-1\n");
+        assert!(ids.escape_warning(Path::new("out.csv")).unwrap().contains("before 2 of"));
+        assert_eq!(ids.escape_warning(Path::new("out.npy")), None);
+    }
 }
