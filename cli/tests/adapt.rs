@@ -79,7 +79,8 @@ fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
         return;
     }
     let agency = Agency::new();
-    let printed = agency.succeed("model adapt shared own.csv --learning-rate 0.02 --passes 6");
+    let printed =
+        agency.succeed("model adapt shared own.csv --strength 1 --learning-rate 0.02 --passes 6");
     for words in
         ["\nbase ", "\nalone ", "\nshared ", "\nadapted ", "80 for training", "as sensitive"]
     {
@@ -93,7 +94,8 @@ fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
     assert_ne!(start("adapted"), start("alone"));
 
     // The written parameters are those that were scored. At this rate no step helps, so they also stay the best.
-    let again = agency.adapt("adapted own.csv --learning-rate 1e6 --no-alone --out again");
+    let again =
+        agency.adapt("adapted own.csv --strength 1 --learning-rate 1e6 --no-alone --out again");
     assert_eq!(perplexity(&again, "shared"), perplexity(&card, "adapted"));
     assert_eq!(perplexity(&again, "adapted"), perplexity(&card, "adapted"));
     assert!(again["scores"]["adapted"]["training"]["passes"].as_f64().unwrap() < 5.0, "{again}");
@@ -183,4 +185,63 @@ fn tables_are_accounted_for_and_unusable_ones_are_refused() {
         "\"question\" for the prompt, \"answer\" for",
     );
     agency.assert_refused("model adapt shared own.csv --passes 0", "must be a positive number");
+}
+
+#[test]
+fn adapted_model_carries_the_strength_that_suits_the_agency() {
+    if !trainer_is_built() {
+        return;
+    }
+    let agency = Agency::new();
+    agency.adapt("shared own.csv --learning-rate 0.02 --passes 6 --no-alone --out narrow");
+    agency.write_table("other.csv", 0..40, "QZ#XJ%KW&V");
+    // At this rate no step helps, so only the strength changes the model.
+    let scale = |more: &str| agency.adapt(&format!("{more} --learning-rate 1e6 --passes 0.1"));
+    let score = |card: &Value, at: usize| {
+        card["strength"]["candidates"][at]["validation_perplexity"].as_f64().unwrap()
+    };
+    let chosen = scale("narrow other.csv --out chosen");
+    assert!(chosen["strength"]["value"].as_f64().unwrap() < 1.0, "{chosen}");
+    let best = (0..6).map(|at| score(&chosen, at)).fold(f64::INFINITY, f64::min);
+    assert_eq!(chosen["scores"]["adapted"]["training"]["initial_validation_perplexity"], best);
+
+    // Half of the written half is a quarter.
+    scale("narrow other.csv --strength 0.5 --out half");
+    assert_eq!(score(&scale("half other.csv --strength 0.5 --out quarter"), 0), score(&chosen, 3));
+    agency.succeed("model export half --merged --out merged");
+    assert!(agency.read("merged/model-card.md").contains("Strength of the shared adapters: 0.5"));
+    let zero = scale("narrow other.csv --strength 0 --out zero");
+    assert_eq!(perplexity(&zero, "adapted"), perplexity(&zero, "base"));
+    agency.assert_refused("model adapt narrow other.csv --strength 2", "between 0 and 1");
+}
+
+#[test]
+fn prompt_files_are_read_up_to_the_context_of_the_base() {
+    if !trainer_is_built() {
+        return;
+    }
+    let agency = Agency::new();
+    let write = |name: &str, bytes: &[u8]| fs::write(agency.0.path().join(name), bytes).unwrap();
+    let line = |prompt: &str| format!("model generate shared --tokens 3 {prompt}");
+    // A digit is one token. The job read 24 tokens, and the base reads 32.
+    let digits = "123456789".repeat(3);
+    write("fits.txt", format!("\u{feff}{digits}").as_bytes());
+    let output = agency.call(&line("--prompt-file fits.txt"));
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    assert_eq!(output.stdout, agency.succeed(&line(&format!("--question {digits}"))).as_bytes());
+    write("long.txt", digits.repeat(100).as_bytes());
+    let output = agency.call(&line("--prompt-file long.txt"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && errors.contains("32 tokens; the prompt has 270"),
+        "{errors}"
+    );
+
+    write("report.pdf", b"%PDF-1.7");
+    agency.assert_refused(&line("--prompt-file report.pdf"), "tributary convert");
+    write("latin.txt", b"caf\xe9");
+    agency.assert_refused(&line("--prompt-file latin.txt"), "is not UTF-8");
+    agency.assert_refused(&line("--prompt-file fits.txt --ask question=1"), "exactly the others");
+    agency.succeed("model export shared --merged --out merged");
+    assert!(agency.read_json("merged/generation_config.json").get("max_length").is_none());
 }

@@ -66,10 +66,31 @@ pub struct Report {
     /// What became of the rows of all tables.
     #[serde(serialize_with = "RowAccount::serialize_with_summary")]
     pub row_account: Option<RowAccount>,
+    /// The factor of the shared adapters from which the adapted model was trained.
+    pub strength: Strength,
     /// The four models' scores on the test texts.
     pub scores: Scores,
     /// The warnings about the texts and the training.
     pub warnings: Vec<String>,
+}
+
+/// The factor by which the shared adapters' output was multiplied before the training: 0 gives the base model, and 1 the
+/// shared one. The adapted weights include it.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Strength {
+    /// The factor.
+    pub value: f32,
+    /// The factors that were tried and had a finite loss.
+    pub candidates: Vec<Candidate>,
+}
+
+/// A strength of the shared adapters, with its score before any local training.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub struct Candidate {
+    /// The factor.
+    pub strength: f32,
+    /// The perplexity of the validation texts.
+    pub validation_perplexity: f64,
 }
 
 /// Numbers of texts.
@@ -93,7 +114,7 @@ pub struct Scores {
     pub alone: Option<Score>,
     /// The model of the release.
     pub shared: Score,
-    /// The release's adapters, trained further on the agency's texts.
+    /// The release's adapters at their [`Strength`], trained further on the agency's texts.
     pub adapted: Score,
 }
 
@@ -232,7 +253,7 @@ impl AdaptedCard {
 /// The Markdown card.
 impl fmt::Display for AdaptedCard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Report { texts, row_account, scores, warnings } = &self.report;
+        let Report { texts, row_account, strength, scores, warnings } = &self.report;
         let stated = |text: &Option<String>| text.as_deref().unwrap_or("not stated").to_owned();
         let mut facts = vec![
             ("base model", stated(&self.base)),
@@ -248,7 +269,12 @@ impl fmt::Display for AdaptedCard {
             facts.extend(inherited.into_iter().filter(|(_, text)| !text.is_empty()));
         }
         let quality = Section::new("Quality")
-            .paragraphs(row_account.iter().map(RowAccount::summary).chain([texts.to_string()]))
+            .paragraphs(
+                row_account
+                    .iter()
+                    .map(RowAccount::summary)
+                    .chain([texts.to_string(), strength.to_string()]),
+            )
             .table(scores.table())
             .paragraph(self.caveat)
             .warn(warnings);
@@ -263,6 +289,21 @@ impl fmt::Display for TextCounts {
         write!(
             f,
             "Texts: {training} for training, {validation} for validation, {test} for testing."
+        )
+    }
+}
+
+impl fmt::Display for Strength {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let describe = |Candidate { strength, validation_perplexity }: &Candidate| {
+            format!("{validation_perplexity:.2} at {strength}")
+        };
+        let scores: Vec<String> = self.candidates.iter().map(describe).collect();
+        write!(
+            f,
+            "Strength of the shared adapters: {} (validation perplexity {}).",
+            self.value,
+            scores.join(", ")
         )
     }
 }

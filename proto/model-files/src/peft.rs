@@ -23,7 +23,7 @@ pub const TENSORS: &str = "adapter_model.safetensors";
 pub(crate) const PREFIX: &str = "base_model.model.";
 
 /// Suffixes of the two LoRA matrices.
-pub(crate) const LORA_SUFFIXES: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
+pub const LORA_SUFFIXES: [&str; 2] = [".lora_A.weight", ".lora_B.weight"];
 
 /// Builds both PEFT files from the bytes of a model file. An adapter with a personalised matrix is omitted, because the
 /// model file lacks that matrix. Returns no files if no adapter remains.

@@ -45,6 +45,12 @@ class Adapted:
         return scores
 
     @property
+    def strength(self) -> float:
+        """The factor of the shared adapters from which the training started: 0 is the base, and 1 the shared model."""
+        # Releases before 0.7.0 always started from the shared model.
+        return float(_read_card(self.folder).get("strength", {}).get("value", 1))
+
+    @property
     def row_account(self) -> dict[str, Any]:
         """The rows that were ``read``, ``used``, ``left_out`` and ``changed``, and their ``summary``."""
         account: dict[str, Any] = _read_card(self.folder)["row_account"]
@@ -77,6 +83,7 @@ def adapt(
     *,
     validation: Any = None,
     test: Any = None,
+    strength: float | None = None,
     learning_rate: float | None = None,
     passes: float | None = None,
     alone: bool = True,
@@ -98,6 +105,7 @@ def adapt(
         data: The agency's texts, in any form that ``tune`` accepts, with the columns that the model was tuned on.
         validation: The texts that choose the parameters and end the training. The default is a tenth of ``data``.
         test: The texts on which the models are scored. The default is a tenth of ``data``.
+        strength: The factor of the shared adapters, from 0 to 1. The default is the best on the validation texts.
         learning_rate: The initial learning rate. The default is derived from the model.
         passes: The maximum number of passes over the training texts.
         alone: Whether to tune the base on these texts alone too, for comparison.
@@ -112,6 +120,8 @@ def adapt(
     if head is not None:
         if validation is not None or passes is not None:
             raise TypeError("validation and passes apply to language models: give a head's number of rounds instead")
+        if strength is not None:
+            raise TypeError("strength applies to language models: leave it out for a head")
         shared = {"test": test, "learning_rate": learning_rate, "seed": seed, "out": out, "progress": progress}
         return adapt_network(model, data, head=head, **shared, **more)
     folder = temporary_folder() if out is None else Path(out).expanduser()
@@ -122,7 +132,7 @@ def adapt(
         held_out = {name: texts_file(texts, Path(copies, name)) for name, texts in given.items() if texts is not None}
         options = {**held_out, "learning_rate": learning_rate, "passes": passes, "no_alone": not alone, "seed": seed}
         files = [Path(model).expanduser(), texts_file(data, Path(copies, "data"))]
-        output = call("model adapt", files, folder, {**options, **more}, shown)
+        output = call("model adapt", files, folder, {**options, "strength": strength, **more}, shown)
     warn(output.warnings)
     Display().say(output.text.rstrip())
     return Adapted(folder.absolute())

@@ -5,23 +5,26 @@
 
 mod scores;
 mod split;
+mod strength;
 mod texts;
 
 use std::path::{Path, PathBuf};
 
 use tributary_job::spec::recipe::local_learning_rate;
-use tributary_model_files::adapted::{self, AdaptedCard, Effort, Report, Scores};
+use tributary_model_files::adapted::{self, AdaptedCard, Effort, Report, Scores, Strength};
 use tributary_model_files::export::read_with_metadata;
 use tributary_training::Trainer;
 use tributary_training::local::Source;
 use tributary_training::local::validated::{self, Settings, Training};
 
 use self::scores::TestLosses;
+use self::strength::Adapters;
 use self::texts::Texts;
 use crate::error::InferenceError;
 use crate::host::Host;
 
-/// The learning rate of adapters that are already trained, as a share of the rate of new ones.
+/// The learning rate of adapters that are already trained, as a share of the rate of new ones. Below full strength,
+/// the share rises linearly to 1.
 const ADAPTATION_RATE_SHARE: f32 = 1.0 / 3.0;
 
 /// The training and the output of an adaptation.
@@ -36,6 +39,10 @@ pub struct Request {
     /// The texts on which the models are scored [default: a tenth of DATA].
     #[arg(long, value_name = "FILE")]
     pub test: Option<PathBuf>,
+    /// The factor of the shared adapters from which the training starts, from 0 (the base) to 1 (the shared model)
+    /// [default: the best on the validation texts].
+    #[arg(long, value_name = "FACTOR", value_parser = parse_share)]
+    pub strength: Option<f32>,
     /// The initial learning rate of both trainings [default: derived from the model, and lower for the adapted one].
     #[arg(long, value_name = "RATE", value_parser = parse_positive)]
     pub learning_rate: Option<f32>,
@@ -77,13 +84,16 @@ pub fn run(
     let trainer = host.create_trainer(&model, &assets)?;
     let warnings = texts.warnings.clone();
     let mut comparison = Comparison { trainer, texts: &texts, options, on_status, warnings };
-    // New adapters output zero, so they also stand for the base model.
-    let new_adapters = model.layout().initial_parameters(options.seed);
+    let layout = model.layout();
+    let new_adapters = layout.initial_parameters(options.seed);
+    let adapters = Adapters { layout: &layout, shared: &shared.parameters, new: &new_adapters };
+    let strength = comparison.choose_strength(&adapters)?;
     let (parameters, scores) =
-        comparison.run(&shared.parameters, &new_adapters, local_learning_rate(&model.model))?;
+        comparison.run(&adapters, strength.value, local_learning_rate(&model.model))?;
     let report = Report {
         texts: texts.counts(),
         row_account: texts.row_account.clone(),
+        strength,
         scores,
         warnings: comparison.warnings,
     };
@@ -106,10 +116,10 @@ pub fn format_card(
     if is_json {
         return card.to_json().map_err(|error| InferenceError::file(out, error));
     }
-    let Report { row_account, texts, scores, .. } = &card.report;
+    let Report { row_account, texts, strength, scores, .. } = &card.report;
     let account = row_account.as_ref().map(|account| account.summary() + "\n").unwrap_or_default();
     Ok(format!(
-        "{account}{texts}\n\n{}\n\n{}\n{}\nresults    {}\n",
+        "{account}{texts}\n{strength}\n\n{}\n\n{}\n{}\nresults    {}\n",
         scores.table().lines().join("\n"),
         card.caveat,
         card.warning,
@@ -127,20 +137,36 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
+    fn choose_strength(&mut self, adapters: &Adapters<'_>) -> Result<Strength, InferenceError> {
+        let part = &self.texts.validation;
+        let rows = part.side.groups.concat();
+        Ok(strength::choose(self.options.strength, |strength| {
+            (self.on_status)(&format!("scoring the strength {strength} on the validation texts"));
+            let texts = Source { dataset: &part.dataset, rows: &rows };
+            validated::mean_loss(self.trainer.as_mut(), &adapters.scale(strength), texts)
+        })?)
+    }
+
     /// Returns the adapted parameters and all scores. `rate` is the default learning rate of new adapters.
     fn run(
         &mut self,
-        shared: &[f32],
-        new_adapters: &[f32],
+        adapters: &Adapters<'_>,
+        strength: f32,
         rate: f32,
     ) -> Result<(Vec<f32>, Scores), InferenceError> {
         let (base_losses, shared_losses) =
-            (self.measure("base", new_adapters)?, self.measure("shared", shared)?);
-        let (adapted, effort) = self.train("adapted", shared, ADAPTATION_RATE_SHARE * rate)?;
+            (self.measure("base", adapters.new)?, self.measure("shared", adapters.shared)?);
+        let share = strength * ADAPTATION_RATE_SHARE + (1.0 - strength);
+        let (adapted, effort) = self.train("adapted", &adapters.scale(strength), share * rate)?;
         let adapted_losses = self.measure("adapted", &adapted)?;
         let (mut alone_losses, mut alone_effort) = (None, None);
         if !self.options.no_alone {
-            let (alone, effort) = self.train("alone", new_adapters, rate)?;
+            // At strength 0, both trainings are the same.
+            let (alone, effort) = if strength == 0.0 {
+                (adapted.clone(), effort)
+            } else {
+                self.train("alone", adapters.new, rate)?
+            };
             (alone_losses, alone_effort) = (Some(self.measure("alone", &alone)?), Some(effort));
         }
         let alone = alone_losses.as_ref();
@@ -219,4 +245,9 @@ impl Comparison<'_> {
 fn parse_positive(text: &str) -> Result<f32, &'static str> {
     let number = text.parse().ok().filter(|number: &f32| number.is_finite() && *number > 0.0);
     number.ok_or("must be a positive number")
+}
+
+fn parse_share(text: &str) -> Result<f32, &'static str> {
+    let number = text.parse().ok().filter(|number: &f32| (0.0..=1.0).contains(number));
+    number.ok_or("must be between 0 and 1")
 }

@@ -160,7 +160,10 @@ impl Descent {
 }
 
 /// Returns the mean loss per token, or `None` unless it is finite.
-fn mean_loss(
+///
+/// # Errors
+/// As [`Trainer::window_losses`].
+pub fn mean_loss(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     Source { dataset, rows }: Source<'_>,
