@@ -95,6 +95,8 @@ pub enum Omission {
     NotARecord,
     /// It is malformed.
     Unreadable,
+    /// It is an entry of a folder that cannot be used, such as a damaged picture or a link.
+    UnusableFile,
     /// It has no person identifier.
     NoPerson,
     /// A value is missing.

@@ -212,6 +212,7 @@ impl Omission {
             Self::FilterOutOfBounds => "out of bounds, condition not met",
             Self::NotARecord => "skipped as total, note or header",
             Self::Unreadable => "malformed",
+            Self::UnusableFile => "unusable file",
             Self::NoPerson | Self::Missing => "missing",
             Self::Unlisted => "not listed",
             Self::Invalid => "invalid",
@@ -243,6 +244,9 @@ impl Omission {
                 none is a record, and that no other totals remain: not every total can be found."
                 .to_owned(),
             Self::Unreadable => "the lines are malformed. Repair the file.".to_owned(),
+            Self::UnusableFile => "files in the folder cannot be used. At an agency, `tributary node dataset check` \
+                names each with its remedy."
+                .to_owned(),
             Self::NoPerson => format!("{column}, which identifies persons, is missing."),
             Self::Missing => {
                 format!("{column} is missing. The result describes only rows that have a value.")

@@ -41,6 +41,9 @@ impl RowOutcome {
     /// The row was used unchanged.
     pub const USED: Self = Self { fate: Fate::Used, cause: RowCause::Table };
 
+    /// The row is an unusable file of a folder. Unlike a malformed line, it belongs to exactly one privacy unit.
+    pub const UNUSABLE_FILE: Self = Self::left_out(Omission::UnusableFile, RowCause::Table);
+
     /// Returns the outcome of a row that was left out.
     #[must_use]
     pub const fn left_out(reason: Omission, cause: RowCause) -> Self {
@@ -131,6 +134,12 @@ impl DataSpec {
         }
         all.sort_unstable();
         all
+    }
+
+    /// Whether the records are texts or pixels, which an agency may hold as one file each.
+    pub(crate) fn may_read_files(&self) -> bool {
+        self.text.is_some()
+            || self.features.iter().any(|feature| matches!(feature, FeatureSpec::Block { .. }))
     }
 
     /// Returns the key column, unless it is the person's. A row without a key is left out: on either side of the held-out

@@ -12,6 +12,7 @@ use tributary_dp::Unit;
 
 use crate::model::person_sizes::SIZE_BINS;
 use crate::spec::{JobSpec, RowOutcome};
+use crate::version::Version;
 
 /// The histogram's sensitivity, as a fraction of that of the statistics. It must show groups of a few dozen persons.
 const SIZE_WEIGHT: f64 = 0.7;
@@ -39,6 +40,7 @@ impl RowCountPlan {
     /// Plans the counts after statistics of this length and norm. Returns `None` if the job counts no rows.
     pub(crate) fn new(
         spec: &JobSpec,
+        version: Version,
         statistics_len: usize,
         statistics_norm: f64,
         declared: u64,
@@ -50,10 +52,15 @@ impl RowCountPlan {
             _ if statistics_len == 0 || !is_private => (1.0, 0.0),
             _ => (WEIGHT * statistics_norm, SIZE_WEIGHT * statistics_norm),
         };
-        spec.counts_rows().then(|| Self {
+        let mut outcomes = spec.data.counted_outcomes(is_private);
+        if version.counts_unusable_files() && spec.data.may_read_files() {
+            outcomes.push(RowOutcome::UNUSABLE_FILE);
+            outcomes.sort_unstable();
+        }
+        spec.counts_rows().then_some(Self {
             statistics_len,
             statistics_norm,
-            outcomes: spec.data.counted_outcomes(is_private),
+            outcomes,
             counts_units: is_private,
             account_weight,
             size_weight: has_sizes.then_some(size_weight),

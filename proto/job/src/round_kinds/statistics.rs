@@ -35,7 +35,7 @@ impl OperationKind for Statistics {
         let (dimension, norm) =
             if job.is_continuation { (0, 0.0) } else { (dimension, squared_norm.sqrt()) };
         let mut noise = job.spec.privacy.statistics_noise_multiplier;
-        let row_counts = RowCountPlan::new(job.spec, dimension, norm, job.records);
+        let row_counts = RowCountPlan::new(job.spec, job.version, dimension, norm, job.records);
         let parameters = match &row_counts {
             None => job.wide_parameters(dimension, norm, noise),
             Some(counts) => {

@@ -11,6 +11,12 @@ impl Version {
         self < Self::SIXTEEN
     }
 
+    /// Whether the row account has an entry for the unusable files of a folder.
+    #[must_use]
+    pub fn counts_unusable_files(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether a job with too many empty rounds is held instead of ended. Earlier verifiers refuse more of them.
     #[must_use]
     pub fn resumes_after_empty_rounds(self) -> bool {
