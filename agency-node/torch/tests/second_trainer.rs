@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tributary_data::{Assets, PADDING, input_only_token};
 use tributary_job::family::transformers::{Architecture, PinnedBase, Pixels, Task};
 use tributary_job::family::{ImageShape, LoraSpec, LoraTarget, ModelSpec, Transformers};
+use tributary_job::plan::Footprint;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, TextSpec, TokenizerSpec};
 use tributary_job::{JobSpec, Normalisation, ParameterLayout};
 use tributary_model_files::description::ModelDescription;
@@ -26,7 +27,7 @@ use tributary_training::compute::Precision;
 use tributary_training::remote::{
     AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer,
 };
-use tributary_training::trainers::{Footprint, transformers};
+use tributary_training::trainers::transformers;
 use tributary_training::{Batch, ClippedSum, Compute, Rows, Trainer, TrainerError};
 
 use crate::hugging_face::python;
@@ -526,7 +527,9 @@ fn eight_billion_parameters_at_2048_tokens_fit_the_memory_estimate_and_24_gb() {
     );
     assert_eq!(measurement["dimension"].as_u64(), model.parameters(0, 0));
     let compute = Compute { precision: Precision::Mixed, ..Compute::default() };
-    let planned_bytes = Footprint::new((&model, &data), &compute).unwrap().total_bytes();
+    let planned_bytes = Footprint::new((&model, &data), compute.precision, compute.checkpointing)
+        .unwrap()
+        .total_bytes();
     let tensor_bytes =
         measurement["weight_bytes"].as_u64().unwrap() + measurement["pass_bytes"].as_u64().unwrap();
     println!("tensors: {tensor_bytes} bytes; planned: {planned_bytes} bytes");

@@ -10,9 +10,7 @@ use std::hash::Hash;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
-
-/// Maximum total size in bytes of the per-record caches of a process's trainers.
-pub const MAX_CACHE_BYTES: u64 = 1 << 29;
+pub use tributary_job::plan::memory::MAX_CACHE_BYTES;
 
 /// Counters of a trainer's cache. They depend on the records and must not leave the agency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,12 +3,10 @@
 
 use serde::Serialize;
 use tributary_federation::tables::data::Tables;
-use tributary_job::plan::{TableSize, TuningTime};
+use tributary_job::plan::{Footprint, TableSize, TuningTime};
 use tributary_job::{JobSpec, Plan};
 use tributary_render::Section;
-use tributary_training::Compute;
 use tributary_training::compute::Precision;
-use tributary_training::trainers::Footprint;
 
 /// Number of passes over the data below which a warning is given.
 const MIN_PASSES: f64 = 0.5;
@@ -18,7 +16,7 @@ const MIN_PASSES: f64 = 0.5;
 pub struct TuningPlan {
     /// The expected number of times that a record is sampled, over all training rounds.
     pub passes: f64,
-    /// Memory in bytes that the libtorch trainer needs for the base model and one thread's activations; `None` if the
+    /// Memory in bytes that a node with the libtorch trainer compares with its policy's limit; `None` if the
     /// libtorch trainer cannot train the model.
     pub memory_bytes: Option<u64>,
     /// Device memory in bytes that the transformers trainer needs at the precisions `full`, `mixed` and `4bit`.
@@ -39,6 +37,9 @@ pub struct TuningPlan {
     pub noise_to_signal: Option<f64>,
     #[serde(skip)]
     noise_warning: Option<String>,
+    /// Why real nodes may refuse the job.
+    #[serde(skip)]
+    memory_warning: Option<String>,
 }
 
 impl TuningPlan {
@@ -52,9 +53,7 @@ impl TuningPlan {
         tables: &[TableSize],
     ) -> Option<Self> {
         let time = TuningTime::new(spec, plan).filter(|_| !spec.only_evaluates())?;
-        let footprint = |precision| {
-            Footprint::new((&spec.model, &spec.data), &Compute { precision, ..Compute::default() })
-        };
+        let footprint = |precision| Footprint::new((&spec.model, &spec.data), precision, None);
         let full = footprint(Precision::Full)?;
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
         let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
@@ -72,7 +71,7 @@ impl TuningPlan {
         };
         let simulated_time = slowest.and_then(|_| time.describe(time.simulated_seconds(tables)));
         let memory = spec.model.family().memory(&spec.data);
-        let memory = memory.frozen.saturating_add(memory.microbatch.unwrap_or(0));
+        let memory = plan.memory_bytes(spec, &long, &memory);
         Some(Self {
             passes: sampling_rate * f64::from(rounds),
             memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
@@ -84,6 +83,7 @@ impl TuningPlan {
             time_at_nodes,
             simulated_time: simulated_time.map(|time| format!("{time} of processor time")),
             noise_to_signal: plan.noise_to_signal(spec),
+            memory_warning: plan.memory_warning(spec, largest),
             noise_warning: plan.learning_warning(spec),
         })
     }
@@ -138,7 +138,7 @@ impl TuningPlan {
                 self.noise_to_signal.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
             ),
         ]);
-        section.warn(self.warnings())
+        section.warn(self.warnings().into_iter().chain(self.memory_warning.clone()))
     }
 }
 

@@ -208,7 +208,7 @@ fn default_training_jobs() -> u32 {
 }
 
 fn default_memory_mib() -> u64 {
-    8192
+    tributary_job::plan::memory::DEFAULT_MAX_MEMORY_MIB
 }
 
 fn default_disk_mib() -> u64 {

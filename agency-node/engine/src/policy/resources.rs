@@ -8,22 +8,14 @@ use std::collections::BTreeSet;
 
 use tributary_data::sums::{MICROBATCH, rows_per_call};
 use tributary_job::Job;
-use tributary_job::evaluation::Keep;
 use tributary_job::family::Memory;
+use tributary_job::plan::TableSize;
+use tributary_job::plan::memory::{BASE_BYTES, BYTES_PER_COORDINATE};
 use tributary_job::query::{Column, QuerySpec, Tally};
-use tributary_job::spec::{FeatureSpec, JobSpec};
+use tributary_job::spec::JobSpec;
 use tributary_training::BuiltInTrainer;
-use tributary_training::cache::MAX_CACHE_BYTES;
 
 use super::Policy;
-
-/// Peak bytes in memory per coordinate of a round's vector: parameters and momentum of the current and the next model
-/// state (16), the clipped sum in f64 (8), the drawn noise (8), the rounded vector (8), the masked one (4), the
-/// published sum (4), the encoded state and its copy on the way to disk (16).
-const BYTES_PER_COORDINATE: u64 = 64;
-
-/// Bytes per table cell in memory: 4 bytes, doubled for the temporary copy while the table is read.
-const BYTES_PER_CELL: u64 = 8;
 
 /// Bytes per element of an array. It is an upper bound, because the type of the elements is not public.
 const BYTES_PER_ELEMENT: u64 = 4;
@@ -40,16 +32,9 @@ const MULTIPLY_ADDS_PER_ACTIVATION: f64 = 4.0;
 /// Approximate fixed overhead of one libtorch operation, in seconds.
 const SECONDS_PER_OPERATION: f64 = 1e-5;
 
-/// Memory of an idle process, including libtorch, in bytes.
-const BASE_BYTES: u64 = 256 << 20;
-
 /// Bytes on disk per parameter. The parameter and its momentum take 8 bytes and are stored three times: in the
 /// database, in its write-ahead log, and during the log's write-back.
 const DISK_PER_PARAMETER: u64 = 3 * 8;
-
-/// Bytes in memory per parameter for each additional state vector ([`extra_state_vectors`]). There are four f32 copies:
-/// the current state, the next state, the encoded state and its copy for writing.
-const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 
 /// Bytes on disk per parameter for each additional state vector, which is stored three times, like the parameters.
 const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
@@ -57,10 +42,6 @@ const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
 /// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's variate and the
 /// pending update of this agency's variate take 4 bytes each, and are stored three times.
 const DISK_PER_SCAFFOLD_PARAMETER: u64 = 3 * 12;
-
-/// Additional bytes in memory per parameter with SCAFFOLD: the same three vectors as on disk, a copy of each for
-/// writing, and the step correction in f64.
-const MEMORY_PER_SCAFFOLD_PARAMETER: u64 = 40;
 
 /// Bytes per text column for the cache of distinct values while a query is computed.
 const TEXT_CACHE_BYTES: u64 = 4 << 20;
@@ -78,7 +59,12 @@ const SLOTS_PER_ROW: u64 = 4;
 
 /// Estimates a job's memory in MiB, rounded up, at a node with `declared_records` records.
 pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
-    let (spec, plan) = (job.spec(), job.plan());
+    local_memory_mib(job, &TableSize::upper_bound(declared_records), policy)
+}
+
+/// Like [`memory_mib`], for a table that may have been measured. The result must then stay at the agency, and decide no reply.
+pub fn local_memory_mib(job: &Job, table: &TableSize, policy: &Policy) -> u64 {
+    let (spec, plan, declared_records) = (job.spec(), job.plan(), table.declared());
     if let Some(query) = &spec.query {
         // An analysis keeps the sum of every round, as integers and as real numbers (8 bytes each), in both the current
         // and the next state.
@@ -89,33 +75,13 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
             .saturating_add(query_bytes(query, declared_records))
             .saturating_add(BASE_BYTES));
     }
-    // Evaluation rounds are left out of the estimate, because their vectors are short for every model.
-    let non_evaluation_releases =
-        plan.releases().filter(|planned| !planned.operation.is_evaluation());
-    // Count at least the model's parameters, because the rounds' vectors may all be shorter than the model.
-    let coordinates =
-        non_evaluation_releases.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
-    let coordinates = coordinates.max(plan.layout.total() as u64);
-    let cells = values_per_row(spec).saturating_mul(declared_records);
-    let scaffold_bytes = plan.main().local_steps.map_or(0, |_| MEMORY_PER_SCAFFOLD_PARAMETER);
-    let bytes_per_coordinate =
-        BYTES_PER_COORDINATE + scaffold_bytes + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
-    // Personalised tensors are not part of any aggregated vector, but are part of the trained model.
-    let personalised_parameters =
-        plan.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
-    let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
     let min_rows = spec.data.person_column.as_ref().map_or(1, |_| MICROBATCH);
     let call_rows = rows_per_call(spec.data.array_elements()).max(min_rows) as u64;
     let array_rows =
         declared_records.saturating_add(COPIES_OF_A_CALL * call_rows.min(declared_records));
     let elements = (spec.data.array_elements() as u64).saturating_mul(array_rows);
-    let table_bytes = cells
-        .saturating_mul(BYTES_PER_CELL)
-        .saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT));
-    mib(vector_bytes
-        .saturating_add(table_bytes)
-        .saturating_add(training_bytes(spec, declared_records, policy))
-        .saturating_add(BASE_BYTES))
+    let bytes = plan.memory_bytes(spec, table, &trainer_memory(spec, policy));
+    mib(bytes.saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT)))
 }
 
 /// Estimates a job's memory at the agency that declares the most records.
@@ -184,49 +150,24 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
 }
 
 /// Returns the additional memory for training, as the model family reports it.
-fn training_bytes(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64 {
-    let Memory { microbatch, frozen, cached_per_record: cached_bytes_per_record } =
+fn trainer_memory(spec: &JobSpec, policy: &Policy) -> Memory {
+    let memory =
         policy.machine.memory((&spec.model, &spec.data), Some(policy.allowed_model_types()));
-    let microbatch = microbatch.unwrap_or_else(|| {
+    let microbatch = memory.microbatch.unwrap_or_else(|| {
         let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
         BuiltInTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()
     });
-    let cache_bytes = cached_bytes_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
-    microbatch.saturating_add(frozen).saturating_add(cache_bytes)
+    Memory { microbatch: Some(microbatch), ..memory }
 }
 
 /// Mebibytes that a job's state takes on disk, rounded up.
 pub fn disk_mib(job: &Job) -> u64 {
     let plan = job.plan();
     let scaffold_bytes = plan.main().local_steps.map_or(0, |_| DISK_PER_SCAFFOLD_PARAMETER);
-    let bytes_per_parameter =
-        DISK_PER_PARAMETER + scaffold_bytes + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
+    let bytes_per_parameter = DISK_PER_PARAMETER
+        + scaffold_bytes
+        + plan.extra_state_vectors(job.spec()) * DISK_PER_EXTRA_VECTOR;
     mib((plan.full_layout().total() as u64).saturating_mul(bytes_per_parameter))
-}
-
-/// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like
-/// optimisers, and the best model so far if the job keeps it.
-fn extra_state_vectors(job: &Job) -> u64 {
-    let keeps_best = job.plan().rules.is_some_and(|rules| rules.keep == Keep::Best);
-    u64::from(keeps_best) + u64::from(job.spec().training.has_second_moment())
-}
-
-/// Returns the number of values per dataset row that a node keeps in memory for a job: the features or text tokens, the
-/// label and its duration or exposure, the person identifier, and the fairness group columns. Arrays are counted apart.
-fn values_per_row(spec: &JobSpec) -> u64 {
-    let width = |feature: &FeatureSpec| match feature {
-        FeatureSpec::Block { count, .. } | FeatureSpec::Vector { length: count, .. } => {
-            u64::from(*count)
-        }
-        FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. } => 1,
-        FeatureSpec::Array { .. } => 0,
-    };
-    let features: u64 = spec.data.features.iter().map(width).sum();
-    let tokens = spec.data.text.as_ref().map_or(0, |text| u64::from(text.context) + 1);
-    let auxiliary_column = spec.data.label.auxiliary_column();
-    let optional = [auxiliary_column, spec.data.person_column.as_ref()];
-    let groups = spec.data.groups.len() as u64;
-    features + tokens + 1 + optional.into_iter().flatten().count() as u64 + groups
 }
 
 fn mib(bytes: u64) -> u64 {

@@ -4,16 +4,12 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 
 use tributary_job::family::Memory;
+use tributary_job::plan::Footprint;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use super::TrainerKind;
-use super::footprint::Footprint;
 use super::transformers::model_types;
 use crate::compute::{Compute, Precision, has_cuda};
-
-/// The transformers trainer is preferred for base models with at least this many parameters. That trainer needs less
-/// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
-const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
 
 /// Main memory of one transformers trainer process whose model is on a GPU: Python, CUDA's libraries, and tensors that
 /// are being copied to or from the GPU.
@@ -57,8 +53,7 @@ impl Machine {
         };
         let needs_transformers = !self.has_libtorch
             || self.compute.precision == Precision::FourBit
-            || decoder.resolved.network.parameter_count() >= LARGE_BASE_MODEL_PARAMETERS
-            || decoder.has_long_texts(data);
+            || decoder.prefers_transformers(data);
         let is_wanted = match self.kind {
             TrainerKind::Reference => false,
             TrainerKind::Auto => self.has_transformers && needs_transformers,
@@ -76,7 +71,8 @@ impl Machine {
     ) -> Memory {
         let family_memory = model.family().memory(data);
         let on_gpu = has_cuda(self.compute.device);
-        let footprint = Footprint::new((model, data), &self.compute);
+        let footprint =
+            Footprint::new((model, data), self.compute.precision, self.compute.checkpointing);
         let Some(footprint) =
             footprint.filter(|_| self.uses_transformers((model, data), allowed_types))
         else {
@@ -109,7 +105,11 @@ mod tests {
 
     use super::*;
     use crate::compute::Device;
-    use crate::trainers::footprint::tests::large_job;
+
+    fn large_job() -> tributary_job::JobSpec {
+        let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        tributary_job::JobSpec::from_toml(text).unwrap()
+    }
 
     #[test]
     fn libtorch_is_the_default_for_small_base_models() {

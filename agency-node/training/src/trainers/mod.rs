@@ -1,6 +1,5 @@
 //! Selects and builds the trainer for a model family, for both nodes and simulations.
 
-mod footprint;
 mod machine;
 pub mod transformers;
 
@@ -13,7 +12,6 @@ use tributary_job::family::{CUDA_FAMILIES, LIBTORCH_FAMILIES, ModelSpec, Trained
 use tributary_job::spec::DataSpec;
 
 pub use crate::compute::has_cuda;
-pub use footprint::Footprint;
 pub use machine::Machine;
 
 use crate::built_in::{BuiltInTrainer, image_trainer, text_trainer};

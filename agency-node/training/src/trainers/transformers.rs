@@ -7,9 +7,9 @@ use std::sync::Arc;
 use tributary_data::Assets;
 use tributary_job::family::pretrained::{DecoderNetwork, PublicFile};
 use tributary_job::family::transformers::Task;
+use tributary_job::plan::Footprint;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
-use super::footprint::Footprint;
 use crate::cache::MAX_CACHE_BYTES;
 use crate::compute::{Compute, has_cuda};
 use crate::remote::{
@@ -62,7 +62,8 @@ pub fn network(
         ),
         _ => return Err(unsupported()),
     };
-    let footprint = Footprint::new((model, data), compute).ok_or_else(unsupported)?;
+    let footprint = Footprint::new((model, data), compute.precision, compute.checkpointing)
+        .ok_or_else(unsupported)?;
     let files = model.base_files().ok_or_else(unsupported)?.files;
     let find =
         |file: &PublicFile| assets.find("base model", &file.sha256).map_err(|e| e.to_string());

@@ -11,6 +11,7 @@ pub mod graph;
 pub mod layout;
 mod mlp;
 mod none;
+pub mod precision;
 pub mod pretrained;
 mod transformer;
 pub mod transformers;

@@ -5,8 +5,10 @@
 //! cannot produce a sum.
 
 pub(crate) mod attempt;
+mod footprint;
 mod learning;
 mod measurement;
+pub mod memory;
 mod operation;
 pub mod recount;
 pub mod row_counts;
@@ -19,6 +21,7 @@ use tributary_dp::{DpError, Epsilon, JobPrivacy};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, ParameterError, Thresholds};
 
+pub use footprint::Footprint;
 pub use measurement::Measurement;
 pub use operation::OperationPlan;
 pub use workload::{TableSize, TuningTime};

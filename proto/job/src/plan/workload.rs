@@ -406,6 +406,21 @@ mod tests {
     }
 
     #[test]
+    fn memory_counts_the_windows_of_texts_without_changing_a_released_limit() {
+        let added_windows = |version, table: &TableSize| {
+            let (spec, plan) = evaluated(false, Some(8), version);
+            let bytes = |table: &TableSize| {
+                plan.memory_bytes(&spec, table, &spec.model.family().memory(&spec.data))
+            };
+            // A window has 2,050 values of 4 bytes.
+            (bytes(table) - bytes(&TableSize::upper_bound(0))) / 8200
+        };
+        assert_eq!(added_windows(Version::SIXTEEN, &TableSize::upper_bound(100)), 800);
+        assert_eq!(added_windows(Version::FIFTEEN, &TableSize::upper_bound(100)), 200);
+        assert_eq!(added_windows(Version::FIFTEEN, &table(100, 30)), 3000);
+    }
+
+    #[test]
     fn a_limit_on_windows_adds_no_step_to_the_padding_of_a_declared_table() {
         let steps = |limit, scored: usize| {
             let (spec, plan) = evaluated(false, limit, Version::SIXTEEN);

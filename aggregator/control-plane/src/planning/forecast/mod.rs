@@ -68,6 +68,14 @@ pub fn findings(
 ) -> Vec<Finding> {
     let mut pricer = CostCalculator::new(plan);
     let epsilon = plan.epsilon().ok().flatten().map(|planned| planned.epsilon);
+    let members = entries.iter().filter(|entry| {
+        entry.report.dataset.as_str() == spec.dataset
+            && spec.agencies.iter().any(|agency| agency == entry.agency())
+    });
+    let largest = members.map(|entry| entry.report.declared_records).max().unwrap_or(0);
+    let over_memory = plan
+        .memory_warning(spec, largest)
+        .map(|text| Finding { is_certain: false, ..Finding::certain(text) });
     let mut all_findings = Vec::new();
     for agency in &spec.agencies {
         let entry = entries.iter().find(|entry| {
@@ -90,6 +98,7 @@ pub fn findings(
         }
         agency_findings.extend(entry.and_then(|entry| too_few_colluders(spec, plan, entry)));
         agency_findings.extend(entry.and_then(|entry| unpinned_keys(spec, entry)));
+        agency_findings.extend(over_memory.clone());
         // A disconnected node may reconnect with a different policy.
         let is_disconnected = entry.is_some_and(|entry| entry.report.away);
         agency_findings.iter_mut().for_each(|finding| finding.is_certain &= !is_disconnected);

@@ -149,3 +149,14 @@ async fn remaining_budget_is_withheld_if_a_hidden_project_spends_it() {
     }
     assert_eq!(visible_budgets("not signed in").await, (0, String::new()));
 }
+
+#[test]
+fn a_base_beyond_the_default_memory_is_a_possible_refusal() {
+    let spec = JobSpec::from_toml(include_str!(
+        "../../../../../proto/job/src/family/transformers/llama-8b.toml"
+    ))
+    .unwrap();
+    let all = findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), &[], &[]);
+    assert_eq!(all.len(), 3);
+    assert!(all.iter().all(|one| !one.is_certain && one.text.contains("raise max_memory_mib")));
+}

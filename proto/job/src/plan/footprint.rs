@@ -2,10 +2,9 @@
 //!
 //! `cargo xtask check-hf` compares the estimate with the tensors that a forward and backward pass allocate.
 
-use tributary_job::family::transformers::Task;
-use tributary_job::spec::{DataSpec, ModelSpec};
-
-use crate::compute::{Compute, Precision};
+use crate::family::precision::Precision;
+use crate::family::transformers::Task;
+use crate::spec::{DataSpec, ModelSpec};
 
 /// Fixed memory overhead for Python and its libraries, or for a CUDA context and its workspaces.
 const RUNTIME_BYTES: f64 = (1u64 << 30) as f64;
@@ -89,16 +88,20 @@ impl Sizes {
 }
 
 impl Footprint {
-    /// Estimates the memory for the precision and gradient checkpointing setting in `compute`. Returns `None` for a
+    /// Estimates the memory for a machine's precision and gradient checkpointing setting. Returns `None` for a
     /// model that the transformers trainer does not support.
-    pub fn new((model, data): (&ModelSpec, &DataSpec), compute: &Compute) -> Option<Self> {
+    pub fn new(
+        (model, data): (&ModelSpec, &DataSpec),
+        precision: Precision,
+        checkpointing: Option<bool>,
+    ) -> Option<Self> {
         let sizes = Sizes::new(model, data)?;
         let [layers, width, hidden, heads] = sizes.blocks.map(f64::from);
         let (positions, linear_parameters) =
             (f64::from(sizes.positions), sizes.linear_parameters as f64);
-        let bytes_per_value = if compute.precision == Precision::Full { 4.0 } else { 2.0 };
+        let bytes_per_value = if precision == Precision::Full { 4.0 } else { 2.0 };
         let bytes_per_weight =
-            if compute.precision == Precision::FourBit { FOUR_BIT_BYTES } else { bytes_per_value };
+            if precision == Precision::FourBit { FOUR_BIT_BYTES } else { bytes_per_value };
         let base = linear_parameters * bytes_per_weight
             + (sizes.parameters as f64 - linear_parameters) * bytes_per_value;
         // Normalisations and adapters keep their inputs in f32 at any precision.
@@ -109,9 +112,8 @@ impl Footprint {
         // for the backward pass.
         let block_activation_bytes =
             4.0 * positions * (14.0 * width + 4.0 * hidden) + saved_score_bytes;
-        let checkpointing = compute
-            .checkpointing
-            .unwrap_or(layers * block_activation_bytes > MAX_SAVED_ACTIVATION_BYTES);
+        let checkpointing =
+            checkpointing.unwrap_or(layers * block_activation_bytes > MAX_SAVED_ACTIVATION_BYTES);
         let saved_activations = layers
             * if checkpointing {
                 bytes_per_value * positions * width
@@ -143,13 +145,13 @@ impl Footprint {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use tributary_job::JobSpec;
+mod tests {
+    use crate::JobSpec;
 
     use super::*;
 
-    pub(in crate::trainers) fn large_job() -> JobSpec {
-        let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+    fn large_job() -> JobSpec {
+        let text = include_str!("../family/transformers/llama-8b.toml");
         JobSpec::from_toml(text).unwrap()
     }
 
@@ -157,8 +159,7 @@ pub(super) mod tests {
     fn eight_billion_parameters_at_2048_tokens_fit_into_24_gb_in_bfloat16() {
         let job = large_job();
         let footprint = |precision, checkpointing| {
-            let compute = Compute { precision, checkpointing, ..Compute::default() };
-            Footprint::new((&job.model, &job.data), &compute).unwrap()
+            Footprint::new((&job.model, &job.data), precision, checkpointing).unwrap()
         };
         let mixed = footprint(Precision::Mixed, None);
         assert!(mixed.checkpointing && mixed.total_bytes() < 24_000_000_000, "{mixed:?}");

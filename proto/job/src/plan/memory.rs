@@ -1,0 +1,159 @@
+//! The main memory of a training job at a node. Nodes refuse jobs by this estimate, and plans foresee that with it.
+
+use tributary_dp::Unit;
+
+use super::Plan;
+use super::footprint::Footprint;
+use super::workload::TableSize;
+use crate::evaluation::Keep;
+use crate::family::precision::Precision;
+use crate::family::{Memory, Pretrained};
+use crate::spec::{DataSpec, FeatureSpec, JobSpec, ModelSpec};
+
+/// The `max_memory_mib` of a policy that does not set it.
+pub const DEFAULT_MAX_MEMORY_MIB: u64 = 8192;
+
+/// Maximum total size in bytes of the per-record caches of a process's trainers.
+pub const MAX_CACHE_BYTES: u64 = 1 << 29;
+
+/// Peak bytes in memory per coordinate of a round's vector: parameters and momentum of the current and the next model
+/// state (16), the clipped sum in f64 (8), the drawn noise (8), the rounded vector (8), the masked one (4), the
+/// published sum (4), the encoded state and its copy on the way to disk (16).
+pub const BYTES_PER_COORDINATE: u64 = 64;
+
+/// Bytes per table cell in memory: 4 bytes, doubled for the temporary copy while the table is read.
+const BYTES_PER_CELL: u64 = 8;
+
+/// Memory of an idle process, including libtorch, in bytes.
+pub const BASE_BYTES: u64 = 256 << 20;
+
+/// Bytes in memory per parameter for each additional state vector ([`Plan::extra_state_vectors`]). There are four f32 copies:
+/// the current state, the next state, the encoded state and its copy for writing.
+const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
+
+/// Additional bytes in memory per parameter with SCAFFOLD: the same three vectors as on disk, a copy of each for
+/// writing, and the step correction in f64.
+const MEMORY_PER_SCAFFOLD_PARAMETER: u64 = 40;
+
+/// Bytes per token of a window. Unlike [`BYTES_PER_CELL`] it has no margin, because it applies to a count or an upper bound.
+const BYTES_PER_TOKEN: u64 = 4;
+
+/// The transformers trainer is preferred for base models with at least this many parameters. That trainer needs less
+/// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
+const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
+
+impl Pretrained {
+    /// Whether a node that has both trainers chooses the transformers trainer, to save memory.
+    #[must_use]
+    pub fn prefers_transformers(&self, data: &DataSpec) -> bool {
+        self.resolved.network.parameter_count() >= LARGE_BASE_MODEL_PARAMETERS
+            || self.has_long_texts(data)
+    }
+}
+
+impl Plan {
+    /// Estimates the bytes of a training job at a node whose trainer needs `trainer`. Columns of arrays are not included.
+    #[must_use]
+    pub fn memory_bytes(&self, spec: &JobSpec, table: &TableSize, trainer: &Memory) -> u64 {
+        // Evaluation rounds are left out of the estimate, because their vectors are short for every model.
+        let non_evaluation_releases =
+            self.releases().filter(|planned| !planned.operation.is_evaluation());
+        // Count at least the model's parameters, because the rounds' vectors may all be shorter than the model.
+        let coordinates =
+            non_evaluation_releases.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
+        let coordinates = coordinates.max(self.layout.total() as u64);
+        let scaffold_bytes = self.main().local_steps.map_or(0, |_| MEMORY_PER_SCAFFOLD_PARAMETER);
+        let bytes_per_coordinate = BYTES_PER_COORDINATE
+            + scaffold_bytes
+            + self.extra_state_vectors(spec) * MEMORY_PER_EXTRA_VECTOR;
+        // Personalised tensors are not part of any aggregated vector, but are part of the trained model.
+        let personalised_parameters =
+            self.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
+        let vector_bytes =
+            (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
+        let rows = self.stored_rows(spec, table);
+        let column_bytes = table
+            .declared()
+            .saturating_mul(BYTES_PER_CELL)
+            .max(rows.saturating_mul(BYTES_PER_TOKEN));
+        vector_bytes
+            .saturating_add(values_per_row(spec).saturating_mul(column_bytes))
+            .saturating_add(trainer.microbatch.unwrap_or(0))
+            .saturating_add(trainer.frozen)
+            .saturating_add(trainer.cached_per_record.saturating_mul(rows).min(MAX_CACHE_BYTES))
+            .saturating_add(BASE_BYTES)
+    }
+
+    /// Returns the rows that a node keeps. A text of unknown length is assumed to reach `data.max_windows_per_text`. That
+    /// limit says little about a declared record if it applies to persons, or if the job does not set it.
+    fn stored_rows(&self, spec: &JobSpec, table: &TableSize) -> u64 {
+        let main = self.main();
+        let counts_windows = main.version.counts_memory_of_windows()
+            && main.unit == Unit::Record
+            && spec.data.max_windows_per_text.is_some();
+        if counts_windows {
+            table.rows().max(main.drawable_rows(spec, table))
+        } else {
+            table.rows()
+        }
+    }
+
+    /// Returns a warning if a node with the default policy and without a GPU would refuse a pretrained model for its memory.
+    /// `declared` is the largest agency's count of records. Agencies publish neither their limit nor their trainers.
+    #[must_use]
+    pub fn memory_warning(&self, spec: &JobSpec, declared: u64) -> Option<String> {
+        let (may_use_libtorch, may_use_transformers) = match &spec.model {
+            ModelSpec::Pretrained(model) => (true, model.prefers_transformers(&spec.data)),
+            ModelSpec::Transformers(_) => (false, true),
+            _ => return None,
+        };
+        let libtorch = spec.model.family().memory(&spec.data);
+        let frozen =
+            Footprint::new((&spec.model, &spec.data), Precision::Full, None)?.total_bytes();
+        let transformers = Memory { microbatch: None, frozen, ..libtorch };
+        let table = TableSize::upper_bound(declared);
+        let excess = |(is_used, name, trainer): (bool, &str, Memory)| {
+            let needed = self.memory_bytes(spec, &table, &trainer).div_ceil(1 << 20);
+            (is_used && needed > DEFAULT_MAX_MEMORY_MIB)
+                .then(|| format!("{needed} MiB with {name}"))
+        };
+        let trainers = [
+            (may_use_libtorch, "libtorch", libtorch),
+            (may_use_transformers, "transformers", transformers),
+        ];
+        let needs: Vec<_> = trainers.into_iter().filter_map(excess).collect();
+        (!needs.is_empty()).then(|| {
+            format!(
+                "a node without a GPU needs {}, and the default policy refuses over {DEFAULT_MAX_MEMORY_MIB}: ask agencies to \
+                 raise max_memory_mib, or use a smaller base or context",
+                needs.join(" or ")
+            )
+        })
+    }
+
+    /// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like
+    /// optimisers, and the best model so far if the job keeps it.
+    #[must_use]
+    pub fn extra_state_vectors(&self, spec: &JobSpec) -> u64 {
+        let keeps_best = self.rules.is_some_and(|rules| rules.keep == Keep::Best);
+        u64::from(keeps_best) + u64::from(spec.training.has_second_moment())
+    }
+}
+
+/// Returns the number of values per dataset row that a node keeps in memory for a job: the features or text tokens, the
+/// label and its duration or exposure, the person identifier, and the fairness group columns. Arrays are counted apart.
+fn values_per_row(spec: &JobSpec) -> u64 {
+    let width = |feature: &FeatureSpec| match feature {
+        FeatureSpec::Block { count, .. } | FeatureSpec::Vector { length: count, .. } => {
+            u64::from(*count)
+        }
+        FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. } => 1,
+        FeatureSpec::Array { .. } => 0,
+    };
+    let features: u64 = spec.data.features.iter().map(width).sum();
+    let tokens = spec.data.text.as_ref().map_or(0, |text| u64::from(text.context) + 1);
+    let auxiliary_column = spec.data.label.auxiliary_column();
+    let optional = [auxiliary_column, spec.data.person_column.as_ref()];
+    let groups = spec.data.groups.len() as u64;
+    features + tokens + 1 + optional.into_iter().flatten().count() as u64 + groups
+}
