@@ -194,7 +194,8 @@ impl ConversationEncoder {
     ) -> Result<Vec<u32>, ConversationError> {
         let given = messages.iter().map(|(role, content)| (*role, content.as_str()));
         let with_answer: Vec<_> = given.chain([(ChatRole::Assistant, "a")]).collect();
-        let parts = self.format.parts_after_prompt(&with_answer, messages.len(), &self.end_marker);
+        let parts =
+            self.format.parts_learning(&with_answer, &|at| at == messages.len(), &self.end_marker);
         let mut parts = parts.ok_or(ConversationError::Order)?;
         // As in training, a space before the answer may belong to the answer's first token. The sample answer and its
         // end marker are tokenized only to find that out.
@@ -215,7 +216,7 @@ impl ConversationEncoder {
     ) -> Result<Vec<MarkedToken>, ConversationError> {
         let parts = self
             .format
-            .parts_after_prompt(messages, prompt_len, &self.end_marker)
+            .parts_learning(messages, &|at| at >= prompt_len, &self.end_marker)
             .ok_or(ConversationError::Order)?;
         Ok(self.tokenize_parts(&parts, tokenizer))
     }

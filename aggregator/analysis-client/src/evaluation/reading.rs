@@ -66,6 +66,12 @@ pub(super) fn read_alike(
         let can_skip = model.trained.as_ref().is_some_and(|own| own.model.has_built_in_target());
         data.skip_missing_targets |= any_skips && can_skip;
     }
+    // Likewise, all models are scored on the same messages and rows.
+    let mut trained = models.iter().filter_map(|model| model.trained.as_ref());
+    let honours_marks = trained.any(|own| own.data.honours_text_marks());
+    for data in &mut readings {
+        data.text_marks = (honours_marks && data.may_have_text_marks()).then_some(true);
+    }
     Ok(readings)
 }
 

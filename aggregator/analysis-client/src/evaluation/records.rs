@@ -231,6 +231,7 @@ impl Selection {
             text,
             groups,
             secret_split,
+            text_marks: data.honours_text_marks().then_some(true),
             ..rest
         }))
     }

@@ -73,6 +73,18 @@ pub struct ChatFormat {
     /// The roles whose messages are trimmed of surrounding white space.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trimmed: Vec<ChatRole>,
+    /// Whether `data.text.end` follows only the last assistant message, as in gpt-oss. `after_assistant` then has all the text
+    /// after an earlier one. Needs version 0.7.0 at every agency.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_only_last_answer: bool,
+    /// If set, the system message is written before the last user message, as in Mistral Nemo, with this text between the two.
+    /// Needs version 0.7.0 at every agency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system_in_last_question: Option<String>,
+    /// Whether the base's template asks for an answer with other text than it writes before a given answer, for example to
+    /// begin reasoning. A merged model then gets a template that follows the job. Needs version 0.7.0 at every agency.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_generation_prompt: bool,
 }
 
 /// A part of a formatted conversation.
@@ -125,31 +137,53 @@ impl ChatFormat {
         messages: &[(ChatRole, &'a str)],
         end: &'a str,
     ) -> Option<Vec<ChatPart<'a>>> {
-        self.parts_after_prompt(messages, 0, end)
+        self.parts_learning(messages, &|_| true, end)
     }
 
-    /// Like [`Self::parts`], but the first `prompt_len` messages are not learned, even those of the assistant.
-    pub fn parts_after_prompt<'a>(
+    /// Like [`Self::parts`], but an assistant message is learned only if `learns` accepts its index.
+    pub fn parts_learning<'a>(
         &'a self,
         messages: &[(ChatRole, &'a str)],
-        prompt_len: usize,
+        learns: &dyn Fn(usize) -> bool,
         end: &'a str,
     ) -> Option<Vec<ChatPart<'a>>> {
         let fixed = |text, is_learned| ChatPart { text, is_content: false, is_learned };
+        let content = |(role, text): (ChatRole, &'a str), is_learned| {
+            let text = if self.trimmed.contains(&role) { text.trim() } else { text };
+            ChatPart { text, is_content: true, is_learned }
+        };
+        let last_question = messages.iter().rposition(|(role, _)| *role == ChatRole::User);
+        let system = messages
+            .first()
+            .filter(|(role, _)| *role == ChatRole::System && last_question.is_some());
+        let moved = system.zip(self.system_in_last_question.as_deref());
         let (mut parts, mut before) = (Vec::new(), None);
-        for (number, (role, content)) in (1..).zip(messages.iter().copied()) {
-            let is_answer = role == ChatRole::Assistant;
-            let is_learned = is_answer && number > prompt_len;
+        for (index, (role, text)) in
+            messages.iter().copied().enumerate().skip(usize::from(moved.is_some()))
+        {
+            let (is_answer, is_last) = (role == ChatRole::Assistant, index + 1 == messages.len());
+            let is_learned = is_answer && learns(index);
             parts.push(fixed(self.between(before, role)?, false));
-            if is_answer && number == messages.len() {
+            if let Some((system, gap)) = moved.filter(|_| Some(index) == last_question) {
+                parts.extend([content(*system, false), fixed(gap, false)]);
+            }
+            if is_answer && is_last {
                 parts.push(fixed(self.before_last_answer.as_str(), false));
             }
-            let text = if self.trimmed.contains(&role) { content.trim() } else { content };
-            parts.push(ChatPart { text, is_content: true, is_learned });
-            parts.extend(is_answer.then(|| fixed(end, is_learned)));
+            parts.push(content((role, text), is_learned));
+            if is_answer && (is_last || !self.ends_only_last_answer) {
+                parts.push(fixed(end, is_learned));
+            }
             before = Some(role);
         }
         Some(parts)
+    }
+
+    /// Whether the format has a setting that manifest version 16 introduced.
+    pub(crate) fn needs_version_16(&self) -> bool {
+        self.ends_only_last_answer
+            || self.system_in_last_question.is_some()
+            || self.replaces_generation_prompt
     }
 
     /// Every fixed text.
@@ -157,7 +191,10 @@ impl ChatFormat {
         let previous_roles = [None].into_iter().chain(ChatRole::ALL.map(Some));
         let between =
             previous_roles.flat_map(|before| ChatRole::ALL.map(|next| self.between(before, next)));
-        between.flatten().chain([self.before_last_answer.as_str()])
+        between
+            .flatten()
+            .chain([self.before_last_answer.as_str()])
+            .chain(self.system_in_last_question.as_deref())
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {

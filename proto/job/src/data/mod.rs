@@ -120,6 +120,12 @@ pub struct DataSpec {
     /// an evaluated model takes this setting from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub skip_missing_targets: bool,
+    /// For text generation: whether the marks in the data are honoured. A message with `"weight": 0` is then not learned, a
+    /// start or end token around a text is not repeated, and a row that names another special token is left out. Otherwise
+    /// every answer is learned, and such names are plain text. True by default in a job that omits a derived setting, if all
+    /// parties have version 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text_marks: Option<bool>,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.
@@ -181,6 +187,21 @@ impl DataSpec {
             balance_exposures: None,
             ..self.clone()
         }
+    }
+
+    /// Whether the job generates text, and its records can have message weights or the names of special tokens.
+    #[must_use]
+    pub fn may_have_text_marks(&self) -> bool {
+        let text = self.text.as_ref().filter(|text| self.is_language_model() && !text.masked);
+        text.is_some_and(|text| {
+            text.conversation.is_some() || matches!(text.tokenizer, TokenizerSpec::File { .. })
+        })
+    }
+
+    /// Whether [`Self::text_marks`] is on and applies to the job.
+    #[must_use]
+    pub fn honours_text_marks(&self) -> bool {
+        self.text_marks == Some(true) && self.may_have_text_marks()
     }
 
     /// Returns the value that a trainer receives for a missing number: NaN, or the imputed 0.

@@ -125,7 +125,8 @@ impl DataSpec {
         if let Some(text) = &self.text {
             all.push(left_out(Omission::Missing, RowCause::Text));
             let is_conversation = text.conversation.is_some();
-            all.extend(is_conversation.then_some(left_out(Omission::Invalid, RowCause::Text)));
+            let may_be_invalid = is_conversation || self.honours_text_marks();
+            all.extend(may_be_invalid.then_some(left_out(Omission::Invalid, RowCause::Text)));
             let may_be_cut = !self.has_documents() || self.person_limit().is_some();
             all.extend(may_be_cut.then_some(changed(Change::Cut, RowCause::Text)));
             let has_prompt = is_conversation || text.has_answers();

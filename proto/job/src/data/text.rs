@@ -56,7 +56,7 @@ pub struct TextSpec {
     pub prompt: Option<String>,
     /// The text that the model learns to write after each answer; by default the end-of-text token. Without a prompt,
     /// this setting must be a single token, which is used as the separator between texts. Special tokens may be written
-    /// by name here and in `prompt`; in the dataset's values, such names are tokenized as plain text.
+    /// by name here and in `prompt`; for such names in the dataset's values, see `data.text_marks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
     /// A second text column. The label states whether a row's two texts belong together, like a question and its

@@ -142,6 +142,7 @@ impl DataSpec {
             row_account: _,
             secret_split: _,
             skip_missing_targets: _,
+            text_marks: _,
             balance_exposures: _,
             groups,
             bounds_from: _,

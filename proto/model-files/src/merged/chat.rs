@@ -22,15 +22,23 @@ const WITHOUT_LAST_SPACE: &str =
 
 /// The part of a job's template that follows its variables.
 const TEMPLATE: &str = "\
-{%- set state = namespace(before='start') -%}
-{%- for message in messages -%}
+{%- set state = namespace(before='start', last_question=0) -%}
+{%- set moves_system = system_gap is string and messages[0]['role'] == 'system' -%}
+{%- set turns = messages[1:] if moves_system else messages -%}
+{%- for message in turns -%}
+    {%- if message['role'] == 'user' -%}{%- set state.last_question = loop.index -%}{%- endif -%}
+{%- endfor -%}
+{%- for message in turns -%}
     {%- if message['role'] not in between[state.before] -%}
         {{- raise_exception('The model was not trained on this order of roles.') -}}
     {%- endif -%}
     {{- between[state.before][message['role']] -}}
+    {%- if moves_system and loop.index == state.last_question -%}
+        {{- messages[0]['content'] | trim if 'system' in trimmed else messages[0]['content'] -}}{{- system_gap -}}
+    {%- endif -%}
     {%- if message['role'] == 'assistant' and loop.last -%}{{- before_last_answer -}}{%- endif -%}
     {{- message['content'] | trim if message['role'] in trimmed else message['content'] -}}
-    {%- if message['role'] == 'assistant' -%}{{- answer_end -}}{%- endif -%}
+    {%- if message['role'] == 'assistant' and (loop.last or ends_every_answer) -%}{{- answer_end -}}{%- endif -%}
     {%- set state.before = message['role'] -%}
 {%- endfor -%}
 {%- if add_generation_prompt -%}
@@ -51,7 +59,8 @@ pub(super) fn template(text: &TextSpec, base: &Base) -> Result<Option<String>, M
         let writes_end =
             published.contains(end.trim()) || (is_eos && published.contains("eos_token"));
         // A base model writes `before_last_answer` itself, but the tuned model has always been given it.
-        if !writes_end || !format.before_last_answer.is_empty() {
+        if !writes_end || format.replaces_generation_prompt || !format.before_last_answer.is_empty()
+        {
             return Ok(Some(from_format(format, end)));
         }
     }
@@ -94,6 +103,8 @@ fn from_format(format: &ChatFormat, end: &str) -> String {
         ("between", between),
         ("before_last_answer", json!(format.before_last_answer)),
         ("answer_end", json!(end)),
+        ("ends_every_answer", json!(!format.ends_only_last_answer)),
+        ("system_gap", format.system_in_last_question.as_deref().map_or(json!(false), Value::from)),
         ("trimmed", json!(format.trimmed)),
     ];
     let lines = variables.map(|(name, value)| format!("{{%- set {name} = {value:#} -%}}\n"));

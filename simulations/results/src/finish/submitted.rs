@@ -22,6 +22,9 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     if job.version().predates_release_0_6() {
         spec.unpin_version_15();
     }
+    if job.version().predates_release_0_7() {
+        spec.unpin_chat_traits();
+    }
     spec.data.inherit_first_separator(&submitted_spec.data);
     spec.take_open_from(submitted_spec);
     spec.training.rounds = submitted_spec.training.rounds;

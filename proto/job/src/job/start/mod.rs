@@ -233,6 +233,7 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     // From manifest version 2, the holdout is selected by record content, and duplicate records are numbered so that
     // they are held out independently.
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records)
+        && (current.secret_split || previous.honours_text_marks() == current.honours_text_marks())
         && previous.skip_missing_targets == current.skip_missing_targets;
     let has_identity = current.person_column.is_some() || current.key_column.is_some();
     let same_selection = previous.person_column == current.person_column

@@ -81,6 +81,7 @@ impl JobSpec {
         let is_new_training = !self.inherits_split() && !self.only_evaluates();
         self.data.skip_missing_targets |=
             is_open && is_new_training && self.model.has_built_in_target();
+        self.data.text_marks = self.resolved_text_marks();
     }
 
     pub(super) fn inherits_split(&self) -> bool {

@@ -367,6 +367,7 @@ impl JobSpec {
         self.data.key_column =
             self.data.key_column.take().or_else(|| resolved.data.key_column.clone());
         self.data.secret_split |= resolved.data.secret_split;
+        self.data.text_marks = self.data.text_marks.or(resolved.data.text_marks);
         self.data.refreshable |= resolved.data.refreshable;
         self.data.skip_missing_targets |= resolved.data.skip_missing_targets;
         self.training.weighting = self.training.weighting.or(training.weighting);

@@ -8,6 +8,34 @@ impl JobSpec {
     pub fn allows_version_16(&self) -> bool {
         !self.version_limit().predates_release_0_7()
     }
+
+    /// Returns the value that `data.text_marks` has after [`Self::resolve_defaults`]. An evaluation gets no default, because
+    /// it reads texts as its models did.
+    pub(in crate::spec) fn resolved_text_marks(&self) -> Option<bool> {
+        // A split without a secret depends on the tokens, which must then stay those of the earlier job.
+        let keeps_tokens =
+            self.inherits_split() && self.splits_records() && !self.data.secret_split;
+        let is_new_training = !self.only_evaluates() && self.continuation.is_none();
+        let is_open = self.gets_defaults_of_version_14() && self.allows_version_16();
+        let is_default =
+            is_open && is_new_training && !keeps_tokens && self.data.may_have_text_marks();
+        self.data.text_marks.or(is_default.then_some(true))
+    }
+
+    /// Removes the traits of a pinned chat format that need manifest version 16 and that the job can do without. Returns what
+    /// the job loses, as clauses.
+    pub fn unpin_chat_traits(&mut self) -> Vec<&'static str> {
+        let format = self.data.text.as_mut().and_then(|text| text.conversation.as_mut());
+        let Some(format) = format else { return Vec::new() };
+        let system = format
+            .system_in_last_question
+            .take()
+            .map(|_| "conversations with a system message are left out");
+        let prompt = std::mem::take(&mut format.replaces_generation_prompt).then_some(
+            "a merged model keeps a chat template that prompts it otherwise than it was trained",
+        );
+        system.into_iter().chain(prompt).collect()
+    }
 }
 
 /// Lets the tables of a private job with training and held-out records change.

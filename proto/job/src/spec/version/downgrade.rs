@@ -71,7 +71,9 @@ pub(super) static GENERATIONS: [Generation; 5] = [
     Generation {
         version: Version::SIXTEEN,
         features: sixteen::ALL,
-        fall_back: assume_unchanged_tables,
+        fall_back: |before, job| {
+            [assume_unchanged_tables(before, job), ignore_text_marks(before, job)].concat()
+        },
         level: "warning",
         cause: "is older than release 0.7.0",
         is_assumed: true,
@@ -139,6 +141,18 @@ fn assume_unchanged_tables(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
     } else {
         Vec::new()
     }
+}
+
+fn ignore_text_marks(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+    // An evaluation has the setting from its model, whereas a training job that asks for it waits.
+    if job.only_evaluates() || !job.data.honours_text_marks() {
+        job.data.text_marks = None;
+    }
+    let is_lost = before.resolved_text_marks() == Some(true) && job.data.text_marks.is_none();
+    let marks = is_lost.then_some(
+        "the job ignores any weights of messages, and reads the names of special tokens as plain text",
+    );
+    marks.into_iter().chain(job.unpin_chat_traits()).map(str::to_owned).collect()
 }
 
 fn omit_base_details(_: &JobSpec, job: &mut JobSpec) -> Vec<String> {

@@ -37,4 +37,19 @@ pub(super) static ALL: &[Feature] = &[
         name: "a limit on the windows of a person",
         outdated_message: "the installed version cannot limit the windows of a person that a round uses",
     },
+    Feature {
+        is_used_by: |spec| spec.data.text_marks.is_some(),
+        field: "data.text_marks",
+        name: "message weights and special tokens in texts",
+        outdated_message: "the installed version cannot honour message weights and special tokens in texts",
+    },
+    Feature {
+        is_used_by: |spec| {
+            let format = spec.data.text.as_ref().and_then(|text| text.conversation.as_ref());
+            format.is_some_and(crate::spec::ChatFormat::needs_version_16)
+        },
+        field: "data.text.conversation",
+        name: "a chat template that treats the last exchange differently",
+        outdated_message: "the installed version cannot write conversations as the base model's chat template does",
+    },
 ];
