@@ -309,8 +309,14 @@ pub enum ConversationError {
     #[error("a message has no text as its content; images and tool calls are not supported")]
     NotText,
     /// There is no assistant message to train on.
-    #[error("there is no assistant message")]
+    #[error("there is no assistant message to learn")]
     NoAnswer,
+    /// An assistant message has a weight other than 0 and 1, or a mask that cannot be honoured.
+    #[error(
+        "a message has a weight other than 0 and 1, or a key such as mask, loss_mask or train_detail: mark whole messages with \
+         \"weight\": 0 or 1"
+    )]
+    Mask,
     /// Too many messages precede the first assistant message.
     #[error("more than 16 messages precede the first assistant message")]
     LateAnswer,

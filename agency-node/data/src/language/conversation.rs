@@ -2,7 +2,7 @@
 //!
 //! One conversation is one record, and its tokens depend on that row and the job alone. The loss covers every assistant
 //! message and the end marker that follows it. If the leading messages have their own column (the prompt), the loss
-//! covers only the assistant's messages in the other column (the completion), as in TRL.
+//! covers only the assistant's messages in the other column (the completion), as in TRL. A message's weight may exclude it too.
 
 use std::collections::HashMap;
 
@@ -10,6 +10,7 @@ use serde_json::Value;
 use tributary_job::spec::{ChatFormat, ChatPart, ChatRole, TextSpec};
 
 pub use crate::error::ConversationError;
+use crate::language::marks::{self, SpecialNames};
 use crate::language::token_file::MarkedToken;
 use crate::language::tokens::{PADDING, Tokenizer, input_only_token};
 use crate::language::truncation::{
@@ -28,10 +29,80 @@ pub type Message = (ChatRole, String);
 /// # Errors
 /// [`ConversationError`].
 pub fn parse_messages(json: &[u8]) -> Result<Vec<Message>, ConversationError> {
-    let Ok(Value::Array(items)) = serde_json::from_slice(json) else {
-        return Err(ConversationError::NotAList);
-    };
-    items.iter().map(parse_message).collect()
+    parse_list(json)?.iter().map(parse_message).collect()
+}
+
+fn parse_list(json: &[u8]) -> Result<Vec<Value>, ConversationError> {
+    serde_json::from_slice(json).map_err(|_| ConversationError::NotAList)
+}
+
+/// The messages of one record.
+#[derive(Debug)]
+pub(super) struct Conversation {
+    messages: Vec<Message>,
+    /// Whether each message is learned.
+    learned: Vec<bool>,
+    /// The number of leading messages that only give the context, and may lose their oldest exchanges.
+    prompt_len: usize,
+    /// Whether an answer is learned only because the job ignores its weight.
+    pub has_ignored_weight: bool,
+}
+
+impl Conversation {
+    /// Parses a record. `prompt` holds messages that precede those of `json` and are not learned.
+    pub(super) fn parse(
+        prompt: Option<&[u8]>,
+        json: &[u8],
+        honours_weights: bool,
+    ) -> Result<Self, ConversationError> {
+        let mut messages = prompt.map(parse_messages).transpose()?.unwrap_or_default();
+        let mut prompt_len = messages.len();
+        let (mut learned, mut has_ignored_weight) = (vec![false; prompt_len], false);
+        for item in parse_list(json)? {
+            let (role, content) = parse_message(&item)?;
+            let mut learns = role == ChatRole::Assistant;
+            if learns && honours_weights {
+                learns = marks::is_learned(&item)?;
+            } else if learns {
+                has_ignored_weight |= marks::is_learned(&item) != Ok(true);
+            }
+            messages.push((role, content));
+            learned.push(learns);
+        }
+        let first_answer =
+            learned.iter().position(|learns| *learns).ok_or(ConversationError::NoAnswer)?;
+        if messages[prompt_len..first_answer].iter().any(|(role, _)| *role == ChatRole::Assistant) {
+            prompt_len = first_answer;
+        }
+        Ok(Self { messages, learned, prompt_len, has_ignored_weight })
+    }
+
+    /// Removes the start and end tokens around each message.
+    pub(super) fn remove_frames(&mut self, names: &SpecialNames) {
+        for (_, content) in &mut self.messages {
+            *content = String::from(names.without_frame(content));
+        }
+    }
+
+    /// Whether a message names a special token.
+    pub(super) fn has_any(&self, names: &SpecialNames) -> bool {
+        self.messages.iter().any(|(_, content)| names.occur_in(content))
+    }
+
+    /// Drops the prompt's oldest exchanges after the system message until it has at most `limit` messages. Returns whether
+    /// any were dropped.
+    fn drop_oldest_exchanges(&mut self, limit: usize) -> bool {
+        let prompt = &self.messages[..self.prompt_len];
+        let start = usize::from(prompt.first().is_some_and(|(role, _)| *role == ChatRole::System));
+        let earliest = prompt.len().saturating_sub(limit.saturating_sub(start));
+        let is_question = |(role, _): &Message| *role == ChatRole::User;
+        let kept = prompt.iter().skip(earliest).position(is_question).map(|at| earliest + at);
+        let Some(kept) = kept.filter(|_| prompt.len() > limit) else { return false };
+        self.messages.drain(start..kept);
+        self.learned.drain(start..kept);
+        self.prompt_len -= kept - start;
+        kept > start
+    }
 }
 
 fn parse_message(item: &Value) -> Result<Message, ConversationError> {
@@ -52,16 +123,6 @@ fn parse_message(item: &Value) -> Result<Message, ConversationError> {
         _ => None,
     };
     Ok((role, content.ok_or(ConversationError::NotText)?))
-}
-
-/// Drops the oldest exchanges after the system message until `prompt` has at most `limit` messages. Returns whether any
-/// were dropped.
-fn drop_oldest_exchanges(prompt: &mut Vec<Message>, limit: usize) -> bool {
-    let start = usize::from(prompt.first().is_some_and(|(role, _)| *role == ChatRole::System));
-    let earliest = prompt.len().saturating_sub(limit.saturating_sub(start));
-    let is_question = |(role, _): &Message| *role == ChatRole::User;
-    let kept = prompt.iter().skip(earliest).position(is_question).map(|at| earliest + at);
-    kept.filter(|_| prompt.len() > limit).is_some_and(|kept| prompt.drain(start..kept).count() > 0)
 }
 
 /// Turns the conversations of one job into tokens.
@@ -96,31 +157,21 @@ impl ConversationEncoder {
     /// end. If the messages up to and including the first answer are already too long, the messages before that answer
     /// are shortened too, unless they take up at most half of the `context + 1` tokens.
     ///
-    /// `prompt` holds messages that precede those of `json` and are not learned. A prompt with many messages loses its
-    /// oldest exchanges.
-    pub(crate) fn encode(
+    /// A prompt with many messages loses its oldest exchanges.
+    pub(super) fn encode(
         &self,
-        prompt: Option<&[u8]>,
-        json: &[u8],
+        mut conversation: Conversation,
         tokenizer: &Tokenizer,
         out: &mut Vec<f32>,
     ) -> Result<Truncation, ConversationError> {
-        let mut all_messages = prompt.map(parse_messages).transpose()?.unwrap_or_default();
-        let drops_exchanges = drop_oldest_exchanges(&mut all_messages, MAX_LEADING_MESSAGES);
-        let prompt_len = all_messages.len();
-        all_messages.extend(parse_messages(json)?);
-        let is_answer = |(role, _): &Message| *role == ChatRole::Assistant;
-        let first_answer = prompt_len
-            + all_messages
-                .iter()
-                .skip(prompt_len)
-                .position(is_answer)
-                .ok_or(ConversationError::NoAnswer)?;
+        let drops_exchanges = conversation.drop_oldest_exchanges(MAX_LEADING_MESSAGES);
+        let learned = conversation.learned.as_slice();
+        let first_answer = learned.iter().take_while(|learns| !**learns).count();
         if first_answer > MAX_LEADING_MESSAGES {
             return Err(ConversationError::LateAnswer);
         }
-        let messages = self.messages_within_context(&all_messages, first_answer);
-        let mut tokens = self.tokenize(&messages, prompt_len, tokenizer)?;
+        let messages = self.messages_within_context(&conversation, first_answer);
+        let mut tokens = self.tokenize(&messages, learned, tokenizer)?;
         let prompt_length =
             |tokens: &[MarkedToken]| tokens.iter().take_while(|token| !token.1).count();
         let prompt_tokens = prompt_length(&tokens);
@@ -137,7 +188,7 @@ impl ConversationEncoder {
                     .iter_mut()
                     .take(first_answer)
                     .for_each(|(_, text)| *text = prefix(text, bytes));
-                self.tokenize(&messages, prompt_len, tokenizer)
+                self.tokenize(&messages, learned, tokenizer)
             };
             let fits = |bytes| {
                 shortened(bytes, first_answer + 1).is_ok_and(|t| prompt_length(&t) <= prompt_limit)
@@ -151,8 +202,8 @@ impl ConversationEncoder {
             }
             tokens.drain(..prompt_length(&tokens).saturating_sub(prompt_limit));
         }
-        let cuts_answer = tokens.len() > self.context + 1
-            || all_messages.iter().skip(messages.len()).any(is_answer);
+        let cuts_answer =
+            tokens.len() > self.context + 1 || learned[messages.len()..].contains(&true);
         let value = |(token, is_target): &MarkedToken| {
             if *is_target { *token as f32 } else { input_only_token(*token) }
         };
@@ -166,12 +217,12 @@ impl ConversationEncoder {
     /// position of the first answer.
     fn messages_within_context<'a>(
         &self,
-        all_messages: &'a [Message],
+        conversation: &'a Conversation,
         first: usize,
     ) -> Vec<(ChatRole, &'a str)> {
         let max_bytes = self.context.saturating_mul(MAX_TOKEN_BYTES);
         let (mut messages, mut bytes, mut previous_role) = (Vec::new(), 0, None);
-        for (index, (role, content)) in all_messages.iter().enumerate() {
+        for (index, (role, content)) in conversation.messages.iter().enumerate() {
             if bytes > max_bytes {
                 break;
             }
@@ -181,7 +232,7 @@ impl ConversationEncoder {
             bytes += if index < first { 0 } else { template_bytes + content.len() };
             previous_role = Some(*role);
         }
-        let last = messages.iter().rposition(|(role, _)| *role == ChatRole::Assistant);
+        let last = conversation.learned[..messages.len()].iter().rposition(|learns| *learns);
         messages.truncate(last.unwrap_or(first) + 1);
         messages
     }
@@ -211,12 +262,12 @@ impl ConversationEncoder {
     fn tokenize(
         &self,
         messages: &[(ChatRole, &str)],
-        prompt_len: usize,
+        learned: &[bool],
         tokenizer: &Tokenizer,
     ) -> Result<Vec<MarkedToken>, ConversationError> {
         let parts = self
             .format
-            .parts_learning(messages, &|at| at >= prompt_len, &self.end_marker)
+            .parts_learning(messages, &|at| learned[at], &self.end_marker)
             .ok_or(ConversationError::Order)?;
         Ok(self.tokenize_parts(&parts, tokenizer))
     }
@@ -278,8 +329,11 @@ mod tests {
         let (prompt, json, mut out) = (prompt.map(to_json), to_json(messages), Vec::new());
         let conversations =
             ConversationEncoder::new(format, ".".to_owned(), context, &Tokenizer::Bytes);
-        let truncation =
-            conversations.encode(prompt.as_deref(), &json, &Tokenizer::Bytes, &mut out)?;
+        let truncation = conversations.encode(
+            Conversation::parse(prompt.as_deref(), &json, true)?,
+            &Tokenizer::Bytes,
+            &mut out,
+        )?;
         Ok((render_tokens(&out), truncation))
     }
 
@@ -372,7 +426,7 @@ mod tests {
         let tokens = |answer| {
             conversations.tokenize(
                 &[(ChatRole::User, "a"), (ChatRole::Assistant, answer)],
-                0,
+                &[false, true],
                 &tokenizer,
             )
         };

@@ -3,6 +3,7 @@
 pub mod byte_pairs;
 pub mod conversation;
 pub(crate) mod detokenizer;
+mod marks;
 pub mod masking;
 pub(crate) mod prompt_encoder;
 pub(crate) mod prompts;

@@ -63,6 +63,8 @@ pub(crate) enum RowProblem {
     Array { feature: u32, problem: ArrayProblem },
     /// The messages are not a usable conversation.
     Conversation(ConversationError),
+    /// A text has the name of a special token, which the model would learn to spell.
+    SpecialToken,
 }
 
 impl RowProblem {
@@ -107,6 +109,7 @@ impl RowProblem {
                 }
                 DataError::Vector { line, column, length: feature.map_or(0, FeatureSpec::width) }
             }
+            Self::SpecialToken => DataError::Unreadable { line, problem: Skipped::SPECIAL_TOKEN },
             Self::Conversation(problem) => DataError::Conversation { line, problem },
         }
     }
@@ -153,6 +156,10 @@ pub struct Skipped {
     /// Number of rows that hold a conversation although the job reads plain texts. Their messages are not decoded: the
     /// cell is treated like any other text cell, and is skipped if it has no text.
     pub unread_conversations: u64,
+    /// Number of rows skipped because a text has the name of a special token.
+    pub special_tokens: u64,
+    /// Number of rows with a message weight or the name of a special token, in a job without `data.text_marks`.
+    pub ignored_marks: u64,
     /// Number of rows (or token windows) skipped because they exceed the per-person limit.
     pub over_person_limit: u64,
     /// Number of cells in numeric columns that are treated as missing because they are not finite numbers.
@@ -162,6 +169,10 @@ pub struct Skipped {
 }
 
 impl Skipped {
+    /// The problem of the rows in [`Self::special_tokens`], with its remedy.
+    pub const SPECIAL_TOKEN: &'static str = "a text has the name of a special token, which the model would learn to spell: \
+        remove such names, and give conversations as lists of messages, without a chat template";
+
     /// Counts a row that is left out.
     pub(crate) fn count(&mut self, problem: RowProblem) {
         *match problem {
@@ -175,6 +186,7 @@ impl Skipped {
             RowProblem::NoExposure => &mut self.no_exposures,
             RowProblem::Array { problem: ArrayProblem::Missing, .. } => &mut self.missing_vectors,
             RowProblem::Array { problem: ArrayProblem::Invalid, .. } => &mut self.invalid_vectors,
+            RowProblem::SpecialToken => &mut self.special_tokens,
             RowProblem::Conversation(error) => {
                 self.conversation_error.get_or_insert(error);
                 &mut self.malformed_conversations
@@ -197,7 +209,7 @@ impl fmt::Display for Skipped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = self.conversation_error.map(|error| error.to_string()).unwrap_or_default();
         let malformed = format!("malformed conversations (the first: {first})");
-        let counts: [(u64, &str); 18] = [
+        let counts: [(u64, &str); 20] = [
             (self.unknown_labels, "rows with an unknown label"),
             (self.no_durations, "rows without a follow-up time"),
             (self.no_exposures, "rows without an exposure"),
@@ -217,6 +229,11 @@ impl fmt::Display for Skipped {
             (self.cut_texts, "texts that were truncated to the job's context length"),
             (self.malformed_conversations, &malformed),
             (self.unread_conversations, "conversations in a job without data.text.messages"),
+            (self.special_tokens, "rows that are left out because they name a special token"),
+            (
+                self.ignored_marks,
+                "rows whose message weights are ignored or whose special tokens are spelled out",
+            ),
             (self.over_person_limit, "rows beyond the per-person limit"),
             (self.bad_numbers, "cells that are not numbers"),
         ];

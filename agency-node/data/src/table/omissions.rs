@@ -70,7 +70,9 @@ impl Omissions {
                 };
                 RowOutcome::left_out(reason, RowCause::Feature(feature))
             }
-            RowProblem::Conversation(_) => RowOutcome::left_out(Omission::Invalid, RowCause::Text),
+            RowProblem::Conversation(_) | RowProblem::SpecialToken => {
+                RowOutcome::left_out(Omission::Invalid, RowCause::Text)
+            }
         };
         self.add_row(outcome, row, columns.person);
     }

@@ -46,6 +46,7 @@ impl Texts {
             max_records_per_person: None,
             row_account: true,
             secret_split: false,
+            text_marks: model.data.text_marks.or(Some(true)),
             key_column: None,
             groups: Vec::new(),
             ..model.data.clone()

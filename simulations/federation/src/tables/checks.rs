@@ -103,6 +103,9 @@ impl Tables {
                     "training rows are skipped as malformed conversations; in the first, {first_error}"
                 ),
             ),
+(total(|s| s.special_tokens), format!("training rows are skipped, because {}", Skipped::SPECIAL_TOKEN)),
+(total(|s| s.ignored_marks), "training rows have a message weight, which this job ignores, or the name of a special token, which it \
+                 spells out: set data.text_marks = true".to_owned()),
             (
                 total(|s| s.unread_conversations),
                 format!(

@@ -13,7 +13,8 @@ use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TextSpec};
 use crate::assets::Assets;
 use crate::error::DataError;
 use crate::holdout::ContentHash;
-use crate::language::conversation::{ConversationEncoder, parse_messages};
+use crate::language::conversation::{Conversation, ConversationEncoder, parse_messages};
+use crate::language::marks::SpecialNames;
 use crate::language::prompts::{AnswerEncoder, untrimmed_cell};
 use crate::language::token_file::TextLayout;
 use crate::language::tokens::{
@@ -81,9 +82,11 @@ pub(crate) fn read_table(
             }
             // Real conversation datasets contain some unusable rows, so even strict reading (used by simulations)
             // skips them, as a node does.
-            Err(RowProblem::Conversation(error)) if mode == ReadMode::Strict => {
-                first_malformed.get_or_insert((row.line(), error));
-                out.skipped.count(RowProblem::Conversation(error));
+            Err(problem @ (RowProblem::Conversation(_) | RowProblem::SpecialToken))
+                if mode == ReadMode::Strict =>
+            {
+                first_malformed.get_or_insert((row.line(), problem));
+                out.skipped.count(problem);
             }
             Err(problem) if mode == ReadMode::Strict && problem != RowProblem::MissingKey => {
                 return Err(problem.error(row.line(), spec));
@@ -99,8 +102,8 @@ pub(crate) fn read_table(
         }
         reader.emit_windows(tokens, &mut out);
     }
-    if let Some((line, error)) = first_malformed.filter(|_| out.kept == 0) {
-        return Err(RowProblem::Conversation(error).error(line, spec));
+    if let Some((line, problem)) = first_malformed.filter(|_| out.kept == 0) {
+        return Err(problem.error(line, spec));
     }
     mode.finish(out.kept, limit, out.skipped)
 }
@@ -120,6 +123,11 @@ struct Reader<'a> {
     conversations: Option<ConversationEncoder>,
     /// The column with the leading messages of a conversation, if they have their own column.
     prompt_messages: Option<usize>,
+    /// The columns of the prompt.
+    prompt_columns: Vec<usize>,
+    special_names: SpecialNames,
+    /// See [`DataSpec::text_marks`].
+    honours_marks: bool,
     /// The window builder for a masked language model.
     masked: Option<MaskedWindows>,
     /// The window builder for a decoder that needs start tokens.
@@ -141,7 +149,8 @@ impl<'a> Reader<'a> {
         let label = label.map(|at| (at, Classes::from_spec(&spec.label)));
         let groups = GroupColumns::new(&spec.groups, &mut columns);
         let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
-        text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
+        let prompt_columns =
+            text.prompt_columns().map(|column| push_unique_column(&mut columns, column)).collect();
         let prompt_messages =
             text.prompt_messages().map(|column| push_unique_column(&mut columns, column));
         let key = spec.record_key().map(|column| push_unique_column(&mut columns, column));
@@ -152,6 +161,11 @@ impl<'a> Reader<'a> {
         let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
         let started = StartedWindows::new(text, &tokenizer)?;
         let conversations = ConversationEncoder::from_spec(text, &tokenizer);
+        let special_names = if spec.may_have_text_marks() {
+            SpecialNames::new(text, &tokenizer)
+        } else {
+            SpecialNames::default()
+        };
         Ok(Self {
             text,
             person,
@@ -163,6 +177,9 @@ impl<'a> Reader<'a> {
             answers,
             conversations,
             prompt_messages,
+            prompt_columns,
+            special_names,
+            honours_marks: spec.honours_text_marks(),
             masked,
             started,
         })
@@ -199,16 +216,32 @@ impl<'a> Reader<'a> {
                 }),
                 None => None,
             };
+            let mut conversation = Conversation::parse(prompt, json, self.honours_marks)
+                .map_err(RowProblem::Conversation)?;
+            if self.honours_marks {
+                conversation.remove_frames(&self.special_names);
+            }
+            if conversation.has_ignored_weight || conversation.has_any(&self.special_names) {
+                self.refuse_or_count_mark(out)?;
+            }
             let truncation =
-                conversations.encode(prompt, json, &self.tokenizer, &mut out.cells.plain);
+                conversations.encode(conversation, &self.tokenizer, &mut out.cells.plain);
             out.push_counting_truncation(truncation.map_err(RowProblem::Conversation)?);
             return Ok(true);
         }
         if json.starts_with(b"[{") && parse_messages(json).is_ok() {
             out.skipped.unread_conversations += 1;
         }
+        let cell = if self.honours_marks { self.special_names.without_frame(cell) } else { cell };
         if cell.trim().is_empty() {
             return Ok(false);
+        }
+        let prompts = self
+            .prompt_columns
+            .iter()
+            .filter_map(|at| std::str::from_utf8(row.untrimmed_text(*at)).ok());
+        if prompts.chain([cell]).any(|text| self.special_names.occur_in(text)) {
+            self.refuse_or_count_mark(out)?;
         }
         if let Some((at, classes)) = &self.label {
             let class = classes.find(row.cell(*at).text(&mut scratch));
@@ -232,6 +265,15 @@ impl<'a> Reader<'a> {
             self.emit_windows(tokens, out);
         }
         Ok(true)
+    }
+
+    /// Handles a row that still has a mark. If the job honours marks, that can only be the name of a special token.
+    fn refuse_or_count_mark(&self, out: &mut WindowSink<'_>) -> Result<(), RowProblem> {
+        if self.honours_marks {
+            return Err(RowProblem::SpecialToken);
+        }
+        out.skipped.ignored_marks += 1;
+        Ok(())
     }
 
     /// Emits a labelled text, or a text pair, as one window. The second text of a pair is encoded as input-only tokens.

@@ -133,7 +133,7 @@ impl TokenizerFile {
                 ))
             })?;
         }
-        if text.has_answers() || text.conversation.is_some() {
+        if layout == TextLayout::Windows {
             let added = out.tokenizer.get_added_tokens_decoder().into_iter();
             let special = added.filter(|(_, token)| token.special && !token.content.is_empty());
             out.special_tokens = special.map(|(id, token)| (token.content, id)).collect();
@@ -156,6 +156,11 @@ impl TokenizerFile {
     /// The token that ends a text and separates it from the next.
     pub(crate) fn separator(&self) -> u32 {
         self.separator
+    }
+
+    /// Returns the names and IDs of a language model's special tokens, the longest name first.
+    pub(crate) fn special_tokens(&self) -> &[(String, u32)] {
+        &self.special_tokens
     }
 
     /// Returns the mask token.
