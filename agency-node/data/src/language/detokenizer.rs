@@ -13,6 +13,7 @@ pub struct Detokenizer {
     tokenizer: Tokenizer,
     /// The alphabet of a character tokenizer; empty for other tokenizers.
     characters: Vec<char>,
+    names_special_tokens: bool,
 }
 
 impl Detokenizer {
@@ -21,11 +22,29 @@ impl Detokenizer {
     /// # Errors
     /// [`DataError::Tokenizer`] if a required file is missing or does not match the specification.
     pub fn open(text: &TextSpec, assets: &Assets) -> Result<Self, DataError> {
+        Self::with_layout(text, TextLayout::Windows, assets)
+    }
+
+    /// Like [`Self::open`]. The tokenizer of labelled texts needs no end-of-text token.
+    pub(super) fn with_layout(
+        text: &TextSpec,
+        layout: TextLayout,
+        assets: &Assets,
+    ) -> Result<Self, DataError> {
         let characters = match &text.tokenizer {
             TokenizerSpec::Characters { characters } => characters.chars().collect(),
             _ => Vec::new(),
         };
-        Ok(Self { tokenizer: Tokenizer::new(text, TextLayout::Windows, assets)?, characters })
+        Ok(Self {
+            tokenizer: Tokenizer::new(text, layout, assets)?,
+            characters,
+            names_special_tokens: false,
+        })
+    }
+
+    /// Makes [`Self::decode`] write special tokens by name instead of omitting them.
+    pub(super) fn naming_special_tokens(self) -> Self {
+        Self { names_special_tokens: true, ..self }
     }
 
     /// Returns the token that precedes the first text and separates consecutive texts.
@@ -46,7 +65,7 @@ impl Detokenizer {
             Tokenizer::Characters(_) => {
                 Ok(tokens.iter().filter_map(|t| self.characters.get(*t as usize)).collect())
             }
-            Tokenizer::File(file) => file.decode(tokens),
+            Tokenizer::File(file) => file.decode(tokens, self.names_special_tokens),
         }
     }
 }

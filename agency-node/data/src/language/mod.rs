@@ -5,6 +5,7 @@ pub mod conversation;
 pub(crate) mod detokenizer;
 mod marks;
 pub mod masking;
+pub mod preview;
 pub(crate) mod prompt_encoder;
 pub(crate) mod prompts;
 pub(crate) mod text;

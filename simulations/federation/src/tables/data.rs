@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use tributary_data::language::preview::{Preview, preview};
 use tributary_data::{Assets, Dataset, Skipped, TokenizerCache};
 use tributary_dp::Unit;
 use tributary_job::JobSpec;
@@ -256,6 +257,22 @@ impl Tables {
             account.merge(&self.test.row_account(&job.data, false));
         }
         account
+    }
+
+    /// Shows the first agency's first record as the model sees it. Returns `None` if the job reads no text.
+    ///
+    /// # Errors
+    /// If that agency's table cannot be read.
+    pub fn preview(&self, job: &JobSpec) -> Result<Option<Preview>, SimulationError> {
+        let Some((agency, _)) = self.silos.first().filter(|_| job.data.text.is_some()) else {
+            return Ok(None);
+        };
+        let max_windows_per_text =
+            job.resolved_windows_per_text(&self.declared_records(job.privacy.mode));
+        let spec = DataSpec { max_windows_per_text, ..job.data.clone() };
+        let file = TableFile::plain(&self.data.train(agency));
+        let shown = file.open().and_then(|mut table| preview(table.as_mut(), &spec, &self.assets));
+        shown.map_err(|error| file.explain_error(&error))
     }
 
     /// Returns each agency's record count, in roster order.

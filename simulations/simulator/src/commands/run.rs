@@ -209,6 +209,7 @@ fn prepare(
     let tables = data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
     let findings = tables.check(&job, &data)?;
     tables.check_test(spec)?;
+    remarks.extend(tables.preview(&job)?.map(|preview| format!("note: {preview}")));
     remarks.extend(findings.warnings.iter().map(|warning| format!("warning: {warning}")));
     let precision_note = xgboost::precision_note(&scenario.job.model, spec);
     remarks.extend(precision_note.map(|note| format!("note: {note}")));

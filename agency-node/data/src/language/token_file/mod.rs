@@ -242,10 +242,14 @@ impl TokenizerFile {
         pieces
     }
 
-    /// Decodes tokens to text, and omits special tokens.
-    pub(crate) fn decode(&self, tokens: &[u32]) -> Result<String, DataError> {
+    /// Decodes tokens to text. Special tokens are written by name or omitted.
+    pub(crate) fn decode(
+        &self,
+        tokens: &[u32],
+        names_special_tokens: bool,
+    ) -> Result<String, DataError> {
         let to_error = |e: tokenizers::Error| DataError::Tokenizer { problem: e.to_string() };
-        self.tokenizer.decode(tokens, true).map_err(to_error)
+        self.tokenizer.decode(tokens, !names_special_tokens).map_err(to_error)
     }
 
     /// Returns whether the job's settings or the tokenizer add this token to the records.
