@@ -408,6 +408,10 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
         "model type llama is not in transformers_model_types"
     );
     assert_eq!(refusal_text("transformers", "llama", gpu, full), "");
+    let warning = job.plan().memory_warning(job.spec(), job.plan().main().max_records).unwrap();
+    let refusal = refusal_text("transformers", "llama", Device::Cpu, full);
+    let (needs, _) = refusal.strip_prefix("the job").unwrap().split_once("of memory").unwrap();
+    assert!(warning.contains(needs), "{warning}; {refusal}");
     assert!(
         refusal_text("transformers", "llama", Device::Cpu, Precision::Mixed)
             .contains("MiB of memory")

@@ -124,8 +124,8 @@ impl Plan {
         let needs: Vec<_> = trainers.into_iter().filter_map(excess).collect();
         (!needs.is_empty()).then(|| {
             format!(
-                "a node without a GPU needs {}, and the default policy refuses over {DEFAULT_MAX_MEMORY_MIB}: ask agencies to \
-                 raise max_memory_mib, or use a smaller base or context",
+                "without a GPU a node needs {}: ask agencies to raise max_memory_mib \
+                 (default {DEFAULT_MAX_MEMORY_MIB}), or use a smaller base or context",
                 needs.join(" or ")
             )
         })
