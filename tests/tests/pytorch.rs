@@ -67,7 +67,7 @@ fn tuned_models_agree_with_transformers() {
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn tuned_models_generate_alike_when_merged() {
-    run(&["tuning/test_merged.py"]);
+    run(&["tuning/test_merged.py", "tuning/test_generation.py"]);
 }
 
 #[test]

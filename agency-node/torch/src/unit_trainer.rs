@@ -276,6 +276,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         check_parameters(self.dimension(), parameters)?;
         self.load_parameters(parameters)?;
         decoding.continue_text(text, |text| {
+            tributary_training::remote::report_progress();
             let mut logits = self.family.next_logits(&self.core, Rows::new(text, text.len())?)?;
             // A base may have more embeddings than its tokenizer has tokens.
             logits.truncate(self.family.outputs());
