@@ -60,6 +60,32 @@ impl Extensions {
         self.0.remove(name).map(serde_json::from_value).transpose().map_err(|_| malformed(name))
     }
 
+    /// Moves a field of all columns into one extension.
+    pub(crate) fn put_by_column<C, T: Serialize + PartialEq>(
+        &mut self,
+        name: &str,
+        columns: &mut BTreeMap<String, C>,
+        field: fn(&mut C) -> &mut Option<T>,
+    ) -> Result<(), ExtensionError> {
+        let values =
+            columns.iter_mut().filter_map(|(key, column)| Some((key, field(column).take()?)));
+        self.put(name, values.collect::<BTreeMap<_, _>>())
+    }
+
+    /// Inverts [`Self::put_by_column`].
+    pub(crate) fn take_by_column<C, T: DeserializeOwned>(
+        &mut self,
+        name: &str,
+        columns: &mut BTreeMap<String, C>,
+        field: fn(&mut C) -> &mut Option<T>,
+    ) -> Result<(), ExtensionError> {
+        for (key, value) in self.take::<BTreeMap<String, T>>(name)?.unwrap_or_default() {
+            let column = columns.get_mut(&key).ok_or_else(|| malformed(name))?;
+            field(column).get_or_insert(value);
+        }
+        Ok(())
+    }
+
     /// Checks that a reader who knows the extensions `known` may use the document.
     pub(crate) fn check(&self, critical: &[String], known: &[&str]) -> Result<(), ExtensionError> {
         if let Some(name) = critical.iter().find(|name| !known.contains(&name.as_str())) {
@@ -83,9 +109,13 @@ pub fn plain_form(canonical: &str) -> Cow<'_, str> {
     stripped.map_or(Cow::Borrowed(canonical), Cow::Owned)
 }
 
-/// Lists the typed fields of a document that are published as extensions, as `"name" => field`.
+/// Lists the typed fields of a document that are published as extensions, as `"name" => field`. An optional field
+/// of each column, listed as `"name" => field in columns`, is published as a map from the columns' names.
 macro_rules! extension_fields {
-    ($document:ty { $($name:literal => $($field:ident).+),* $(,)? }) => {
+    (
+        $document:ty { $($name:literal => $($field:ident).+),* $(,)? }
+        $(, $map_name:literal => $column_field:ident in $($columns:ident).+)*
+    ) => {
         impl $document {
             /// Moves the fields that are published as extensions into `extensions`.
             ///
@@ -93,15 +123,17 @@ macro_rules! extension_fields {
             /// If one cannot be written as JSON.
             pub fn fold_extensions(&mut self) -> Result<(), $crate::extensions::ExtensionError> {
                 $(self.extensions.put($name, std::mem::take(&mut self.$($field).+))?;)*
+                $(self.extensions.put_by_column($map_name, &mut self.$($columns).+, |column| &mut column.$column_field)?;)*
                 Ok(())
             }
 
             /// Checks the extensions, and moves the known ones into their fields.
             pub(crate) fn unfold_extensions(&mut self) -> Result<(), $crate::extensions::ExtensionError> {
-                self.extensions.check(&self.critical, &[$($name),*])?;
+                self.extensions.check(&self.critical, &[$($name,)* $($map_name,)*])?;
                 $(if let Some(value) = self.extensions.take($name)? {
                     self.$($field).+ = value;
                 })*
+                $(self.extensions.take_by_column($map_name, &mut self.$($columns).+, |column| &mut column.$column_field)?;)*
                 Ok(())
             }
         }

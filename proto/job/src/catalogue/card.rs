@@ -115,7 +115,10 @@ pub struct RegistrationFacts {
     pub date: String,
 }
 
-extension_fields!(DatasetCard { "key" => key, "key_confirmation" => key_confirmation });
+extension_fields!(
+    DatasetCard { "key" => key, "key_confirmation" => key_confirmation },
+    "characters" => characters in columns
+);
 
 impl DatasetCard {
     /// Parses and validates a card file, and adds the registration details.

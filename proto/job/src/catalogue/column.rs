@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use tributary_value::calendar::Moment;
+use tributary_value::number::format_thousands;
 
 use super::card::{check_required_line, is_iso_date};
 use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes};
@@ -30,7 +31,7 @@ const MAX_UNIT_CHARS: usize = 32;
 const MAX_SHOWN_VALUES: usize = 5;
 
 /// The description of one column. Set at most one of `number`, `date`, `category`, `messages`, `array`, `vector`,
-/// `picture` and `hidden`. If none is set, the column has only a description, which suffices for a column of texts.
+/// `picture` and `hidden`. If none is set, jobs can read the column only as text.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnCard {
@@ -49,6 +50,10 @@ pub struct ColumnCard {
     /// Whether each cell is a list of chat messages, for fine-tuning a language model.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub messages: bool,
+    /// For texts or conversations: the number of characters that about 95 % of them do not exceed. A page has about 3,000.
+    /// Take it from public knowledge, never from the records. Drafted jobs derive their context and windows from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub characters: Option<u32>,
     /// For a column of arrays, such as scans or series: `{ shape = [3, 256, 256], min = 0, max = 255 }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub array: Option<ArrayCard>,
@@ -129,6 +134,10 @@ impl ColumnCard {
         if self.hidden {
             return "hidden".to_owned();
         }
+        if let Some(characters) = self.characters {
+            let kind = if self.messages { "lists of messages" } else { "texts" };
+            return format!("{kind} of up to {} characters", format_thousands(characters));
+        }
         if self.messages {
             return "lists of messages".to_owned();
         }
@@ -160,8 +169,13 @@ impl ColumnCard {
     /// Whether the card says more about the column than a description does: its type, or that it is hidden.
     #[must_use]
     pub fn has_type(&self) -> bool {
-        let has_values = self.number.is_some() || self.date.is_some() || self.category.is_some();
-        has_values || self.messages || self.is_wide() || self.hidden
+        !self.may_hold_texts() || self.messages || self.hidden
+    }
+
+    /// Whether the card leaves open that the cells are free texts or conversations.
+    #[must_use]
+    pub fn may_hold_texts(&self) -> bool {
+        self.number.is_none() && self.date.is_none() && self.category.is_none() && !self.is_wide()
     }
 
     /// Whether the column stands for many numbers in each row: an array, a vector, or the pixels of a picture.
@@ -232,6 +246,11 @@ impl ColumnCard {
             &field(""),
             "set at most one of number, date, category, messages, array, vector, picture and hidden",
         );
+        if let Some(characters) = self.characters {
+            mistakes.require(characters > 0, &field(".characters"), "must be at least 1");
+            let problem = "applies only to texts and lists of messages: remove it";
+            mistakes.require(self.may_hold_texts(), &field(".characters"), problem);
+        }
         if let Some(array) = &self.array {
             array.collect_mistakes(&field(".array"), mistakes);
         }

@@ -31,7 +31,7 @@ pub struct SharedCodebook {
     pub critical: Vec<String>,
 }
 
-extension_fields!(SharedCodebook { "key" => codebook.key });
+extension_fields!(SharedCodebook { "key" => codebook.key }, "characters" => characters in codebook.columns);
 
 impl Codebook {
     /// Parses and validates a codebook, or the column descriptions of a whole dataset card.

@@ -255,3 +255,27 @@ fn study_preserves_extensions_unless_one_is_critical() {
     let error = Study::from_canonical(&mark_critical(&text)).unwrap_err().to_string();
     assert!(error.contains("critical extension"), "{error}");
 }
+
+#[test]
+fn the_length_of_texts_is_published_where_older_releases_ignore_it() {
+    let without = format!("{CARD}[columns.\"the note\"]\n");
+    let with = format!("{without}characters = 12000\n");
+    let card = DatasetCard::from_toml(&with, facts()).unwrap();
+    assert_eq!(card.columns["the note"].describe_range(), "texts of up to 12,000 characters");
+    let published = card.to_canonical().unwrap();
+    assert_eq!(DatasetCard::from_canonical(&published).unwrap(), card);
+    let older = DatasetCard::from_toml(&without, facts()).unwrap().to_canonical().unwrap();
+    assert_eq!(crate::extensions::plain_form(&published), older);
+    assert!(
+        DatasetCard::from_canonical(&published.replace("note\":12000", "other\":12000")).is_err()
+    );
+
+    let shared = SharedCodebook::from_toml(&with).unwrap();
+    let published = shared.to_published().unwrap();
+    assert_eq!(SharedCodebook::from_toml(&published).unwrap(), shared);
+    let older = SharedCodebook::from_toml(&without).unwrap().to_published().unwrap();
+    assert_eq!(published.split_once('\n').unwrap().1, older);
+
+    assert!(mistakes(&with.replace("12000", "0"))[0].contains("at least 1"));
+    assert!(mistakes(&format!("{with}category.values = ['a']"))[0].contains("only to texts"));
+}

@@ -16,6 +16,7 @@ mod prompt;
 mod row_outcomes;
 mod scale;
 mod text;
+pub mod text_length;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -37,6 +37,7 @@ use crate::serde_defaults::is_default;
 
 pub use tributary_value::terminal::{is_printable, printable};
 
+pub use crate::data::text_length;
 pub use crate::data::{
     BoundsFrom, ChatFormat, ChatPart, ChatRole, DEFAULT_RECORDS_PER_PERSON, DataSpec, DatePart,
     FeatureSpec, GroupSpec, LabelSpec, LabelValues, MAX_CLASSES, MAX_CONTEXT, MAX_INPUTS,

@@ -3,13 +3,14 @@
 use tributary_dp::Unit;
 
 use super::{JobSpec, networks};
-use crate::data::{MAX_DOCUMENTS_PER_NODE, MAX_RECORDS_PER_PERSON};
+use crate::data::MAX_DOCUMENTS_PER_NODE;
+use crate::data::text_length::windows_per_unit;
 use crate::spec::training::Weighting;
 use crate::spec::{DataSpec, PLACEHOLDER_RECORDS};
 
-/// The windows that one pass over a small corpus may use by default. The lengths of the texts are not public, so the limit
-/// on a text's windows follows from their number. A few documents each need many windows to outweigh the noise. Thousands
-/// of texts get one window each, which needs the least padding.
+/// The windows that one pass over a small corpus may use if its texts have no public length. The limit on a text's windows
+/// then follows from their number. A few documents each need many windows to outweigh the noise. Thousands of texts get one
+/// window each, which needs the least padding.
 const WINDOWS_PER_PASS: u64 = 4096;
 
 impl JobSpec {
@@ -60,17 +61,22 @@ impl JobSpec {
     /// a default only if an agency declares too many texts for it to run otherwise.
     #[must_use]
     pub fn resolved_windows_per_text(&self, declared: &[u64]) -> Option<u32> {
+        let has_persons = self.data.person_column.is_some();
+        let can_bound_unit = match self.unit() {
+            Unit::Record => !has_persons,
+            Unit::Person => self.allows_version_16() && self.data.max_records_per_person.is_none(),
+            Unit::Silo => false,
+        };
         let trains_on_whole_texts = self.data.has_documents()
-            && self.data.person_column.is_none()
+            && can_bound_unit
             && self.privacy.mode.is_private()
-            && self.unit() == Unit::Record
             && !self.only_evaluates();
         let is_wanted =
             self.passes.is_some() || declared.iter().any(|texts| *texts > MAX_DOCUMENTS_PER_NODE);
         let is_open = self.gets_defaults_of_version_14() && self.allows_version_15();
         let texts = declared.iter().fold(0u64, |sum, texts| sum.saturating_add(*texts));
-        let default = (WINDOWS_PER_PASS / texts.max(1)).clamp(1, MAX_RECORDS_PER_PERSON.into());
-        let default = (trains_on_whole_texts && is_wanted && is_open).then_some(default as u32);
+        let default = windows_per_unit((WINDOWS_PER_PASS / texts.max(1)) as u32, has_persons);
+        let default = (trains_on_whole_texts && is_wanted && is_open).then_some(default);
         self.data.max_windows_per_text.or(default)
     }
 
