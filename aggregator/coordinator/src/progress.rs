@@ -78,7 +78,12 @@ impl Progress {
 /// See [`Progress::is_held`].
 pub(crate) fn is_held(pause: Option<&PauseReason>, held_since: Option<i64>) -> bool {
     match pause {
-        Some(PauseReason::Held | PauseReason::EmptyRounds | PauseReason::RecordCount) => true,
+        Some(
+            PauseReason::Held
+            | PauseReason::EmptyRounds
+            | PauseReason::RecordCount
+            | PauseReason::CutAnswers,
+        ) => true,
         Some(
             PauseReason::NotAccepted { .. }
             | PauseReason::AgenciesBusy { .. }

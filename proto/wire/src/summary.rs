@@ -118,6 +118,7 @@ causes! {
     SubmitterLeft = "submitter-left", Some(AggregatorOperator), "a decision, because its submitter has lost access";
     EmptyRounds = "empty-rounds", Some(Submitter), "a user to resume it, because too many rounds have stayed empty";
     RecordCount = "record-count", Some(Submitter), "a user to resume it, because the count of usable records has collapsed";
+    CutAnswers = "cut-answers", Some(Submitter), "a user to cancel or resume it, because it would cut most answers";
     Held = "held", Some(Submitter), "a user to resume it, because it is on hold";
     Halted = "halted", Some(AggregatorOperator), "an operator, because the aggregator has halted it";
     Storage = "storage", Some(AggregatorOperator), "the aggregator's storage to accept writes";
@@ -154,6 +155,10 @@ impl Cause {
             }
             Self::AgencyRevoked => {
                 "`tributary job cancel`; `tributary job continue` then trains the rest of a job that has begun"
+            }
+            Self::CutAnswers => {
+                "`tributary job cancel`, and draft the job again with a larger --context, or once the cards give the length of \
+                 the texts; `tributary job resume` trains on the cut answers"
             }
             Self::RecordCount => {
                 "ask each agency's data steward to check its export with `tributary node status`, and after the repair run \

@@ -66,6 +66,7 @@ impl JobStatus {
             _ if is_detached(&self.submitter) => Cause::SubmitterLeft,
             Some(PauseReason::EmptyRounds) => Cause::EmptyRounds,
             Some(PauseReason::RecordCount) => Cause::RecordCount,
+            Some(PauseReason::CutAnswers) => Cause::CutAnswers,
             _ => Cause::Held,
         };
         [vec![wait(cause, &[])], group(self.deferral_causes())].concat()
@@ -101,7 +102,12 @@ impl JobStatus {
             Some(PauseReason::StoreUnavailable) => return vec![wait(Cause::Storage, &[])],
             Some(PauseReason::Damaged) => return vec![wait(Cause::Damaged, &[])],
             // The hold is out of date, because the job has just been resumed.
-            Some(PauseReason::Held | PauseReason::EmptyRounds | PauseReason::RecordCount) => {
+            Some(
+                PauseReason::Held
+                | PauseReason::EmptyRounds
+                | PauseReason::RecordCount
+                | PauseReason::CutAnswers,
+            ) => {
                 return Vec::new();
             }
             // An older aggregator reports deferrals without a reason for the pause.

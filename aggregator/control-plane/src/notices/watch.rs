@@ -221,6 +221,7 @@ fn wait_event(
                 | PauseReason::Handover
                 | PauseReason::EmptyRounds
                 | PauseReason::RecordCount
+                | PauseReason::CutAnswers
                 | PauseReason::Held,
             )
             | None,

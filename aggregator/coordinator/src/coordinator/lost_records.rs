@@ -1,4 +1,5 @@
-//! Holds a job whose certified state shows a collapse of the usable records, unless a user has accepted that loss.
+//! Holds a job whose certified state shows a collapse of the usable records, unless a user has accepted that loss, or
+//! that most answers are cut.
 //!
 //! The decision reads only the noisy total over all agencies. It must not depend on what any one node reports.
 
@@ -14,6 +15,15 @@ impl Coordinator {
         if let Some(collapse) = self.state.outline().latest_collapse().filter(|c| c.round == round)
         {
             self.hold.accepted_records = Some(collapse.into());
+        }
+    }
+
+    /// Holds the job if the round that was just certified shows that most answers are cut. A job counts them only once, so
+    /// resuming it accepts that. A simulation has warned of them already, and goes on.
+    pub(super) fn hold_if_answers_are_cut(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let why = self.job.plan().describe_cut_answers(self.job.spec(), self.state.outline());
+        if let Some(why) = why.filter(|_| self.hold.is_patient) {
+            self.hold_until_resumed(now, HoldCause::CutAnswers, why, effects);
         }
     }
 

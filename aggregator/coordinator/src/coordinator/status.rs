@@ -153,7 +153,7 @@ impl Coordinator {
                 self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
             }
             PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
-            PauseReason::EmptyRounds | PauseReason::RecordCount => {
+            PauseReason::EmptyRounds | PauseReason::RecordCount | PauseReason::CutAnswers => {
                 self.hold.own.as_ref().map(|(_, why)| why.clone()).unwrap_or_default()
             }
             PauseReason::NextAttempt if self.is_backing_off() => {

@@ -3,6 +3,7 @@
 
 mod analysis;
 mod attribution;
+mod cut_answers;
 mod derive;
 mod direction;
 mod evaluation;

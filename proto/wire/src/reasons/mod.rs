@@ -69,6 +69,8 @@ pub enum PauseReason {
     EmptyRounds,
     /// The noisy count of usable records has collapsed, and the job is held until a user resumes it.
     RecordCount,
+    /// The noisy count shows that most answers exceed the context, and the job is held until a user resumes it.
+    CutAnswers,
     /// Enough agencies take part, and the next attempt begins after a short delay.
     NextAttempt,
     /// The aggregator process that runs the job is stopping, or handing the job over to another process.
@@ -92,6 +94,7 @@ impl PauseReason {
             Self::Held => "held",
             Self::EmptyRounds => "empty-rounds",
             Self::RecordCount => "record-count",
+            Self::CutAnswers => "cut-answers",
             Self::NextAttempt => "next-attempt",
             Self::Handover => "handover",
             Self::Halted => "halted",
@@ -109,6 +112,8 @@ pub enum HoldCause {
     EmptyRounds,
     /// See [`PauseReason::RecordCount`].
     RecordCount,
+    /// See [`PauseReason::CutAnswers`].
+    CutAnswers,
 }
 
 impl From<HoldCause> for PauseReason {
@@ -116,6 +121,7 @@ impl From<HoldCause> for PauseReason {
         match cause {
             HoldCause::EmptyRounds => Self::EmptyRounds,
             HoldCause::RecordCount => Self::RecordCount,
+            HoldCause::CutAnswers => Self::CutAnswers,
         }
     }
 }
