@@ -8,6 +8,7 @@
 
 pub mod conformance;
 pub mod counts;
+mod lengths;
 pub mod numbers;
 mod proposal;
 mod ranges;
@@ -16,6 +17,7 @@ mod survey;
 pub mod training;
 pub mod wording;
 
+pub use self::lengths::TextLengths;
 pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, propose_codebook};
 pub use self::ranges::Ranges;
 pub use self::survey::{DistinctLimits, Profile, Profiler, Survey, survey};

@@ -39,7 +39,7 @@ pub struct Options {
     /// empty TEXT means no prompt.
     #[arg(long, value_name = "TEXT", requires = "base")]
     pub prompt: Option<String>,
-    /// With --base, the maximum tokens per record [default: 256, or 512 for conversations].
+    /// With --base, the maximum tokens per record [default: derived from the length of the texts].
     #[arg(long, value_name = "TOKENS", requires = "base")]
     pub context: Option<u32>,
     /// The column with each row's follow-up time, for a time-to-event model. The target then states whether the event

@@ -17,6 +17,7 @@ use tributary_data::source::Table;
 use tributary_job::catalogue::{
     ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES,
 };
+use tributary_job::spec::text_length::TextKind;
 use tributary_value::calendar::Moment;
 
 use self::notes::Notes;
@@ -75,6 +76,8 @@ impl Proposal {
         if let Some(stated) = stated {
             self.card.about.clone_from(&stated.about);
             self.card.event.clone_from(&stated.event);
+            self.card.characters =
+                stated.characters.or(self.card.characters).filter(|_| self.card.may_hold_texts());
             self.card.missing.splice(0..0, stated.missing.iter().cloned());
         }
         self
@@ -102,7 +105,11 @@ impl Profile {
     /// Proposes the description of the column `name`.
     pub fn propose(&self, name: &str) -> Proposal {
         let mut proposer = Proposer { profile: self, name, notes: Notes::new(name) };
-        let card = proposer.describe();
+        let mut card = proposer.describe();
+        if card.may_hold_texts() {
+            card.characters =
+                Some(self.lengths.propose()).filter(|length| TextKind::Document.is_long(*length));
+        }
         // A value with a line break, for example, cannot be written on a card.
         let columns = [("column".to_owned(), card.clone())].into();
         let is_valid = Codebook { columns, ..Codebook::default() }.check().is_ok();

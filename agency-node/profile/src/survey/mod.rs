@@ -16,6 +16,7 @@ use tributary_job::spec::MAX_INPUTS;
 
 pub(crate) use self::dates::Dates;
 pub use self::profiler::Profiler;
+use crate::lengths::TextLengths;
 use crate::numbers::Numbers;
 
 /// The shortest lists that are proposed as vectors. A pair of numbers is usually a position or a range, which would lose
@@ -60,6 +61,8 @@ pub struct Profile {
     pub(crate) words: BTreeMap<String, u64>,
     /// Number of cells that hold a JSON list of objects, as a conversation does.
     pub(crate) message_lists: u64,
+    /// The lengths of those lists, and of the texts that are neither numbers nor dates.
+    pub(crate) lengths: TextLengths,
     /// Number of cells that hold an array of numbers, by its shape and whether all its elements are finite.
     pub(crate) shapes: BTreeMap<(Vec<u32>, bool), u64>,
     /// The smallest and the largest finite element of those arrays.
@@ -119,6 +122,7 @@ impl Profile {
             numeric_dates: Dates::new(limits.numbers),
             words: BTreeMap::new(),
             message_lists: 0,
+            lengths: TextLengths::default(),
             shapes: BTreeMap::new(),
             element_range: (f32::INFINITY, f32::NEG_INFINITY),
             vector_arrays: 0,
@@ -135,6 +139,7 @@ impl Profile {
         self.blanks += other.blanks;
         self.cells += other.cells;
         self.message_lists += other.message_lists;
+        self.lengths.merge(&other.lengths);
         self.vector_arrays += other.vector_arrays;
         for (shape, cells) in other.shapes {
             *self.shapes.entry(shape).or_default() += cells;

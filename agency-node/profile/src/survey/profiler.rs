@@ -94,7 +94,10 @@ impl Profiler {
         }
         if cell == Cell::Missing {
             match row.list(at) {
-                Some(json) if is_message_list(json) => self.profile.message_lists += 1,
+                Some(json) if is_message_list(json) => {
+                    self.profile.message_lists += 1;
+                    self.profile.lengths.add(json, 1);
+                }
                 _ => self.profile.blanks += 1,
             }
             return;
@@ -220,6 +223,9 @@ impl Profiler {
                     std::str::from_utf8(text).ok().and_then(|text| profile.words.get_mut(text));
                 counted.into_iter().for_each(|counted| *counted += rows);
             }
+        }
+        if content == Content::Word {
+            profile.lengths.add(text, rows);
         }
         profile.cells += rows;
     }

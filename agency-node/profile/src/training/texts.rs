@@ -10,6 +10,7 @@ use tributary_job::spec::ChatRole;
 
 use super::TrainingProposal;
 use super::choice::are_sentences;
+use crate::lengths::cell_text;
 use crate::{DistinctLimits, Profiler};
 
 /// Number of rows from which the contents of the columns are judged.
@@ -102,8 +103,4 @@ pub fn has_user_message(row: &Row) -> bool {
         let messages = parse_messages(cell_text(row, at)).unwrap_or_default();
         messages.iter().any(|(role, _)| *role == ChatRole::User)
     })
-}
-
-fn cell_text(row: &Row, at: usize) -> &[u8] {
-    row.list(at).unwrap_or(row.untrimmed_text(at))
 }

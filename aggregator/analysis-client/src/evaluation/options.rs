@@ -22,7 +22,7 @@ pub struct EvaluateArgs {
     /// an earlier job with the same target, or the columns with conventional names, such as `question`].
     #[arg(long, value_name = "TEXT")]
     pub prompt: Option<String>,
-    /// The maximum number of tokens per record [default: that of an earlier job, or 256, or 512 for conversations].
+    /// The maximum number of tokens per record [default: that of an earlier job, or derived from the length of the texts].
     #[arg(long, value_name = "TOKENS")]
     pub context: Option<u32>,
     /// The column of person identifiers. Each person is then protected, and counts once in the metrics of a language

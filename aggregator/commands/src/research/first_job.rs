@@ -105,7 +105,7 @@ pub struct TuningOptions {
     /// the target column is called "messages"].
     #[arg(long, requires = "base")]
     pub conversations: bool,
-    /// With --base, the maximum number of tokens per record [default: 256, or 512 for conversations].
+    /// With --base, the maximum number of tokens per record [default: derived from the length of the texts on the cards].
     #[arg(long, value_name = "TOKENS", requires = "base")]
     pub context: Option<u32>,
 }

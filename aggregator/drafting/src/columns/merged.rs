@@ -155,6 +155,8 @@ impl MergedColumn {
             let cards: Vec<&ColumnCard> = column.fitting().map(|own| &own.card).collect();
             column.card = merge_cards(&cards, column.majority);
             column.card.messages = column.descriptions.iter().any(|own| own.card.messages);
+            let lengths = column.descriptions.iter().filter_map(|own| own.card.characters);
+            column.card.characters = lengths.max().filter(|_| column.card.may_hold_texts());
             let mut cards = column.descriptions.iter().map(|own| &own.card);
             if let Some(wide) = cards.find(|card| card.is_wide()) {
                 (column.card.vector, column.card.picture) = (wide.vector.clone(), wide.picture);

@@ -6,6 +6,7 @@ use tributary_decisions::{
 };
 use tributary_job::catalogue::pixel_feature;
 use tributary_job::catalogue::purpose::PLAIN;
+use tributary_job::spec::text_length::TextKind;
 use tributary_job::spec::{BoundsFrom, ImageShape};
 
 use super::layout::{exclusion, may_be_text, text_column};
@@ -13,7 +14,7 @@ use super::prediction::{
     TABLE_BOUNDS_COMMENT, feature_to_toml, left_out_comment, list_to_toml, privacy_section, quoted,
 };
 use super::target::Target;
-use super::{JobSettings, label, shared_card};
+use super::{JobSettings, RecordLength, label, shared_card};
 use crate::columns::{Columns, MergedColumn};
 
 /// What the encoder reads.
@@ -45,8 +46,8 @@ pub struct ClassifierDraft {
     pub target: Target,
     /// The source of the classes.
     pub bounds_from: BoundsFrom,
-    /// Context length in tokens; `None` for the default.
-    pub context: Option<u32>,
+    /// The length of the texts.
+    pub length: RecordLength,
     /// The column that identifies persons, if the privacy unit is a person.
     pub person: Option<String>,
     /// The columns that the job does not use.
@@ -111,7 +112,13 @@ pub(super) fn derive(
         column,
         target,
         bounds_from: if is_from_table { BoundsFrom::Table } else { BoundsFrom::Public },
-        context: options.tuning.context,
+        length: RecordLength::new(
+            TextKind::Labelled,
+            ("", &[name]),
+            options.tuning.context,
+            columns,
+            hints,
+        ),
         person: options.person.clone(),
         left_out,
     };
@@ -178,7 +185,7 @@ impl ClassifierDraft {
         match &self.input {
             EncoderInput::Texts(column) => {
                 data.push(format!("\n[data.text]\ncolumn = {}", quoted(column)));
-                data.extend(self.context.map(|tokens| format!("context = {tokens}")));
+                data.extend(self.length.to_toml_lines());
             }
             EncoderInput::Pictures { column, shape } => {
                 data.push(format!(

@@ -5,8 +5,10 @@
 
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints, find_name};
 use tributary_job::catalogue::purpose::{ANSWERS, CONVERSATIONS, PLAIN, PROMPTS};
+use tributary_job::spec::text_length::TextKind;
 use tributary_value::matching::fold;
 
+use super::length::RecordLength;
 use super::tuning::Texts;
 use crate::columns::{Columns, MergedColumn};
 
@@ -23,6 +25,7 @@ const MAX_SHOWN_COLUMNS: usize = 20;
 #[derive(Debug)]
 pub(super) struct Layout {
     pub texts: Texts,
+    pub length: RecordLength,
     pub left_out: Vec<LeftOut>,
 }
 
@@ -146,7 +149,14 @@ pub(super) fn choose(
     });
     let mut left_out: Vec<LeftOut> = left_out.collect();
     left_out.sort_by_cached_key(|left_out| left_out.column.to_lowercase());
-    Ok(Layout { texts, left_out })
+    let (kind, template) = match &texts {
+        Texts::Plain(_) => (TextKind::Document, ""),
+        Texts::Answers { prompt, .. } => (TextKind::Answer, prompt.as_str()),
+        Texts::Conversations(_) | Texts::Continuations { .. } => (TextKind::Conversation, ""),
+    };
+    let read = [in_prompt, vec![target.as_str()]].concat();
+    let length = RecordLength::new(kind, (template, &read), options.tuning.context, columns, hints);
+    Ok(Layout { texts, length, left_out })
 }
 
 /// Returns why a base model may not read a column, if the options, the table or the cards exclude it.
@@ -177,9 +187,8 @@ fn default_prompt<'a>(target: &str, available: &[&'a str]) -> Vec<&'a str> {
 pub(super) fn may_be_text(column: &MergedColumn, hints: &TableHints) -> bool {
     let (name, card) = (column.name(), column.card());
     let is_conventional = [&PROMPTS[..], &ANSWERS, &PLAIN].iter().any(|all| is_one_of(name, all));
-    let has_no_type =
-        card.number.is_none() && card.date.is_none() && card.category.is_none() && !card.is_wide();
-    is_conventional || hints.proposed.get(name).map_or(has_no_type, |found| found.has_sentences)
+    is_conventional
+        || hints.proposed.get(name).map_or(card.may_hold_texts(), |found| found.has_sentences)
 }
 
 /// Whether the parts of a prompt contain a column's placeholder.

@@ -7,6 +7,7 @@ mod features;
 mod intervals;
 mod label;
 mod layout;
+mod length;
 mod network;
 mod prediction;
 mod target;
@@ -22,6 +23,7 @@ pub use self::classifier::{ClassifierDraft, EncoderInput};
 pub use self::defaults::{default_delta, sanitise_name};
 pub use self::features::Input;
 pub use self::layout::{is_classifier, text_column};
+pub use self::length::RecordLength;
 pub use self::network::{NetworkDraft, network_columns};
 pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES};
 pub use self::target::Target;
@@ -93,11 +95,10 @@ pub fn draft_job(
         let (draft, decisions) = classifier::derive(columns, hints, &options, settings, ask)?;
         (Task::Classifier(draft), decisions)
     } else if let Some(base) = options.tuning.base.clone() {
-        let layout::Layout { texts, left_out } = layout::choose(columns, &options, hints)?;
+        let layout::Layout { texts, length, left_out } = layout::choose(columns, &options, hints)?;
         let note = Decision::new(Topic::Kind, texts.column(), texts.describe());
-        let context = options.tuning.context;
         let draft =
-            TuningDraft { settings, base, texts, context, person, is_evaluated: true, left_out };
+            TuningDraft { settings, base, texts, length, person, is_evaluated: true, left_out };
         (Task::Tuning(draft), vec![note.with_option("--target", "COLUMN")])
     } else {
         let column = options.target.clone().ok_or("use --target to name the column to predict")?;
@@ -172,17 +173,24 @@ impl DraftedJob {
             Task::Classifier(draft) => {
                 (&draft.left_out, draft.settings.epsilon.and(draft.bounds_from.warning()))
             }
-            Task::Tuning(draft) => (&draft.left_out, None),
+            Task::Tuning(draft) => {
+                (&draft.left_out, draft.settings.epsilon.and(draft.length.source().warning()))
+            }
             Task::Network(draft) => {
                 (&Vec::new(), draft.settings.epsilon.and(draft.bounds_from.warning()))
             }
         };
         // The report, the model card and `job submit` give the whole warning.
-        let text = "Bounds and category values come from the table, so they are not covered by epsilon \
-            and can reveal single persons.";
-        let privacy = bounds_warning.map(|_| Decision::about_job(Topic::Privacy, text));
+        let (subject, length) = match &self.task {
+            Task::Tuning(draft) => ("The lengths of the texts", draft.length.decision()),
+            _ => ("Bounds and category values", None),
+        };
+        let text = format!(
+            "{subject} come from the table, so they are not covered by epsilon and can reveal single persons."
+        );
+        let privacy = bounds_warning.map(|_| Decision::about_job(Topic::Privacy, &text));
         let left_out = left_out.iter().map(LeftOut::decision);
-        self.notes.iter().cloned().chain(left_out).chain(privacy).collect()
+        self.notes.iter().cloned().chain(length).chain(left_out).chain(privacy).collect()
     }
 }
 

@@ -276,3 +276,26 @@ fn a_network_reads_its_columns_in_its_own_order_within_all_agencies_bounds() {
     assert!(draft([&narrow, &narrow, TARGET], &options).unwrap_err().contains("card of c"));
     assert!(network_columns("[model]\nfamily = 'trees'").unwrap_err().contains("--network"));
 }
+
+#[test]
+fn a_draft_adds_up_the_longest_lengths_and_says_what_it_assumes() {
+    let drafted = |cards: [&str; 3]| {
+        let job = draft(cards, &tuning(None)).unwrap();
+        let file: toml::Table = job.to_toml().unwrap().parse().unwrap();
+        assert!(file["data"].get("bounds_from").is_none());
+        let note = job.decisions().into_iter().find(|each| each.topic == Topic::Bounds).unwrap();
+        (file["data"]["text"].get("characters").and_then(toml::Value::as_integer), note.text)
+    };
+    let none = "question = {}\nanswer = {}";
+    let one = "question.characters = 9000\nanswer = {}";
+    let both = "question.characters = 5000\nanswer.characters = 4000";
+    // The template "{question}" has ten characters.
+    for (cards, expected, words) in [
+        ([none, one, both], Some(13_010), "13,010 characters, according to the cards"),
+        ([one; 3], Some(10_034), "[\"answer\"], so the job assumes up to 1,024"),
+        ([none; 3], None, "Longer records are cut"),
+    ] {
+        let (characters, note) = drafted(cards);
+        assert!(characters == expected && note.contains(words), "{characters:?} {note}");
+    }
+}

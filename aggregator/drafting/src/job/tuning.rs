@@ -3,15 +3,20 @@
 
 use toml::Value;
 use tributary_decisions::LeftOut;
+use tributary_job::spec::BoundsFrom;
 
-use super::JobSettings;
 use super::prediction::{left_out_comment, quoted};
+use super::{JobSettings, RecordLength};
 
 /// A draft holds out this many records, which give the gain over the base to within 0.15 bits per token at epsilon 1.
 const HELD_OUT_RECORDS: f64 = 2000.0;
 
 /// The smallest and the largest share of the records that a draft holds out, in percent.
 const HOLDOUT_PERCENT: [f64; 2] = [1.0, 10.0];
+
+/// The lines that mark a length which was read from records.
+const LENGTH_FROM_TABLE: &str = "# The length below was read from the table, and epsilon does not cover it. For a real job, enter a publicly\n\
+    # known one, then delete the next line.\nbounds_from = \"table\"";
 
 /// The structure of a dataset's texts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,8 +82,8 @@ pub struct TuningDraft {
     pub base: String,
     /// The training texts.
     pub texts: Texts,
-    /// Context length in tokens; `None` for the default.
-    pub context: Option<u32>,
+    /// The length of the texts.
+    pub length: RecordLength,
     /// The column that identifies persons, if the privacy unit is a person.
     pub person: Option<String>,
     /// Whether the job ends by comparing its model with the base on held-out records.
@@ -106,12 +111,18 @@ impl TuningDraft {
                 )
             }
         };
-        let context =
-            self.context.map(|tokens| format!("context = {tokens}\n")).unwrap_or_default();
-        let person = self.person.as_deref().map(quoted);
-        let person = person
-            .map(|column| format!("[data]\nperson_column = {column}\n\n"))
-            .unwrap_or_default();
+        let texts = [vec![texts], self.length.to_toml_lines()].concat().join("\n");
+        let mut data = Vec::from_iter(
+            self.person.as_ref().map(|column| format!("person_column = {}", quoted(column))),
+        );
+        if self.length.source() == BoundsFrom::Table {
+            data.push(LENGTH_FROM_TABLE.to_owned());
+        }
+        let data = if data.is_empty() {
+            String::new()
+        } else {
+            format!("[data]\n{}\n\n", data.join("\n"))
+        };
         let privacy = match self.settings.epsilon {
             Some(epsilon) => {
                 let mode = if self.person.is_some() { "person" } else { "record" };
@@ -134,8 +145,8 @@ impl TuningDraft {
         let passes = "# How often each text is read. Fewer passes are faster, but leave more noise in the model.\n\
                       passes = \"auto\"\n";
         format!(
-            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{passes}\n{person}\
-             [data.text]\n{texts}\n{context}\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{evaluation}{}",
+            "# {}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{passes}\n{data}\
+             [data.text]\n{texts}\n\n[model]\nbase = {}\n\n[privacy]\n{privacy}\n{evaluation}{}",
             self.settings.origin,
             quoted(&format!(
                 "Tunes a language model on the column {} of {}.",

@@ -177,3 +177,25 @@ fn placeholder_date_does_not_stretch_the_bounds_and_can_be_declared_missing() {
     let after = run_new(&text, &format!("--keep x {}", before.option(Topic::Bounds, "x")));
     assert!(!after.has_warning() && after.rows_used() == 600, "{}", after.printed);
 }
+
+#[test]
+fn only_long_texts_get_a_length_from_the_table_even_if_they_come_last() {
+    let rows = |words: usize, count: usize| {
+        format!("{}\n", json!({ "text": "word ".repeat(words) })).repeat(count)
+    };
+    let short = draft_tuning(&rows(10, 1100), &["--epsilon", "8"]).unwrap();
+    assert!(
+        !short.job.contains("characters") && !short.job.contains("bounds_from"),
+        "{}",
+        short.job
+    );
+    assert!(short.decisions.iter().all(|decision| decision.topic != Topic::Bounds));
+    let long =
+        draft_tuning(&[rows(10, 1100), rows(999, 100)].concat(), &["--epsilon", "8"]).unwrap();
+    assert!(
+        long.job.contains("characters = 5000\n") && long.job.contains("bounds_from = \"table\""),
+        "{}",
+        long.job
+    );
+    assert!(long.decisions.iter().any(|decision| decision.topic == Topic::Privacy));
+}

@@ -9,6 +9,7 @@ mod chat;
 mod embedding;
 mod encoder;
 mod end_token;
+mod length;
 mod network;
 pub(crate) mod release;
 mod template;
@@ -37,12 +38,6 @@ use self::end_token::StopTokens;
 use self::tokenization::Reader;
 use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::error::{SimulationError, read_text};
-
-/// Default context length in tokens.
-const DEFAULT_CONTEXT: u32 = 256;
-
-/// Default context length for conversations, which have several turns and often a system prompt.
-const CONVERSATION_CONTEXT: u32 = 512;
 
 /// A job whose base model has been resolved.
 #[derive(Debug)]
@@ -220,22 +215,15 @@ fn complete(
             let fields = ["n_positions", "max_position_embeddings"];
             fields.iter().find_map(|field| config.get(*field)?.as_i64())
         });
+    // The two texts of a pair share the context.
+    let published =
+        embedding.max_tokens.map(|tokens| tokens.saturating_mul(1 + i64::from(has_text_pairs)));
+    let has_alphabet = base.as_ref().is_some_and(|base| base.alphabet.is_some());
+    length::complete(job, length::BaseLimits { positions, published, has_alphabet }, on_note)?;
     let data = job.entry("data").or_insert_with(|| Table::new().into());
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
     let text = text.ok_or("the base model needs text data: specify the column in data.text")?;
-    let default_context =
-        if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
-    let context = i64::from(default_context).min(positions.unwrap_or(i64::MAX));
-    // The two texts of a pair share the context.
-    let limit =
-        embedding.max_tokens.map(|tokens| tokens.saturating_mul(1 + i64::from(has_text_pairs)));
-    let context = text.entry("context").or_insert(context.min(limit.unwrap_or(i64::MAX)).into());
-    if let Some(limit) = limit.filter(|limit| context.as_integer() > Some(*limit)) {
-        on_note(&format!(
-            "data.text.context is {context}, but the encoder was published for {limit} tokens at most"
-        ));
-    }
     embedding.complete_text(text, on_note)?;
     if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
         // In an encoder-decoder model the prompt goes to the encoder and the answer to the decoder, so no chat
@@ -245,7 +233,7 @@ fn complete(
     let sets_end = text.contains_key("end");
     let is_chat = chat::apply(text, &model.folder)?;
     // A base model has an alphabet if its tokens are single characters, such as amino acids.
-    if base.as_ref().is_some_and(|base| base.alphabet.is_some()) {
+    if has_alphabet {
         text.entry("tokenizer").or_insert(transformers::alphabet(&model.folder)?.0.into());
         choose_optimiser(job);
         return Ok(description);

@@ -401,3 +401,44 @@ fn job_that_was_pinned_without_the_start_token_stays_unchanged_with_a_note() {
         assert_eq!(notes.contains("pin the unpinned job file again"), has_note, "{notes}");
     }
 }
+
+#[test]
+fn context_and_windows_follow_from_the_length_and_the_base() {
+    let mut config = gpt2();
+    config["n_positions"] = 2048.into();
+    let private = JOB.replace("\"none\"", "\"record\"\nepsilon = 8.0\ndelta = 1e-6");
+    let documents = private.replace("prompt = \"{kind}:\"\nanswer", "column");
+    let persons = documents
+        .replace("\"record\"", "\"person\"")
+        .replace("[data.text]", "[data]\nperson_column = 'id'\n[data.text]");
+    let bounded = documents.replace("[data.text]", "[data]\nmax_windows_per_text = 2\n[data.text]");
+    let resolve = |job: &str, lines: &str| {
+        resolve_job(&config, &job.replace("[model]", &format!("{lines}\n[model]")))
+    };
+    for (job, lines, context, windows) in [
+        (&private, "", 256, None),
+        (&private, "characters = 100", 256, None),
+        (&private, "characters = 4000", 1280, None),
+        (&private, "characters = 4294967295", 2048, None),
+        (&documents, "", 256, None),
+        (&documents, "characters = 100", 256, Some(1)),
+        (&documents, "characters = 15000", 512, Some(8)),
+        (&documents, "characters = 15000\ncontext = 1024", 1024, Some(4)),
+        (&documents, "characters = 4294967295", 512, Some(256)),
+        (&persons, "characters = 15000", 512, Some(32)),
+        (&bounded, "characters = 15000", 512, Some(2)),
+    ] {
+        let data = resolve(job, lines).unwrap().data;
+        assert_eq!(
+            (data.text.unwrap().context, data.max_windows_per_text),
+            (context, windows),
+            "{lines}{job}"
+        );
+    }
+    assert!(resolve(&documents, "characters = 0").unwrap_err().contains("data.text.characters"));
+    assert!(
+        resolve(&documents, "characters = 9\ncontext = 0")
+            .unwrap_err()
+            .contains("data.text.context")
+    );
+}
