@@ -6,6 +6,8 @@ use tributary_data::source::{ArrayProblem, Cell, Number, Row, UnmappedCodes, Zon
 use tributary_job::catalogue::{ArrayCard, ColumnCard, NumberCard};
 use tributary_value::matching::{ValueIndex, is_missing};
 
+use crate::lengths::{cell_text, count_characters};
+
 /// Maximum number of distinct unlisted texts that are kept for a column.
 const MAX_SPELLINGS: usize = 2000;
 
@@ -25,7 +27,7 @@ pub struct ColumnCounts {
     pub missing: u64,
     /// Number of cells that are not among the listed values, or are not the numbers, dates or arrays that are described.
     pub unlisted: u64,
-    /// Number of numbers or dates beyond the bounds.
+    /// Number of numbers or dates beyond the bounds, or of texts beyond the length.
     pub out_of_bounds: u64,
     /// The first distinct unlisted texts of a categorical column, each with its number of cells.
     pub spellings: BTreeMap<String, u64>,
@@ -53,7 +55,8 @@ enum Kind {
     /// Dates from the first to the last day, which count from 1970-01-01.
     Days(std::ops::RangeInclusive<f64>),
     Values(Box<ValueIndex>),
-    Anything,
+    /// Anything else, with the length that texts should not exceed.
+    Texts(Option<u32>),
 }
 
 impl ColumnCounts {
@@ -94,7 +97,9 @@ impl ColumnCounter {
             }
             (None, Some(number), _) => Kind::Numbers(number.clone()),
             (None, None, Some((first, last))) => Kind::Days(first.days as f64..=last.days as f64),
-            (None, None, None) => card.array.clone().map_or(Kind::Anything, Kind::Arrays),
+            (None, None, None) => {
+                card.array.clone().map_or(Kind::Texts(card.characters), Kind::Arrays)
+            }
         };
         let counts = ColumnCounts { name: name.to_owned(), ..ColumnCounts::default() };
         Self { kind, counts, scratch: Vec::new() }
@@ -153,9 +158,12 @@ impl ColumnCounter {
                     None => counts.add_unlisted(text),
                 }
             }
-            Kind::Anything => {
+            Kind::Texts(length) => {
                 let is_empty = row.number(at) == Number::Missing && !row.has_list(at);
                 counts.missing += u64::from(is_empty);
+                let is_longer =
+                    length.is_some_and(|length| count_characters(cell_text(row, at)) > length);
+                counts.out_of_bounds += u64::from(is_longer);
             }
         }
     }

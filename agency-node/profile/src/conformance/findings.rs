@@ -180,9 +180,14 @@ impl ColumnCounts {
                 ),
             );
         }
-        if self.out_of_bounds > 0 {
+        let are_many_beyond = reaches(self.out_of_bounds, self.rows, SERIOUS_SHARE_OUT_OF_BOUNDS);
+        if card.may_hold_texts() {
+            if let Some(problem) = self.describe_long_texts(card) {
+                add(are_many_beyond && card.characters.is_some(), problem);
+            }
+        } else if self.out_of_bounds > 0 {
             add(
-                reaches(self.out_of_bounds, self.rows, SERIOUS_SHARE_OUT_OF_BOUNDS),
+                are_many_beyond,
                 format!(
                     "{} of the values are beyond the bounds ({}), and sums and models use the nearest bound instead",
                     describe_part(self.out_of_bounds, self.rows),

@@ -6,6 +6,7 @@
 
 mod counter;
 mod findings;
+mod lengths;
 mod persons;
 mod renames;
 mod spelling;
@@ -39,7 +40,7 @@ pub struct Conformance {
     pub excluded_values: Option<String>,
     /// The counts of the person identifiers.
     pub persons: PersonCounts,
-    /// The counts of the person column and of each column that has bounds or values, sorted by name.
+    /// The counts of the person column and of each column that has bounds, values, a length or long texts, sorted by name.
     pub columns: Vec<ColumnCounts>,
     /// The columns that the codebook names and the table lacks.
     pub absent: Vec<String>,
@@ -75,11 +76,13 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     if let Some(person) = person {
         described.entry(person.to_owned()).or_default();
     }
+    let assumed = lengths::assume_missing(&records, codebook, &mut described);
     let is_counted = |name: &str, card: &ColumnCard| {
         card.number.is_some()
             || card.array.is_some()
             || card.date.is_some()
             || card.category.is_some()
+            || (card.characters.is_some() && !card.hidden)
             || person == Some(name)
     };
     let mapped = table.names().map(with_file_name);
@@ -134,6 +137,9 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
             conformance.columns.push(counts);
         }
     }
+    conformance
+        .columns
+        .retain(|counts| !assumed.contains(&counts.name) || counts.has_many_long_texts());
     Ok(conformance)
 }
 

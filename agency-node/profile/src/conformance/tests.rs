@@ -277,3 +277,35 @@ fn a_time_of_day_that_only_the_table_or_only_the_card_has_is_reported() {
     assert_eq!(findings(true, "2020-03-02 08:30"), "");
     assert_eq!(findings(false, "2020-03-02 00:00"), "");
 }
+
+#[test]
+fn texts_are_compared_with_their_stated_or_assumed_length() {
+    let findings = |card: &str, long_rows: usize| {
+        let codebook = Codebook::from_toml(&format!("columns.text = {{ {card} }}")).unwrap();
+        let long = format!("{}\n", "é".repeat(2000)).repeat(long_rows);
+        let table = format!("text\n{long}{}", "a short one\n".repeat(100 - long_rows));
+        with_table("t.csv", &table, "", |records| compare(records, &codebook).unwrap())
+            .findings(&codebook)
+    };
+    for (card, long_rows) in
+        [("characters = 2000", 50), ("characters = 1999", 4), ("", 4), ("hidden = true", 50)]
+    {
+        assert_eq!(findings(card, long_rows), [], "{card}");
+    }
+    for (card, long_rows, is_serious, words) in [
+        (
+            "characters = 1999",
+            10,
+            false,
+            "10.0 % of the rows have more than the 1,999 characters on the card",
+        ),
+        ("characters = 1999", 50, true, "Raise"),
+        ("", 50, false, "1,024 characters that jobs assume"),
+    ] {
+        let found = findings(card, long_rows);
+        assert!(
+            matches!(&found[..], [one] if one.is_serious == is_serious && one.text.contains(words)),
+            "{found:?}"
+        );
+    }
+}

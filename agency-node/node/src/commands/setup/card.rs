@@ -137,6 +137,7 @@ fn prompt_for_card(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
          knowledge, never from the records. `text` and `messages` describe texts and conversations, `hidden` forbids the\n\
          column's use, and an empty answer leaves the column off the card. A type in parentheses is a guess from the cells.\n\
+         For long texts, add the number of characters that few of them exceed, at about 3000 a page: text 12000\n\
          To let researchers use the time of day, as in durations, add `time` to the dates: 2020-01-01..2024-12-31 time"
     );
     let mut described = codebook::with_person(Codebook::default(), person, &records)?;
@@ -158,6 +159,7 @@ fn prompt_for_card(
             (_, Some((_, ColumnCard { number: Some(_), .. }))) => " (numbers)".to_owned(),
             (_, Some((_, ColumnCard { date: Some(_), .. }))) => " (dates)".to_owned(),
             (_, Some((_, ColumnCard { category: Some(_), .. }))) => " (values)".to_owned(),
+            (_, Some((_, ColumnCard { characters: Some(_), .. }))) => " (long texts)".to_owned(),
             _ => shape
                 .map(|shape| format!(" (arrays of shape {shape:?}: give bounds)"))
                 .unwrap_or_default(),
@@ -189,6 +191,10 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
         column = codebook::hidden();
     } else if matches!(answer, "text" | "messages") {
         column.messages = answer == "messages";
+    } else if let Some((kind @ ("text" | "messages"), length)) = answer.split_once(' ')
+        && let Ok(characters) = length.trim().replace(',', "").parse::<u32>()
+    {
+        (column.messages, column.characters) = (kind == "messages", Some(characters));
     } else if answer == "file" && !stated.describe_range().is_empty() {
         column = stated.clone();
     } else if let Some((min, max)) = answer.split_once("..") {
@@ -250,6 +256,7 @@ mod tests {
             section("date = { min = '2020-01-01', max = '2024-12-31', time = true }")
         );
         assert_eq!(parse_column_answer("hidden").unwrap(), section("hidden = true"));
+        assert_eq!(parse_column_answer("text 12,000").unwrap(), section("characters = 12000"));
         assert_eq!(parse_column_answer("").unwrap(), None);
         for ambiguous in
             ["0-120", "9..1", "0..inf", "0,5..1,5", "yes", "a, a", "1/2/2020..3/4/2021"]
