@@ -100,38 +100,44 @@ pub fn preview(
     }))
 }
 
+impl Preview {
+    /// Returns a heading and the record, or nothing if no row is usable.
+    pub fn record_lines(&self) -> Vec<String> {
+        if self.spans.is_empty() {
+            return Vec::new();
+        }
+        let legend = if self.whole.learned > 0 { ", with the learned part in ⟦ ⟧" } else { "" };
+        let record: String = self.spans.iter().take(MAX_SHOWN_SPANS).map(Span::to_string).collect();
+        let rest =
+            if self.spans.len() > MAX_SHOWN_SPANS { "[… further turns not shown]" } else { "" };
+        vec![format!("The first record as the model sees it{legend}:"), format!("| {record}{rest}")]
+    }
+
+    /// Returns sentences on what is cut and skipped, which have no text of a record.
+    pub fn summary(&self) -> Vec<String> {
+        let Self { spans, rows, whole, kept, draws_windows, skipped } = self;
+        let cut = percent_cut(kept.all, whole.all);
+        let outcome = if spans.is_empty() {
+            "no record is usable".to_owned()
+        } else if cut == 0 {
+            format!("all {} tokens fit", whole.all)
+        } else if *draws_windows {
+            format!("a round leaves out {cut} % of the tokens; each round draws its windows anew")
+        } else if whole.learned == 0 {
+            format!("{cut} % of the tokens are cut")
+        } else {
+            let learned = percent_cut(kept.learned, whole.learned);
+            format!("{cut} % of all tokens are cut, and {learned} % of those to learn")
+        };
+        let mut lines = vec![format!("In the first {rows} rows, {outcome}.")];
+        lines.extend(skipped.any().then(|| format!("These rows include {skipped}.")));
+        lines
+    }
+}
+
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { spans, rows, whole, kept, draws_windows, skipped } = self;
-        if spans.is_empty() {
-            write!(f, "none of the first {rows} rows is usable")?;
-        } else {
-            let legend = if whole.learned > 0 { ", with the learned part in ⟦ ⟧" } else { "" };
-            write!(f, "the first record as the model sees it{legend}:\n  | ")?;
-            spans.iter().take(MAX_SHOWN_SPANS).try_for_each(|span| write!(f, "{span}"))?;
-            if spans.len() > MAX_SHOWN_SPANS {
-                f.write_str("[… further turns not shown]")?;
-            }
-            write!(f, "\n  In the first {rows} rows, ")?;
-            let cut = percent_cut(kept.all, whole.all);
-            if cut == 0 {
-                write!(f, "all {} tokens fit.", whole.all)?;
-            } else if *draws_windows {
-                write!(
-                    f,
-                    "a round leaves out {cut} % of the tokens; each round draws its windows anew."
-                )?;
-            } else if whole.learned == 0 {
-                write!(f, "{cut} % of the tokens are cut.")?;
-            } else {
-                let learned = percent_cut(kept.learned, whole.learned);
-                write!(f, "{cut} % of all tokens are cut, and {learned} % of those to learn.")?;
-            }
-        }
-        if skipped.any() {
-            write!(f, "\n  These rows include {skipped}.")?;
-        }
-        Ok(())
+        f.write_str(&[self.record_lines(), self.summary()].concat().join("\n  "))
     }
 }
 

@@ -89,7 +89,7 @@ fn a_mask_that_cannot_be_honoured_costs_its_row() {
     ] {
         let shown = chat(Some(true), &[answer]);
         assert_eq!(shown.skipped.conversation_error, Some(ConversationError::Mask));
-        assert!(shown.to_string().starts_with("none of the first"));
+        assert!(shown.to_string().contains("no record is usable"));
     }
 }
 
