@@ -196,7 +196,7 @@ fn row_hashes(records: &Records) -> Result<HashSet<u64>, DataError> {
         let mut hasher = DefaultHasher::new();
         for (at, column) in columns.iter().enumerate() {
             column.hash(&mut hasher);
-            row.cell(at).text(&mut scratch).hash(&mut hasher);
+            row.list(at).unwrap_or(row.cell(at).text(&mut scratch)).hash(&mut hasher);
         }
         found.insert(hasher.finish());
     }

@@ -65,7 +65,7 @@ pub fn text_column(columns: &Columns, options: &JobOptions) -> Result<String, St
         let shown = names.get(..MAX_SHOWN_COLUMNS).unwrap_or(&names);
         format!(
             "use --target to name the column of texts, answers or conversations; the columns include {shown:?}. A \
-             conversation is a JSON array of messages; in files other than JSON lines, store that array as text"
+             conversation is a JSON array of messages; in files other than JSON and Parquet, store that array as text"
         )
     })
 }

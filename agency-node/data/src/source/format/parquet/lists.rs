@@ -1,10 +1,10 @@
 //! Reads Parquet's lists of numbers or booleans, nested or not, as arrays.
 //!
-//! As with an array of JSON lines, the cell is missing, and [`Row::read_array`] has the elements. Lists of other types
-//! are not supported.
+//! As with an array of JSON lines, the cell is missing, and [`Row::read_array`] has the elements. The module `objects`
+//! reads lists of structs. Lists of other types are not supported.
 
 use ::parquet::basic::{Repetition, Type};
-use ::parquet::schema::types::ColumnDescriptor;
+use ::parquet::schema::types::{ColumnDescriptor, SchemaDescriptor};
 use tributary_job::spec::{MAX_ARRAY_DIMENSIONS, count_elements};
 
 use super::Column;
@@ -39,9 +39,30 @@ impl ListReader {
 }
 
 /// Returns the name of a leaf column. That of a list of numbers omits the levels that Parquet adds, such as
-/// `.list.element`.
+/// `.list.element`, and all fields in a list of structs have the name of that list.
 pub(super) fn column_name(column: &ColumnDescriptor) -> String {
-    list_path(column).map_or_else(|| column.path().string(), |path| path.join("."))
+    let path = list_path(column).or_else(|| object_list_path(column));
+    path.map_or_else(|| column.path().string(), |path| path.join("."))
+}
+
+/// Returns the index of each column's first leaf. Only a list of structs has several leaves.
+pub(super) fn first_leaves(schema: &SchemaDescriptor) -> Vec<usize> {
+    let list = |leaf: usize| object_list_path(&schema.columns()[leaf]);
+    let is_first =
+        |leaf: &usize| *leaf == 0 || list(*leaf).is_none() || list(*leaf) != list(leaf - 1);
+    (0..schema.num_columns()).filter(is_first).collect()
+}
+
+/// Returns the path of the list of structs of which a leaf is a field, or `None` for any other column.
+pub(super) fn object_list_path(column: &ColumnDescriptor) -> Option<&[String]> {
+    if column.max_rep_level() == 0 || list_path(column).is_some() {
+        return None;
+    }
+    let path = column.path().parts();
+    let is_level = |name: &String| ["list", "bag", "array"].contains(&name.as_str());
+    let start = 1 + path.iter().skip(1).position(is_level)?;
+    let field = path.get(start + if path[start] == "array" { 1 } else { 2 })?;
+    (!is_level(field)).then(|| &path[..start])
 }
 
 /// Returns the path of a list of numbers, or `None` for any other column.

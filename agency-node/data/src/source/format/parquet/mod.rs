@@ -1,12 +1,13 @@
 //! The Apache Parquet reader. It reads one row group at a time, and holds a few thousand rows of the selected columns
 //! in memory.
 //!
-//! Only scalar columns and lists of numbers can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
+//! Only scalar columns and lists of numbers or structs can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
 //! disk.
 
 mod card;
 mod chunk;
 mod lists;
+mod objects;
 mod parts;
 mod runs;
 mod schema;
@@ -24,7 +25,8 @@ use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 
 pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
 use self::chunk::Chunk;
-use self::lists::{ListReader, column_name};
+use self::lists::{ListReader, column_name, first_leaves};
+use self::objects::{Field, put_objects};
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::tensors::TensorType;
 pub(in crate::source) use self::values::widen_f32;
@@ -40,7 +42,11 @@ use crate::source::{ColumnType, ColumnTypes, Notes, Table, Zone};
 /// A Parquet file.
 pub struct ParquetTable {
     reader: SerializedFileReader<File>,
+    /// The index of the first leaf of each of the file's columns.
+    first_leaves: Vec<usize>,
+    /// The first leaf of each of the `width` selected columns, followed by the other leaves of their lists of structs.
     columns: Vec<Column>,
+    width: usize,
     /// The column readers of the open row group for row-wise reading. `batch_chunks` has those for batches.
     chunks: Vec<ColumnReader>,
     batch_chunks: Vec<Chunk>,
@@ -69,8 +75,10 @@ struct Column {
     /// The index of the next value to return from `values`, which omits nulls.
     next_value: usize,
     conversion: Option<Conversion>,
-    /// Set if the column holds lists of numbers.
+    /// Set if the column holds lists.
     list: Option<ListReader>,
+    /// Set if the leaf is a field in a list of structs.
+    field: Option<Field>,
 }
 
 /// How typed cells are converted back to the type that their column had at registration.
@@ -121,8 +129,10 @@ impl ParquetTable {
         let (zone, stored_types) = (Zone::default(), ColumnTypes::default());
         let (group, remaining_rows, decoded_rows, at, row) = (0, 0, 0, 0, 0);
         Ok(Self {
+            first_leaves: first_leaves(reader.metadata().file_metadata().schema_descr()),
             reader,
             columns,
+            width: 0,
             chunks,
             batch_chunks,
             dictionaries,
@@ -146,19 +156,20 @@ impl ParquetTable {
         Self { stored_types, ..self }
     }
 
-    fn leaf_names(&self) -> Vec<String> {
+    fn column_names(&self) -> Vec<String> {
         let schema = self.reader.metadata().file_metadata().schema_descr();
-        schema.columns().iter().map(|column| column_name(column)).collect()
+        self.first_leaves.iter().map(|leaf| column_name(&schema.column(*leaf))).collect()
     }
 
     /// Removes from `columns` those that this file lacks or that cannot be read as cells, such as raw bytes. Returns one
     /// flag per original column, which is true if the column was kept.
     fn retain_available(&self, columns: &mut Vec<String>) -> Vec<bool> {
-        let leaves = self.leaf_names();
+        let leaves = self.column_names();
         let leaves = Names::new(leaves.iter().map(String::as_bytes));
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let is_available = |column: &String| match leaves.find(column) {
-            Ok(leaf_index) => {
+            Ok(at) => {
+                let leaf_index = self.first_leaves[at];
                 ColumnClass::from_descriptor(&schema.column(leaf_index)) != ColumnClass::Unsupported
             }
             // An ambiguous name is reported when the column is selected.
@@ -170,9 +181,9 @@ impl ParquetTable {
         available
     }
 
-    fn column(&self, name: &str, leaves: &Names<'_>) -> Result<Column, DataError> {
+    /// Prepares to read a leaf of the column `name` into the cell at this position.
+    fn column(&self, name: &str, leaf: usize, cell: usize) -> Result<Column, DataError> {
         let column = || name.to_owned();
-        let leaf = leaves.find(name)?;
         let groups = self.reader.metadata().row_groups();
         if let Some(found) = groups
             .iter()
@@ -186,7 +197,9 @@ impl ParquetTable {
         let values = Values::new(descriptor.physical_type());
         let max_level = descriptor.max_def_level();
         let stored = self.stored_types.get(&descriptor.path().string());
+        let field = Field::new(self.reader.metadata().file_metadata().schema_descr(), leaf, cell);
         let conversion = match (stored, ColumnClass::from_descriptor(&descriptor)) {
+            _ if field.is_some() => Some(Conversion::ToWhole),
             (Some(ColumnType::Whole), ColumnClass::Cells(Some(ColumnType::Numbers))) => {
                 Some(Conversion::ToWhole)
             }
@@ -204,6 +217,7 @@ impl ParquetTable {
             values,
             next_value: 0,
             conversion,
+            field,
             list: (descriptor.max_rep_level() > 0).then(|| {
                 let metadata = self.reader.metadata().file_metadata();
                 ListReader::new(
@@ -299,10 +313,20 @@ impl Table for ParquetTable {
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let leaves = self.leaf_names();
+        let leaves = self.column_names();
         let leaves = Names::new(leaves.iter().map(String::as_bytes));
-        let found: Result<Vec<_>, _> = columns.iter().map(|c| self.column(c, &leaves)).collect();
-        self.columns = found?;
+        let leaf_count = self.reader.metadata().file_metadata().schema_descr().num_columns();
+        let (mut found, mut other_fields) = (Vec::new(), Vec::new());
+        for (cell, name) in columns.iter().enumerate() {
+            let at = leaves.find(name)?;
+            let first = self.first_leaves[at];
+            found.push(self.column(name, first, cell)?);
+            for leaf in first + 1..self.first_leaves.get(at + 1).copied().unwrap_or(leaf_count) {
+                other_fields.push(self.column(name, leaf, cell)?);
+            }
+        }
+        found.append(&mut other_fields);
+        (self.columns, self.width) = (found, columns.len());
         Ok(())
     }
 
@@ -311,8 +335,13 @@ impl Table for ParquetTable {
             return Ok(false);
         }
         self.row += 1;
-        row.start(self.row, self.columns.len());
-        for (i, column) in self.columns.iter_mut().enumerate() {
+        row.start(self.row, self.width);
+        for i in 0..self.width {
+            let column = &mut self.columns[i];
+            if column.field.is_some() {
+                put_objects(&self.columns, (&mut *row, i), &self.zone);
+                continue;
+            }
             if column.list.is_some() {
                 column.put_list((&mut *row, i), &self.zone);
                 continue;
@@ -336,7 +365,7 @@ impl Table for ParquetTable {
         if let Some(chunks) = self.next_group(open)? {
             self.batch_chunks = chunks;
         }
-        let (requested_rows, width) = (self.remaining_rows.min(MAX_BATCH_ROWS), self.columns.len());
+        let (requested_rows, width) = (self.remaining_rows.min(MAX_BATCH_ROWS), self.width);
         if requested_rows == 0 {
             return Ok(false);
         }
@@ -363,22 +392,22 @@ impl Table for ParquetTable {
     }
 
     fn names(&self) -> Option<Vec<String>> {
-        Some(self.leaf_names())
+        Some(self.column_names())
     }
 
     fn notes(&self) -> Notes {
-        let leaves = self.leaf_names();
-        let instants = self.columns.iter().filter(|column| column.is_instant());
-        let instants =
-            instants.filter_map(|column| leaves.get(column.leaf_index).cloned()).collect();
         let schema = self.reader.metadata().file_metadata().schema_descr();
+        let name = |column: &Column| column_name(&schema.column(column.leaf_index));
+        let instants =
+            self.columns.iter().filter(|column| column.is_instant() && column.field.is_none());
+        let instants = instants.map(name).collect();
         let types = self.columns.iter().filter_map(|column| {
             let ColumnClass::Cells(found) =
                 ColumnClass::from_descriptor(&schema.column(column.leaf_index))
             else {
                 return None;
             };
-            Some((leaves.get(column.leaf_index)?.clone(), found?))
+            Some((name(column), found?))
         });
         Notes { instants, types: types.collect(), ..Notes::default() }
     }

@@ -159,7 +159,7 @@ impl ParquetFolder {
             (None, None) => {
                 let tables = found.parts.iter().filter_map(|part| open_part(&part.path).ok());
                 let partition_columns = found.parts.iter().flat_map(Part::names);
-                distinct(tables.flat_map(|table| table.leaf_names()).chain(partition_columns))
+                distinct(tables.flat_map(|table| table.column_names()).chain(partition_columns))
             }
         };
         Ok(Self {

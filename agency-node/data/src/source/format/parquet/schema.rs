@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use ::parquet::file::reader::FileReader as _;
 
-use super::lists::column_name;
+use super::lists::{column_name, first_leaves};
 use super::values::ColumnClass;
 use super::{ParquetTable, open_part, with_part_path};
 use crate::error::DataError;
@@ -67,7 +67,8 @@ impl MergedSchema {
             // An invalid row count in a damaged file counts as 0.
             let (rows, mut file_columns) =
                 (u64::try_from(metadata.num_rows()).unwrap_or(0), HashSet::new());
-            for column in metadata.schema_descr().columns() {
+            for leaf in first_leaves(metadata.schema_descr()) {
+                let column = &metadata.schema_descr().columns()[leaf];
                 let name = column_name(column);
                 let column_class = ColumnClass::from_descriptor(column);
                 let stats = stats_by_column.entry(name.clone()).or_insert_with(|| {

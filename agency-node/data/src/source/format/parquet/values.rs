@@ -8,7 +8,7 @@ use ::parquet::data_type::{ByteArray, FixedLenByteArray, Int96};
 use ::parquet::errors::ParquetError;
 use ::parquet::schema::types::ColumnDescriptor;
 
-use super::lists::list_path;
+use super::lists::{list_path, object_list_path};
 use crate::source::dictionary::Dictionary;
 use crate::source::row::{Number, Row};
 use crate::source::{ColumnType, Zone};
@@ -40,7 +40,8 @@ pub(super) enum Kind {
 impl Kind {
     /// Returns a column's interpretation, or a description of its type if that is unsupported.
     pub(super) fn from_descriptor(column: &ColumnDescriptor) -> Result<Self, String> {
-        if column.max_rep_level() > 0 && list_path(column).is_none() {
+        let is_field = object_list_path(column).is_some();
+        if column.max_rep_level() > 0 && list_path(column).is_none() && !is_field {
             return Err("a list, but a cell must hold one value".into());
         }
         let physical = column.physical_type();
@@ -75,6 +76,11 @@ impl Kind {
             _ => Self::Plain,
         };
         match (physical, kind) {
+            // One row can add a field to a list of structs, which must not make that list unreadable.
+            (Type::FIXED_LEN_BYTE_ARRAY, _) if is_field && column.type_length() > 16 => {
+                Ok(Self::Plain)
+            }
+            _ if is_field => Ok(kind),
             (Type::FIXED_LEN_BYTE_ARRAY, Self::Plain) => {
                 Err("a binary type without a text form".into())
             }
@@ -94,7 +100,7 @@ pub(super) enum ColumnClass {
     AllNull,
     /// A supported type, with its [`ColumnType`] if it holds dates or numbers.
     Cells(Option<ColumnType>),
-    /// Raw bytes, or lists of anything but numbers, which cannot be cells.
+    /// Raw bytes, or lists of anything but numbers and structs, which cannot be cells.
     Unsupported,
 }
 
