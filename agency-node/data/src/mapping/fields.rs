@@ -94,6 +94,9 @@ pub(super) struct DetectedFormat {
     pub types: Option<BTreeMap<String, ColumnType>>,
     /// The encoding of JSON lines or fixed-width text.
     pub encoding: Option<String>,
+    /// Whether a JSON file is one array of records instead of JSON lines.
+    #[serde(default)]
+    pub json_array: bool,
     /// The unit of the positions of a fixed-width layout; `characters` if left out.
     pub positions: Option<Positions>,
     /// Whether a workbook's rows are skipped if one of their formulas summarises its own column, as AutoSum's does.

@@ -222,6 +222,7 @@ impl Mapping {
             appearance: self.appearance().unwrap_or(Appearance::Stored),
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
+            is_json_array: self.stored_encoding.map(|_| self.detected.json_array),
             folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
             listed: ListedValues::new(self.listed_values()),
             // A workbook that an earlier release registered is read as it was then.

@@ -64,7 +64,7 @@ pub use format::parquet::{
 pub enum Format {
     /// Comma-separated values with a header line.
     Csv,
-    /// One JSON object per line.
+    /// One JSON object per line, or one array of objects.
     Jsonl,
     /// Apache Parquet.
     Parquet,
@@ -169,6 +169,8 @@ pub struct ReadOptions {
     /// The encoding that a file without a header had at registration. If this is set, the encoding is not detected from
     /// the file's first bytes, which belong to a record.
     pub stored_encoding: Option<&'static encoding_rs::Encoding>,
+    /// Whether a JSON file was one array at registration. With `None`, its first bytes decide.
+    pub is_json_array: Option<bool>,
     /// The columns of a folder of Parquet files, if the mapping declares them or they were stored at registration.
     pub folder_columns: Option<Vec<String>>,
     /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
@@ -206,6 +208,7 @@ impl ReadOptions {
             types,
             keeps_blank_rows: false,
             stored_encoding: None,
+            is_json_array: None,
             folder_columns: None,
             is_registered: false,
             listed: ListedValues::default(),

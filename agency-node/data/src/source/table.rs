@@ -189,6 +189,8 @@ pub struct Structure {
     /// The encoding of JSON lines or fixed-width text. These formats have no header, so the encoding is detected from a
     /// data row.
     pub encoding: Option<&'static encoding_rs::Encoding>,
+    /// Whether a JSON file is one array of records.
+    pub is_json_array: bool,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,
     /// The columns of a Parquet folder that are one row short of being present in a majority of rows, so that a single

@@ -64,7 +64,8 @@ pub(super) fn open_text(
         ),
         (Format::Jsonl, _) => Ok(Box::new(
             JsonLines::with_encoding(bytes, options.encoding)
-                .fixed_encoding(options.stored_encoding),
+                .fixed_encoding(options.stored_encoding)
+                .fixed_framing(options.is_json_array),
         )),
         (Format::Fixed, _) => match options.part.layout.clone() {
             Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, options))),

@@ -36,6 +36,9 @@ pub const FORMATS: &[FileFormat] = &[
         save(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
     }),
     plain("lines.jsonl", |path, rows| save(path, json_lines(rows))),
+    plain("array.json", |path, rows| {
+        save(path, format!("[{}]", json_lines(rows).trim_end().replace('\n', ",\n")))
+    }),
     plain("file.parquet", parquet),
     plain("folder", parquet_folder),
     plain("packed.csv.gz", |path, rows| save(path, gzip(csv(rows, ",", false).as_bytes()))),

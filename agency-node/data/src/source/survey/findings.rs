@@ -208,6 +208,9 @@ impl Findings {
         if let Some(columns) = &self.structure.columns {
             text += &format!("columns = {}\n", serde_json::Value::from(columns.as_slice()));
         }
+        if self.structure.is_json_array {
+            text += "json_array = true\n";
+        }
         if self.structure.skips_declared_rows {
             text += "skip_declared_rows = true\n";
         }

@@ -1,10 +1,12 @@
-//! The JSON lines reader: one object per line, whose keys are the columns.
+//! The JSON reader: one object per line, whose keys are the columns. If the file is one array of objects, each element
+//! counts as a line.
 //!
 //! If a line lacks a column's key, that cell is missing. A key that occurs in no line causes no error either, because
 //! such an error would reveal whether any record has that key. Nested keys are addressed with a dot (`visit.date`). An
 //! array reads as a missing cell. The array's JSON text is available through `Row::list`, which only jobs that train on
 //! conversations use.
 
+mod array;
 mod texts;
 
 use std::cell::RefCell;
@@ -15,6 +17,7 @@ use std::io::{BufRead, BufReader, Read};
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value as Json};
 
+use self::array::{Position, begins_array, read_element};
 use crate::error::{DataError, NOT_UTF8};
 use crate::source::decode::Utf8Reader;
 use crate::source::row::{Cell, Defect, Row};
@@ -38,7 +41,7 @@ const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
 const BY_COLUMNS: &str = "column-oriented JSON (one object with whole columns) is not supported: JSON lines have an \
     object per record, as pandas' `to_json(orient=\"records\", lines=True)` writes them";
 
-/// A table of JSON lines.
+/// A table of JSON lines, or a JSON array of records.
 pub struct JsonLines<R> {
     source: BufReader<Utf8Reader<R>>,
     columns: Columns,
@@ -46,6 +49,9 @@ pub struct JsonLines<R> {
     line: u64,
     /// Whether exactly one line has been read and it is column-oriented JSON; `None` before the first line.
     by_columns: Option<bool>,
+    /// Whether the file is one array; `None` until its first bytes decide.
+    is_array: Option<bool>,
+    position: Position,
 }
 
 /// Maximum number of keys whose column lookup is cached.
@@ -98,7 +104,15 @@ impl<R: Read> JsonLines<R> {
     pub fn with_encoding(source: R, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
         let source = BufReader::with_capacity(1 << 18, Utf8Reader::new(source, encoding));
         let (columns, text) = (Columns::default(), Vec::new());
-        Self { source, columns, text, line: 0, by_columns: None }
+        Self {
+            source,
+            columns,
+            text,
+            line: 0,
+            by_columns: None,
+            is_array: None,
+            position: Position::BeforeArray,
+        }
     }
 
     /// Forces the encoding that the file had at registration, if one is given. With `None`, the encoding is detected
@@ -109,10 +123,40 @@ impl<R: Read> JsonLines<R> {
         self
     }
 
+    /// Sets whether the file was one array at registration. With `None`, its first bytes decide.
+    #[must_use]
+    pub fn fixed_framing(self, is_array: Option<bool>) -> Self {
+        Self { is_array, ..self }
+    }
+
+    /// Returns the text of the next record, which need not be valid JSON, or `None` after the last.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn next_record(&mut self) -> std::io::Result<Option<&[u8]>> {
+        while self.read_line()?.is_some() {
+            if !self.text.trim_ascii().is_empty() {
+                return Ok(Some(self.text.trim_ascii()));
+            }
+        }
+        Ok(None)
+    }
+
     /// Reads the next line into `text`. Returns `None` at the end, and `Some(false)` if the line was too long and was
     /// skipped.
     fn read_line(&mut self) -> std::io::Result<Option<bool>> {
         self.text.clear();
+        if self.is_array.is_none() {
+            self.is_array = Some(begins_array(self.source.fill_buf()?));
+        }
+        if self.is_array == Some(true) {
+            return read_element(
+                &mut self.source,
+                &mut self.position,
+                MAX_LINE_BYTES as usize,
+                &mut self.text,
+            );
+        }
         let read = (&mut self.source).take(MAX_LINE_BYTES).read_until(b'\n', &mut self.text)?;
         if read as u64 == MAX_LINE_BYTES && self.text.last() != Some(&b'\n') {
             while self.text.last() != Some(&b'\n') && !self.text.is_empty() {
@@ -168,11 +212,15 @@ impl<R: Read> Table for JsonLines<R> {
         if !is_parsed {
             row.start(self.line, self.columns.width);
             row.set_defect(Defect::Malformed(match text {
-                [b'['] | [b'[', b' ' | b'{', ..] | [b'{'] => {
-                    "a multi-line JSON value or a top-level array is not supported: JSON lines have an object per \
-                     line, as `jq -c '.[]'` or pandas' `to_json(orient=\"records\", lines=True)` write them"
+_ if self.position == Position::Ended => {
+                    "the file is not one complete JSON array: export it again, and if it has become JSON lines, register it again"
                 }
                 _ if std::str::from_utf8(text).is_err() => NOT_UTF8,
+                _ if self.is_array == Some(true) => "the array's element with this number is not a JSON object with unique keys",
+                [b'['] | [b'[', b' ' | b'{', ..] | [b'{'] => {
+                    "JSON lines have one whole object per line, as `jq -c` writes them; if the file has become one array of \
+                     objects, register it again"
+                }
                 _ => "not a JSON object with unique keys",
             }));
         }
@@ -190,7 +238,8 @@ impl<R: Read> Table for JsonLines<R> {
             };
         };
         let text = self.text.trim_ascii();
-        self.by_columns = Some(self.by_columns.is_none() && texts::is_column_oriented(text));
+        let is_first_line = self.by_columns.is_none() && self.is_array != Some(true);
+        self.by_columns = Some(is_first_line && texts::is_column_oriented(text));
         // If the line is parsed again after `NaN` and `Infinity` are replaced, `on_text` receives some texts twice, but
         // the survey (the scan that infers the table's format) counts each key once per row.
         let is_parsed = is_within_limit
@@ -228,7 +277,9 @@ impl<R: Read> Table for JsonLines<R> {
     }
 
     fn notes(&self) -> Notes {
-        self.source.get_ref().notes()
+        let mut notes = self.source.get_ref().notes();
+        notes.structure.is_json_array = self.is_array == Some(true);
+        notes
     }
 }
 
@@ -440,6 +491,35 @@ impl<'de> Visitor<'de> for Value<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns the column `a`, with `!` for an unreadable row.
+    fn read(text: &str, is_array: Option<bool>) -> Vec<String> {
+        let mut table = JsonLines::new(text.as_bytes()).fixed_framing(is_array);
+        table.select(&["a".to_owned()]).unwrap();
+        let (mut row, mut cells) = (Row::default(), Vec::new());
+        while table.next(&mut row).unwrap() {
+            let cell = String::from_utf8_lossy(row.cell(0).text(&mut Vec::new())).into_owned();
+            cells.push(if row.defect().is_some() { "!".to_owned() } else { cell });
+        }
+        cells
+    }
+
+    #[test]
+    fn each_element_of_an_array_is_a_row_and_damage_is_reported() {
+        let long = "x".repeat(300_000);
+        let elements = r#"{"a": "\"}],\\", "b": [{}, 1]}, 7, {"a": tru}"#;
+        let text = format!("\u{feff} [\r\n{elements},\n{{\n\"a\": \"{long}\"}}\n]\n");
+        assert_eq!(read(&text, None), ["\"}],\\", "!", "!", long.as_str()]);
+        assert!(read("[ ]", None).is_empty());
+        for damaged in [r#"[{"a": 1},"#, r#"[{"a": 1}, {"a": 2"#, r#"[{"a": 1}] [{"a": 2}]"#] {
+            assert_eq!(read(damaged, None), ["1", "!"], "{damaged}");
+        }
+    }
+
+    #[test]
+    fn a_first_line_cannot_turn_registered_lines_into_an_array() {
+        assert_eq!(read("[{\n{\"a\": 1}\n", Some(false)), ["!", "1"]);
+    }
 
     #[test]
     fn an_array_is_always_a_missing_cell_and_is_also_kept_as_a_list_if_it_can_be_parsed() {
