@@ -9,6 +9,7 @@ use toml::{Table, Value};
 use tributary_job::spec::ChatFormat;
 use tributary_job::spec::ChatRole::{self, Assistant, System, User};
 
+use super::end_token::read_stop_names;
 use super::template::Template;
 
 /// The marker strings that serve as message contents in a sample conversation.
@@ -39,6 +40,10 @@ const OPTIONAL_ORDERS: [(&[ChatRole], &[usize]); 5] = [
 const NO_TEMPLATE: &str = "the base model has no chat template: choose an instruction-tuned model, or put a \
     chat_template.jinja into a folder with the model's files";
 
+/// The problem of a template whose answers have no end.
+const NO_END: &str = "writes no end marker after an answer, nor a token at which the model stops: list that token under \
+    eos_token_id in generation_config.json, or use data.text.prompt with chat = true for single exchanges";
+
 /// Completes the section `data.text` of a job that has `messages` or `chat`. Returns whether the job uses the chat
 /// template.
 pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<bool, String> {
@@ -55,7 +60,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<bool, String> {
             ));
         }
         let template = Template::from_folder(folder)?.ok_or(NO_TEMPLATE)?;
-        let (format, end) = derive_format(&template).map_err(template_error)?;
+        let (format, end) = derive_format(&template, folder).map_err(template_error)?;
         text.insert("column".into(), column);
         text.insert("conversation".into(), Value::try_from(format).map_err(|e| e.to_string())?);
         text.entry("end").or_insert(end.into());
@@ -116,14 +121,23 @@ fn text_between_messages(template: &Template, roles: &[ChatRole]) -> Result<Vec<
 
 /// Derives a chat format that reproduces the template's output. Also returns the end marker, which is the text that the
 /// template writes to end an answer.
-fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
+fn derive_format(template: &Template, folder: &Path) -> Result<(ChatFormat, String), String> {
     let template_gaps = text_between_messages(template, &THREE_EXCHANGES)?;
     // Gap `i` precedes message `i`. So gaps 1 and 2 surround the first answer, and gaps 5 and 6 the last one.
-    let end = end_marker(&template_gaps[2], &template_gaps[6])
-        .ok_or("writes no end marker after an answer")?;
+    let (after_earlier, after_last) = (&template_gaps[2], &template_gaps[6]);
+    let end = match end_marker(after_earlier, after_last) {
+        Some(end) => end,
+        None => {
+            // Some models end an answer by beginning the user's turn, which no template writes after the last message.
+            let following = if after_last.trim().is_empty() { after_earlier } else { after_last };
+            through_stop_token(following, &read_stop_names(folder)?).ok_or(NO_END)?
+        }
+    };
+    let ends_only_last_answer = !after_earlier.starts_with(end);
     let before_last_answer =
         template_gaps[5].strip_prefix(&template_gaps[1]).unwrap_or_default().to_owned();
-    let mut format = ChatFormat { before_last_answer, ..ChatFormat::default() };
+    let mut format =
+        ChatFormat { before_last_answer, ends_only_last_answer, ..ChatFormat::default() };
     store_prefixes(&mut format, end, (&THREE_EXCHANGES, &[0, 1, 2]), &template_gaps);
     if !reproduces(&format, end, &THREE_EXCHANGES, &template_gaps) {
         return Err("writes different text around messages of the same role, which a job cannot express; use \
@@ -138,8 +152,44 @@ fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
             format = extended;
         }
     }
-    format.trimmed = ChatRole::ALL.into_iter().filter(|role| is_trimmed(template, *role)).collect();
+    if format.start.system.is_none() {
+        format.system_in_last_question = gap_after_moved_system(template, &format, end);
+    }
+    let moves_system = format.system_in_last_question.is_some();
+    format.trimmed = ChatRole::ALL
+        .into_iter()
+        .filter(|role| is_trimmed(template, *role, moves_system))
+        .collect();
+    // A merged model's template is replaced anyway if there is a text before the last answer.
+    format.replaces_generation_prompt = format.before_last_answer.is_empty()
+        && template.has_generation_prompt()
+        && !prompts_alike(template, &format, end, &[User, Assistant]);
     Ok((format, end.to_owned()))
+}
+
+/// Returns a text up to the end of its first stop token.
+fn through_stop_token<'a>(text: &'a str, stop_names: &[String]) -> Option<&'a str> {
+    let end = stop_names.iter().filter_map(|name| Some(text.find(name)? + name.len())).min()?;
+    text.get(..end)
+}
+
+/// If the template's prompts have the system message before the last question, returns the text between the two.
+fn gap_after_moved_system(template: &Template, format: &ChatFormat, end: &str) -> Option<String> {
+    let gap = text_between_messages(template, &[System, User]).ok()?.swap_remove(1);
+    let moved = ChatFormat { system_in_last_question: Some(gap.clone()), ..format.clone() };
+    prompts_alike(template, &moved, end, &[System, User, Assistant, User, Assistant]).then_some(gap)
+}
+
+/// Whether the template asks for the last answer of a sample conversation with the text that `format` puts before it. A final
+/// space belongs to the answer.
+fn prompts_alike(template: &Template, format: &ChatFormat, end: &str, roles: &[ChatRole]) -> bool {
+    let (messages, last) = (sample_conversation(roles), roles.len() - 1);
+    let parts = format.parts_learning(&messages, &|at| at == last, end).unwrap_or_default();
+    let prompt: String =
+        parts.iter().take_while(|part| !part.is_learned).map(|part| part.text).collect();
+    template
+        .render(&messages[..last])
+        .is_ok_and(|rendered| rendered.trim_end_matches(' ') == prompt.trim_end_matches(' '))
 }
 
 /// Returns the marker that ends every answer, given the template's text after an earlier answer and after the last one.
@@ -161,7 +211,8 @@ fn store_prefixes(
     for at in positions.iter().copied() {
         let before = at.checked_sub(1).map(|before| roles[before]);
         let gap = gaps[at].as_str();
-        let gap = if before == Some(Assistant) { gap.strip_prefix(end) } else { Some(gap) };
+        let follows_end = before == Some(Assistant) && !format.ends_only_last_answer;
+        let gap = if follows_end { gap.strip_prefix(end) } else { Some(gap) };
         format.set_between(before, roles[at], gap.map(str::to_owned));
     }
 }
@@ -178,9 +229,12 @@ fn reproduces(format: &ChatFormat, end: &str, roles: &[ChatRole], gaps: &[String
 }
 
 /// Whether the template removes the white space around messages of this role.
-fn is_trimmed(template: &Template, role: ChatRole) -> bool {
-    let roles: &[ChatRole] =
-        if role == System { &[System, User, Assistant] } else { &[User, Assistant] };
+fn is_trimmed(template: &Template, role: ChatRole, moves_system: bool) -> bool {
+    let roles: &[ChatRole] = match role {
+        System if moves_system => &[System, User],
+        System => &[System, User, Assistant],
+        User | Assistant => &[User, Assistant],
+    };
     let padded = "\t MARKERPADDED \t";
     let mut messages = sample_conversation(roles);
     messages
@@ -204,6 +258,9 @@ mod tests {
         let config =
             serde_json::json!({ "chat_template": template, "eos_token": {"content": "<e>"} });
         std::fs::write(folder.path().join("tokenizer_config.json"), config.to_string()).unwrap();
+        let model = serde_json::json!({ "type": "WordLevel", "unk_token": "?", "vocab": { "?": 0, "<e>": 1 } });
+        let tokenizer = serde_json::json!({ "version": "1.0", "model": model });
+        std::fs::write(folder.path().join("tokenizer.json"), tokenizer.to_string()).unwrap();
         let mut text: Table = toml::from_str(job).unwrap();
         apply(&mut text, folder.path()).map(|_| text)
     }
@@ -250,6 +307,54 @@ mod tests {
         let two = [(User, " a"), (Assistant, "b"), (User, "c"), (Assistant, "d")];
         assert_eq!(formatted(template, &two).unwrap(), "Q: a A:b<e>\nQ:c A:<think/>d<e>");
         assert_eq!(formatted(template, &[(System, "s"), (User, "a"), (Assistant, "b")]), None);
+    }
+
+    /// Returns a template that writes `before` before each question and `after` after each answer.
+    fn turns(before: &str, after: &str) -> String {
+        "{% for m in messages %}{% if m.role == 'user' %}BEFORE{{ m.content }}:{% elif m.role == 'assistant' %}\
+         {{ m.content }}AFTER{% endif %}{% endfor %}".replace("BEFORE", before).replace("AFTER", after)
+    }
+
+    #[test]
+    fn without_a_common_marker_an_answer_ends_at_the_first_stop_token() {
+        let two = [(User, "a"), (Assistant, "b"), (User, "c"), (Assistant, "d")];
+        for (template, expected) in [
+            (turns("Q", "<e>") + "<closed>", "Qa:b<e>Qc:d<e>"),
+            (turns("Q", "{{ '<e>' if loop.last else '<next>' }}"), "Qa:b<next>Qc:d<e>"),
+            (turns("<e>Q", ""), "<e>Qa:b<e>Qc:d<e>"),
+        ] {
+            assert_eq!(formatted(&template, &two).unwrap(), expected);
+        }
+        assert!(
+            apply_template(Some(&turns("Q", "")), "messages = 'm'")
+                .unwrap_err()
+                .contains("eos_token_id")
+        );
+    }
+
+    #[test]
+    fn a_system_message_may_move_to_the_last_question() {
+        let template = turns(
+            "Q{% if loop.last and messages[0].role == 'system' %}{{ messages[0].content }}|{% endif %}",
+            "<e>",
+        );
+        let messages =
+            [(System, "s "), (User, "a"), (Assistant, "b"), (User, "c"), (Assistant, "d")];
+        assert_eq!(formatted(&template, &messages).unwrap(), "Qa:b<e>Qs |c:d<e>");
+        assert_eq!(formatted(&turns("Q", "<e>"), &messages), None);
+    }
+
+    #[test]
+    fn a_generation_prompt_that_training_does_not_write_is_recorded() {
+        for (prompt, differs) in [("<think>", true), (" ", false)] {
+            let tools = "{% if tools is iterable and tools | length > 0 %}tools{% endif %}";
+            let template = format!(
+                "{tools}{}{{{{ '{prompt}' if add_generation_prompt }}}}",
+                turns("Q", "<e>")
+            );
+            let text = apply_template(Some(&template), "messages = 'm'").unwrap();
+            assert_eq!(text["conversation"].get("replaces_generation_prompt").is_some(), differs);
+        }
     }
 
     #[test]

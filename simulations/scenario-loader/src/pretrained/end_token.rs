@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 use tributary_data::Vocabulary;
-use tributary_hub_client::{GENERATION_CONFIG, TOKENIZER_CONFIG};
+use tributary_hub_client::{CONFIG, GENERATION_CONFIG, TOKENIZER, TOKENIZER_CONFIG};
 use tributary_job::family::pretrained::published_stop_tokens;
 
 use super::template::{optional_json, special_token};
@@ -41,9 +41,18 @@ impl<'a> StopTokens<'a> {
     /// template ends an answer. Qwen's base models, for example, have a template whose marker they never learned to
     /// write, and adapters cannot teach it, because they leave the output embeddings unchanged.
     pub fn replacement_for(&self, marker: &str) -> Option<String> {
-        let mut names =
-            self.listed.iter().chain(&self.end).filter_map(|id| self.vocabulary.name(*id));
-        let stops_in_marker = names.any(|name| marker.contains(&name));
+        let stops_in_marker = self.names().iter().any(|name| marker.contains(name));
         self.vocabulary.name(self.end.filter(|_| !stops_in_marker)?)
     }
+
+    fn names(&self) -> Vec<String> {
+        self.listed.iter().chain(&self.end).filter_map(|id| self.vocabulary.name(*id)).collect()
+    }
+}
+
+/// Returns the names of the tokens at which the model in a folder stops.
+pub(super) fn read_stop_names(folder: &Path) -> Result<Vec<String>, String> {
+    let vocabulary =
+        Vocabulary::from_file(&folder.join(TOKENIZER)).map_err(|error| error.to_string())?;
+    Ok(StopTokens::read(folder, &optional_json(&folder.join(CONFIG))?, &vocabulary)?.names())
 }

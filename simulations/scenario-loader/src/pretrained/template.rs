@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use minijinja::{Environment, Error, ErrorKind, context};
+use minijinja::{Environment, Error, ErrorKind, Value, context};
 use serde_json::Value as Json;
 use time::OffsetDateTime;
 use time::format_description::parse_strftime_borrowed;
@@ -24,14 +24,19 @@ impl Template {
         Ok(source.map(|source| Self { source: without_generation_tags(&source), config }))
     }
 
-    /// Renders a conversation with the template. The template gets today's date only if it fails without one, so that
-    /// pinning gives the same job on any day wherever that is possible.
+    /// Renders a conversation with the template, which asks for an answer if the last message is the user's. The template
+    /// gets today's date only if it fails without one, so that pinning gives the same job on any day wherever that is possible.
     pub fn render(&self, messages: &[(ChatRole, &str)]) -> Result<String, Error> {
         self.render_in(Environment::new(), messages).or_else(|_| {
             let mut environment = Environment::new();
             environment.add_function("strftime_now", format_now);
             self.render_in(environment, messages)
         })
+    }
+
+    /// Whether the template writes something of its own to ask for an answer.
+    pub fn has_generation_prompt(&self) -> bool {
+        self.source.contains("add_generation_prompt")
     }
 
     fn render_in(
@@ -46,6 +51,10 @@ impl Template {
         let raise =
             |problem: String| Err::<String, _>(Error::new(ErrorKind::InvalidOperation, problem));
         environment.add_function("raise_exception", raise);
+        // Unlike MiniJinja, Jinja cannot iterate over none.
+        environment
+            .add_test("iterable", |value: Value| !value.is_none() && value.try_iter().is_ok());
+        let add_generation_prompt = matches!(messages.last(), Some((ChatRole::User, _)));
         let messages: Vec<_> = messages
             .iter()
             .map(|(role, content)| context! { role => role.name(), content })
@@ -55,7 +64,7 @@ impl Template {
             &self.source,
             context! {
                 messages,
-                add_generation_prompt => false,
+                add_generation_prompt,
                 bos_token => token("bos_token"),
                 eos_token => token("eos_token"),
                 pad_token => token("pad_token"),
