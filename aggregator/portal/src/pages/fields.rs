@@ -11,9 +11,10 @@ use tributary_render::forms::Field;
 use tributary_render::operators::{operator_note, plain_message};
 
 /// The command-line options that messages name, with the labels of the fields that have the same effect.
-const FIELD_LABELS: [(&str, &str); 13] = [
+const FIELD_LABELS: [(&str, &str); 14] = [
     ("--agencies", "Agencies"),
     ("--base", "Pretrained model"),
+    ("--context", "Context"),
     ("--duration", "Duration"),
     ("--epsilon", "Epsilon"),
     ("--event", "Positive value"),

@@ -136,6 +136,9 @@ impl Choices {
         let (target, base) = (text("target"), text("base"));
         // White space at the end of a prompt is part of it.
         let prompt = text("prompt").map(|_| self.value("prompt").to_owned());
+        let context = text("context").map(|tokens| tokens.parse::<u32>()).transpose();
+        let context = context
+            .map_err(|_| FieldError::new("context", "enter a whole number, such as 2048"))?;
         let columns = if base.is_some() {
             let for_tables = ["family", "duration", "exposure"];
             if let Some(field) = for_tables.into_iter().find(|&field| text(field).is_some()) {
@@ -175,7 +178,7 @@ impl Choices {
             positive,
             exposure: text("exposure"),
             person: text("person"),
-            tuning: TuningOptions { base, prompt, ..TuningOptions::default() },
+            tuning: TuningOptions { base, prompt, context, ..TuningOptions::default() },
             ..JobOptions::default()
         };
         let is_ticked = |wanted: &str| self.values("curve").any(|value| value == wanted);
@@ -193,6 +196,9 @@ impl Choices {
     fn feature_columns(&self, target: Option<&str>) -> Result<Vec<String>, FieldError> {
         if non_blank(self.value("prompt")).is_some() {
             return Err(FieldError::new("base", "name the model that continues the prompt"));
+        }
+        if non_blank(self.value("context")).is_some() {
+            return Err(FieldError::new("context", "leave this empty without a pretrained model"));
         }
         let target =
             target.ok_or_else(|| FieldError::new("target", "choose the column to predict"))?;

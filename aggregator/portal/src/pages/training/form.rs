@@ -278,9 +278,12 @@ impl Form<'_> {
             target, and an encoder classifies it. Feature columns are then not used.";
         let prompt = "For a language model: the text that the target answers, with column names in braces, as in \
             Summarize: {report}. Leave it empty to use the columns with conventional names, such as question.";
+        let context = "For texts: how many tokens the model reads at once, at about four characters each. Leave it empty to \
+            use the length that the dataset's cards give.";
         html! {
             (self.field("base", "Pretrained model", base, |field| field.text_input()))
             (self.field("prompt", "Prompt", prompt, |field| field.text_input()))
+            (self.field("context", "Context", context, |field| field.text_input()))
         }
     }
 
