@@ -51,6 +51,13 @@ impl NodeDiagnostics<'_> {
         format!("{show} > {} && {} && {store}", quoted(&file), edit_command(&file))
     }
 
+    fn edit_card(&self, name: &str) -> String {
+        let file = self.dir.path().join(format!("{name}.edited-card.toml"));
+        let show = self.command(&format!("dataset card {name} --show"));
+        let publish = self.command(&format!("dataset card {name} --set {}", quoted(&file)));
+        format!("{show} > {} && {} && {publish}", quoted(&file), edit_command(&file))
+    }
+
     /// Reads the whole table, and reports each column's shares of missing, unlisted and out-of-bounds values.
     pub(super) fn check_values(&self, report: &mut Report, row: &DatasetRow, codebook: &Codebook) {
         let name = &row.name;
@@ -100,6 +107,10 @@ impl NodeDiagnostics<'_> {
             let counts = conformance.columns.iter().find(|counts| counts.name == *column);
             let fix = if counts.is_none_or(|counts| !counts.spellings.is_empty()) {
                 fit::propose_command(self.dir, name)
+            } else if counts.is_some_and(|counts| counts.out_of_bounds > 0)
+                && codebook.column(column).is_some_and(|(_, card)| card.may_hold_texts())
+            {
+                self.edit_card(name)
             } else {
                 self.edit_mapping(name)
             };
