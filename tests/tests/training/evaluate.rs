@@ -23,7 +23,7 @@ const COLUMNS: &str = "[columns]\nquestion.about = 'A text.'\nanswer.about = 'A 
                        x.number = { min = 0, max = 1000 }\ny.category = { values = ['no', 'yes'] }\n";
 
 /// Starts a federation whose nodes have the dataset `notes` and the files of the base model in the folder `base`.
-fn federation(needs_approval: bool) -> Federation {
+pub(super) fn federation(needs_approval: bool, answer: &str) -> Federation {
     let mut federation = Federation::enrolled(&AGENCIES);
     let root = federation.root().to_owned();
     write_base_model(&root.join("base"));
@@ -32,7 +32,7 @@ fn federation(needs_approval: bool) -> Federation {
     for (at, node) in federation.nodes.iter().enumerate() {
         let row = |row: usize| {
             let x = 5 * row + at;
-            format!("Is it {x}?,So.,{x},{}\n", if x < 500 { "no" } else { "yes" })
+            format!("Is it {x}?,{answer},{x},{}\n", if x < 500 { "no" } else { "yes" })
         };
         node.add_dataset(
             "notes",
@@ -57,7 +57,7 @@ fn federation(needs_approval: bool) -> Federation {
 }
 
 /// Runs a command line as the researcher.
-fn tributary(root: &Path, line: &str) -> Outcome {
+pub(super) fn tributary(root: &Path, line: &str) -> Outcome {
     let mut command = Command::new(path(Program::Simulate));
     command.arg("tributary").args(line.split(' ')).current_dir(root);
     command
@@ -67,7 +67,7 @@ fn tributary(root: &Path, line: &str) -> Outcome {
 }
 
 /// Drafts a job into `job.toml`, pins it if it has a base, and submits it.
-fn submit(root: &Path, options: &str) -> Outcome {
+pub(super) fn submit(root: &Path, options: &str) -> Outcome {
     let job = eventually("a job of all agencies", SHORT_TIMEOUT, || {
         let drafted = tributary(root, &format!("job new notes {options}"));
         if drafted.code == Some(0) { Ok(drafted.stdout) } else { Err(drafted.stderr) }
@@ -96,7 +96,7 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
     if !trainer_is_built() {
         return;
     }
-    let federation = federation(false);
+    let federation = federation(false, "So.");
     let (root, aggregator) = (federation.root(), &federation.aggregator);
     let tuned = submit(
         root,
@@ -172,7 +172,7 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
 
 #[test]
 fn results_warn_of_a_table_that_has_changed_between_jobs() {
-    let federation = federation(false);
+    let federation = federation(false, "So.");
     let root = federation.root();
     let [first, second, third] = [2, 3, 4].map(|rounds| {
         let options =
@@ -203,7 +203,7 @@ fn researcher_and_steward_are_warned_of_a_job_that_cannot_learn() {
     if !trainer_is_built() {
         return;
     }
-    let federation = federation(true);
+    let federation = federation(true, "So.");
     let submitted = submit(federation.root(), "--base base --epsilon 0.05");
     assert!(
         submitted.stderr.contains("warning: this job will learn little or nothing"),

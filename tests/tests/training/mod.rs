@@ -1,6 +1,7 @@
 //! Training jobs with real daemons.
 
 mod continuation;
+mod cut_answers;
 mod dates;
 mod delivery;
 mod demo;

@@ -32,7 +32,7 @@ const VISIT_COLUMNS: &str = "[columns]\n\
     status.category = { values = ['Died', 'Survived'], codes = ['1', '0'] }\n";
 
 /// A dataset, the options of a draft, and a line that its job must contain.
-const DRAFTS: [(&str, &str, &str); 18] = [
+const DRAFTS: [(&str, &str, &str); 20] = [
     ("visits", "--target status", "positive = \"Died\""),
     (
         "visits",
@@ -52,6 +52,8 @@ const DRAFTS: [(&str, &str, &str); 18] = [
     ("labelled", "--base", "column = \"text\""),
     ("labelled", "--target label --base", "prompt = \"{text}\""),
     ("topics", "--base encoder", "layers = 0"),
+    ("reports", "--base", "characters = 9000"),
+    ("reports", "--base encoder", "characters = 9000"),
     ("vectors", "--target label", "kind = \"vector\", column = \"v\", length = 3"),
     ("questions", "--target answer --base", "prompt = \"{question}\""),
     ("completions", "--base", "answer = \"completion\""),
@@ -156,6 +158,7 @@ fn local_and_real_commands_draft_the_same_job_from_the_same_cards() {
         visits("stays", "person = 'patient'\n"),
         texts("labelled", &["text", "label"]),
         labelled("topics", "text", "Some words", "about = 'A text.'"),
+        labelled("reports", "text", "More words", "characters = 9000"),
         labelled("vectors", "v", "[1 2 3]", "vector = { length = 3 }"),
         texts("questions", &["question", "answer"]),
         texts("completions", &["prompt", "completion"]),
