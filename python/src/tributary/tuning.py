@@ -143,7 +143,8 @@ def tune(
             a folder of documents, the subfolder names form the column ``label``.
         person: The column that identifies each row's person, for person-level instead of record-level privacy.
         epsilon: The simulated epsilon. ``None`` disables differential privacy.
-        context: The maximum number of tokens per record. Longer records are truncated, and a warning counts them.
+        context: The maximum number of tokens per record, or per window of a plain text. By default it follows from the length
+            of the texts. Longer records are truncated, and a warning counts them.
         rank: The rank of the adapters.
         passes: How often each text is used on average. ``"auto"``, the default, derives that from the job.
         positive: For a classifier, the label whose probability is predicted.

@@ -102,8 +102,9 @@ pub struct DataSpec {
     /// For plain texts in a private job: the maximum number of a text's windows that one training round uses, up to 256.
     /// In manifest version 16, it also limits evaluations, and with a person column all of a person's texts
     /// together. Each round draws them anew from a longer text. A larger value makes nodes compute more
-    /// padding, also for short texts. In a job with `passes`, the default is 4,096 divided by all declared texts, and at
-    /// least 1; otherwise it is 256. Needs version 0.6.0 at every agency.
+    /// padding, also for short texts. Pinning derives it from `data.text.characters`. Without that length, a job with
+    /// `passes` gets 4,096 divided by all declared texts, at least 1, and four times that for a person; other jobs get 256.
+    /// Needs version 0.6.0 at every agency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_windows_per_text: Option<u32>,
     /// Whether the job counts the rows that it leaves out or changes, and uses all rows of a person. It is the default

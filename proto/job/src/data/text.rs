@@ -34,7 +34,8 @@ pub struct TextSpec {
     /// The source column, in UTF-8. If there is a prompt, this column holds the answers.
     #[serde(alias = "answer")]
     pub column: String,
-    /// The context length, in tokens.
+    /// The context length, in tokens. With a pretrained base, pinning derives it from `data.text.characters`, the length of a
+    /// long record.
     pub context: u32,
     /// The tokenizer.
     #[serde(alias = "tokeniser")]
