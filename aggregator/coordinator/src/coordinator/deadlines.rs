@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use tributary_job::plan::{TableSize, TuningTime};
+use tributary_job::{JobSpec, Plan};
 use tributary_secagg::{NodeIndex, NodeSet, ServerPhase};
 
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{Effect, Now, Timeouts};
 
 /// The upload phase may take at most this multiple of the training timeout, times the number of batches. A batch is as
-/// many uploads as are planned to run concurrently.
+/// many uploads as are planned to run concurrently. The same factor is the margin of [`max_computing_millis`].
 const MAX_TIMEOUT_FACTOR: u64 = 20;
 
 /// Maximum number of additional upload turns that stalls may cause, as a multiple of the planned number of concurrent
@@ -135,16 +137,16 @@ impl Coordinator {
     }
 
     /// Handles a "still computing" report from a node that the round is waiting for. The training timeout restarts, but
-    /// the whole phase lasts at most [`MAX_TIMEOUT_FACTOR`] times that timeout, so that a node cannot delay a round for
-    /// longer than a slow upload could.
+    /// the whole phase lasts at most [`max_computing_millis`], so that a node cannot delay a round indefinitely.
     pub(super) fn on_still_computing(&mut self, now: Now, node: NodeIndex) {
         let train = self.timeouts.train;
         let Stage::Running(attempt) = &mut self.stage else { return };
         let is_awaited =
             attempt.round.waiting_for().contains(node) && !attempt.dropped.contains(node);
         if is_awaited && attempt.phase == ServerPhase::Training {
-            let limit =
-                attempt.phase_started.saturating_add(train.saturating_mul(MAX_TIMEOUT_FACTOR));
+            let allowed =
+                max_computing_millis(self.job.spec(), self.job.plan(), self.state.completed, train);
+            let limit = attempt.phase_started.saturating_add(allowed);
             attempt.deadline = attempt.deadline.max(limit.min(now.millis.saturating_add(train)));
         }
     }
@@ -168,5 +170,41 @@ impl Coordinator {
             return;
         };
         self.apply_round_outputs(now, outputs, effects);
+    }
+}
+
+/// Returns how long nodes may compute in a round: a multiple of the plan's bound on its time at the largest agency, or of
+/// the training timeout `train` if that is longer. It depends only on public numbers. The margin is wide, because the bound
+/// assumes a core's speed, and a round that is cut short wastes all its work.
+fn max_computing_millis(spec: &JobSpec, plan: &Plan, round: u32, train: u64) -> u64 {
+    let seconds =
+        TuningTime::new(spec, plan).zip(plan.operation(round)).map_or(0.0, |(time, operation)| {
+            time.round_seconds(operation, &TableSize::upper_bound(operation.max_records))
+        });
+    train.max((1000.0 * seconds) as u64).saturating_mul(MAX_TIMEOUT_FACTOR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: u64 = 3_600_000;
+
+    #[test]
+    fn the_limits_of_training_and_evaluation_grow_with_the_largest_agency() {
+        let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let spec = JobSpec::from_toml(&format!("{job}\n[evaluation]\n")).unwrap();
+        let limits = |records: u64, train: u64| {
+            let plan = Plan::expected(&spec, &[100, records, 100], false).unwrap();
+            let last = plan.rounds - 1;
+            assert!(plan.operation(last).unwrap().operation.is_evaluation());
+            [last - 1, last].map(|round| max_computing_millis(&spec, &plan, round, train))
+        };
+        let (small, large) = (limits(1000, HOUR / 4), limits(10_000, HOUR / 4));
+        assert_ne!(small[0], small[1]);
+        for (small, large) in small.into_iter().zip(large) {
+            assert!(small > 5 * HOUR && large > 5 * small, "{small} {large}");
+        }
+        assert_eq!(limits(100, 100_000 * HOUR), [2_000_000 * HOUR; 2]);
     }
 }
