@@ -259,7 +259,13 @@ impl<'a> TuningTime<'a> {
             Some(ScoredModels::Model) | None => SCORING_COST,
         };
         let rows = operation.computed_rows(self.spec, table) as f64;
-        cost * rows * (self.seconds_per_row(table) + SECONDS_PER_BLOCK * f64::from(self.blocks))
+        cost * rows * self.gradient_seconds(table)
+    }
+
+    /// Returns the seconds of one row's gradient at a real node.
+    #[must_use]
+    pub fn gradient_seconds(&self, table: &TableSize) -> f64 {
+        self.seconds_per_row(table) + SECONDS_PER_BLOCK * f64::from(self.blocks)
     }
 
     /// Returns the seconds of all rounds that the job runs at a real node.

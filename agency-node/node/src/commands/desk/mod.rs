@@ -7,11 +7,11 @@
 
 pub(crate) mod audit_verifier;
 pub(super) mod command;
-mod fit_cache;
 mod gate;
 mod link;
 mod pages;
 pub(crate) mod service;
+mod table_cache;
 #[cfg(test)]
 mod tests;
 
@@ -32,13 +32,16 @@ use tributary_daemon::web::{
     self, IdleTimeout, NOTICE_PATH, Notice, PageContent, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH,
     Session, Sessions, Tls,
 };
-use tributary_job::catalogue::MAX_CARD_BYTES;
+use tributary_job::catalogue::{Codebook, MAX_CARD_BYTES};
+use tributary_profile::conformance::Conformance;
 use tributary_render::{SITE_STYLE, STYLE_PATH};
 use zeroize::Zeroizing;
 
 use self::link::Link;
 use self::service::{Service, Steward};
+use self::table_cache::TableCache;
 use crate::approval::steward_key::KeyFile;
+use crate::commands::requests::texts::TextFacts;
 use crate::config::DeskConfig;
 use crate::data_dir::DataDir;
 
@@ -59,7 +62,9 @@ struct Desk {
     /// The verified prefix of the audit log.
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
     /// How the tables fit their cards.
-    fits: fit_cache::FitCache,
+    fits: TableCache<Codebook, Conformance>,
+    /// What jobs mean for the tables' texts, by the job's hash and the dataset's card.
+    texts: TableCache<(String, Option<String>), TextFacts>,
     /// The identifiers of the forms with which an approval was signed, so that reloading the result signs nothing.
     signed_forms: tokio::sync::Mutex<BTreeSet<String>>,
 }
@@ -95,6 +100,7 @@ impl Desk {
             authentication,
             audit_verifier: Default::default(),
             fits: Default::default(),
+            texts: Default::default(),
             signed_forms: Default::default(),
         })
     }

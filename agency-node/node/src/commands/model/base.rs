@@ -166,7 +166,8 @@ fn install(base: &BaseModel, source: Source<'_>, assets: &Path) -> anyhow::Resul
     Ok(format!("{}: {installed} files", base.name))
 }
 
-fn assets_folder(context: &CommandContext) -> PathBuf {
+/// Returns the folder of this node's pretrained models.
+pub(crate) fn assets_folder(context: &CommandContext) -> PathBuf {
     context.storage.dir().join("assets")
 }
 

@@ -9,6 +9,7 @@ mod forget;
 pub(crate) mod held;
 mod host;
 pub(crate) mod list;
+pub(crate) mod speed;
 mod trial;
 
 use clap::Subcommand;

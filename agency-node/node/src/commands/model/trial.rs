@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
+use tributary_job::plan::{TableSize, TuningTime};
 use tributary_job::spec::DataSpec;
 use tributary_job::{Job, JobSpec};
 use tributary_render::{Section, format_sections};
@@ -14,6 +15,7 @@ use tributary_training::compute::{Device, Precision, has_cuda};
 use tributary_training::remote::{ProcessPool, Usage};
 use tributary_training::{Batch, Rows, Trainer, trainers};
 
+use super::speed::store_relative_time;
 use crate::commands::DataDirArg;
 use crate::commands::support::context::CommandContext;
 use crate::policy::{Policy, resources};
@@ -79,8 +81,16 @@ fn report(
         .context("the policy refuses this job's model")?;
     let measurement = measure(job, trainers, policy, usize::from(options.records))?;
     let (spec, operation) = (job.spec(), job.plan().main());
-    let rows = operation
-        .computed_rows(spec, &tributary_job::plan::TableSize::upper_bound(declared_records));
+    let table = TableSize::upper_bound(declared_records);
+    if let Some(time) = TuningTime::new(spec, job.plan()) {
+        let factor = measurement.seconds_per_record / time.gradient_seconds(&table);
+        if let Err(error) = store_relative_time(&trainers.data_dir, job, factor) {
+            eprintln!(
+                "warning: the measured speed cannot be stored for `tributary node study show`: {error}"
+            );
+        }
+    }
+    let rows = operation.computed_rows(spec, &table);
     let seconds = measurement.seconds_per_record * rows as f64;
     let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));
     let host_bytes: u64 = measurement.usage.iter().map(|usage| usage.host_bytes).sum();

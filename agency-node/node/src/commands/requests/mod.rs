@@ -9,6 +9,7 @@ mod arrival;
 mod by_dataset;
 pub(crate) mod decide;
 pub(crate) mod studies;
+pub(crate) mod texts;
 
 use std::path::PathBuf;
 
@@ -60,6 +61,8 @@ pub enum Requests {
         /// The job's identifier, or the hash of the job or study, or the beginning of that hash.
         #[arg(value_name = "HASH")]
         job: String,
+        #[command(flatten)]
+        texts: texts::Options,
         #[command(flatten)]
         output: Output,
         #[command(flatten)]
@@ -181,13 +184,13 @@ impl Requests {
                 }
                 waited
             }
-            Self::Show { dir, job, output, wait } => {
+            Self::Show { dir, job, texts, output, wait } => {
                 arrival::await_request(&dir.open()?, &job, wait).await?;
                 let json = output.is_json();
                 let context = CommandContext::open(&dir).await?;
                 match studies::find(&context, &job).await? {
                     Some(study) => studies::show(&context, &study, json).await,
-                    None => show(&context, &job, json).await,
+                    None => show(&context, &job, json, texts).await,
                 }
             }
             Self::Approve {
@@ -372,7 +375,12 @@ fn job_status(context: &CommandContext, request: &RequestRow, job: &Job) -> (&'s
     }
 }
 
-async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result<()> {
+async fn show(
+    context: &CommandContext,
+    job: &str,
+    json: bool,
+    options: texts::Options,
+) -> anyhow::Result<()> {
     let request = context.request(job).await?;
     let job = context.parse_job(&request)?;
     if json {
@@ -385,6 +393,9 @@ async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result
     print!("\n{}", format_sections(&briefs::job_sections(&brief, request.outcome.is_some())));
     let status_section = briefs::status_section(state, &why, &request.first_seen, &warnings);
     print!("\n{status_section}");
+    if request.outcome.is_none() {
+        texts::print(context, &job, options);
+    }
     Ok(())
 }
 

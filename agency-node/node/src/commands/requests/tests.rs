@@ -35,7 +35,7 @@ pub(super) fn days(n: i64) -> Duration {
 async fn approval_is_stored_audited_and_revocable() {
     let (_root, dir, job) = node_with_pending_job().await;
     let jane = register(&context(&dir).await, "jane").await;
-    show(&context(&dir).await, &job[..8], false).await.unwrap();
+    show(&context(&dir).await, &job[..8], false, texts::Options::default()).await.unwrap();
     approve(&context(&dir).await, &job[..8], &jane, days(30), None).await.unwrap();
     let after = context(&dir).await;
     let request = after.request(&job).await.unwrap();
@@ -263,7 +263,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     assert!(json.get("query_description").is_none(), "{json}");
     // The brief omits the author's own description ("small question"), which is untrusted.
     assert!(!text.contains("rounds of training") && !text.contains("small question"), "{text}");
-    show(&context, &hash, false).await.unwrap();
+    show(&context, &hash, false, texts::Options::default()).await.unwrap();
 }
 
 /// The values in a query are untrusted text from the researcher.

@@ -2,21 +2,19 @@
 //!
 //! The shares have no noise, so a signed-in user sees them only as a steward of the dataset who has used the passkey.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use maud::{Markup, html};
 use tributary_job::catalogue::{Codebook, DatasetCard};
-use tributary_profile::conformance::Conformance;
+use tributary_profile::conformance::{Conformance, compare};
 use tributary_render::{Table, message};
 
 use crate::commands::dataset::fit::needs_mapping;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
 use crate::commands::desk::service::unlock;
+use crate::commands::desk::table_cache::WAIT;
 use crate::state::storage::{DatasetRow, Storage};
-
-/// How long a page waits for all of its comparisons.
-const WAIT: Duration = Duration::from_secs(2);
 
 /// Renders a section for each of these datasets that has a card. `address` is the page's own address.
 pub(super) async fn sections(
@@ -36,8 +34,12 @@ pub(super) async fn sections(
         let notice = context.as_ref().and_then(|context| {
             unlock::access_denied_notice(desk_request, context, &row.name, address)
         });
-        let pending =
-            notice.map_or_else(|| Ok(desk_request.desk.fits.request(row, &codebook, &salt)), Err);
+        let start = || {
+            desk_request.desk.fits.request(row, &salt, codebook.clone(), |records, codebook| {
+                compare(records, codebook).map_err(|error| error.to_string())
+            })
+        };
+        let pending = notice.map_or_else(|| Ok(start()), Err);
         Some((row.name.clone(), codebook, pending))
     };
     let requests: Vec<_> = rows.iter().filter_map(request).collect();

@@ -284,3 +284,25 @@ async fn steward_can_deny_only_for_own_datasets_and_loses_access_when_unlisted()
     assert!(status(&page) == 401 && page.contains(&format!("/sign-in?next={path}")), "{page}");
     assert_eq!(status(&joe.get(&path).await), 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_is_shown_only_after_a_passkey_unlock_and_follows_the_table() {
+    let (root, dir, job) = crate::fixtures::steward::node_with_pending_text_job().await;
+    let load = async |site: &DeskClient| loop {
+        let page = site.get(&format!("/requests/{job}")).await;
+        if !page.contains("are being read") {
+            break page;
+        }
+    };
+    let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
+    let authenticator = register_janes_passkey(&dir, &jane).await;
+    confirm(&jane, &jane.get(unlock::PAGE).await, &authenticator).await;
+    let (unlocked, locked) = (load(&jane).await, load(&impostor).await);
+    for part in ["&lt;b&gt;gull", "tokens fit", "these figures stay at this node"] {
+        assert!(unlocked.contains(part) && !locked.contains(part), "{part}: {unlocked}");
+    }
+    std::fs::write(root.path().join("t.csv"), "text\nA kestrel\n").unwrap();
+    assert!(load(&jane).await.contains("kestrel"));
+    let audit = load_context(&dir).await.storage.audit_lines().await.unwrap().concat();
+    assert!(!audit.contains("kestrel"));
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
-use maud::html;
+use maud::{Markup, html};
 use tributary_job::Job;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::printable;
@@ -49,6 +49,11 @@ pub(super) async fn page(
     let TableInspection { rows, warnings } = match access_notice {
         Some(_) => TableInspection { rows: None, warnings: Vec::new() },
         None => inspect_table(context, &job),
+    };
+    let texts = if access_notice.is_none() && !has_ended {
+        super::texts::sections(desk_request, context, &job, &address).await?
+    } else {
+        Markup::default()
     };
     let (mut brief, status) = (context.brief_with(&job, rows), request_status(context, &request));
     let study = match &spec.study {
@@ -96,6 +101,7 @@ pub(super) async fn page(
             None => "No budget limits this job.".to_owned(),
         },
         risk,
+        texts,
         leaves: describe_leaves(&job),
         is_exact: job.plan().privacy.is_none(),
     };

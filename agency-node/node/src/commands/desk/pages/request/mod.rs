@@ -8,6 +8,7 @@ mod study;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod texts;
 
 use axum::Extension;
 use axum::extract::Path;

@@ -54,6 +54,7 @@ pub(super) fn page(
         columns: describe_columns(&brief),
         budget: describe_budget(&brief),
         risk,
+        texts: maud::Markup::default(),
         is_exact: false,
         leaves: format!(
             "The {}'s jobs send only masked sums with noise, which the aggregator reads as totals of at least {} agencies.",

@@ -29,6 +29,8 @@ pub(super) struct Summary<'a> {
     pub(super) leaves: String,
     /// Whether the sums have no noise, so that they can show a record although none is sent.
     pub(super) is_exact: bool,
+    /// The sections on the agency's own texts. May be empty.
+    pub(super) texts: Markup,
 }
 
 impl Summary<'_> {
@@ -68,6 +70,7 @@ impl Summary<'_> {
                 }
                 (decision)
             }
+            (self.texts)
             section { h2 { "Details" } @for section in details { (section.folded()) } }
         }
     }

@@ -1,0 +1,220 @@
+//! What a job means for this agency's texts: a record as the model sees it, and the time and memory at this node.
+//!
+//! These are exact facts about the records, for the steward's terminal and desk only. They are not part of a job's brief,
+//! which goes to approval hooks, and must never be stored, logged or sent, or decide a reply.
+
+use std::io::IsTerminal as _;
+
+use tributary_data::language::preview::{Preview, preview};
+use tributary_data::records::Records;
+use tributary_data::{Assets, DataError};
+use tributary_job::plan::{TableSize, TuningTime};
+use tributary_job::spec::{DataSpec, TokenizerSpec};
+use tributary_job::{Job, JobSpec, OperationPlan, Plan};
+use tributary_render::Section;
+
+use crate::commands::model::base::assets_folder;
+use crate::commands::model::speed::read_relative_time;
+use crate::commands::support::context::CommandContext;
+use crate::policy::resources::local_memory_mib;
+
+/// The title of the section with the record.
+pub(crate) const RECORD_TITLE: &str = "What the model sees";
+
+// The options of `study show` for a job that reads texts.
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
+pub struct Options {
+    /// Print a record as the model sees it even if the output is not a terminal. Keep that output out of logs and mail.
+    #[arg(long, conflicts_with_all = ["no_texts", "json"])]
+    record: bool,
+    /// Do not tokenize the dataset's texts, which takes minutes for a large one. The time is then an upper bound.
+    #[arg(long)]
+    no_texts: bool,
+}
+
+/// Reads a dataset as a job would. It owns its settings, so that the desk can run it in the background.
+#[derive(Clone)]
+pub(crate) struct TextReader {
+    spec: DataSpec,
+    assets: Assets,
+    declared: u64,
+    /// The beginning of the job's hash.
+    job: String,
+}
+
+/// The result of reading a dataset. It does not implement `Debug`, which keeps it out of logs.
+pub(crate) struct TextFacts {
+    preview: Option<Preview>,
+    size: TableSize,
+}
+
+impl TextReader {
+    /// Returns `None` if the job reads no text, or if the policy refuses it. The settings of such a job could exhaust this
+    /// machine's memory.
+    pub(crate) fn new(context: &CommandContext, job: &Job) -> Option<Self> {
+        let spec = job.spec();
+        if spec.query.is_some() || spec.data.text.is_none() || context.policy.check(job).is_err() {
+            return None;
+        }
+        let own =
+            job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency)?;
+        Some(Self {
+            spec: job.data_spec(),
+            assets: Assets::new(assets_folder(context)),
+            declared: own.declared_records,
+            job: job.hash().to_string().chars().take(12).collect(),
+        })
+    }
+
+    /// Tokenizes the whole dataset, which takes as long as at the start of the job.
+    pub(crate) fn read(&self, records: &Records) -> Result<TextFacts, String> {
+        let Self { spec, assets, declared, job } = self;
+        let read = || -> Result<TextFacts, DataError> {
+            let records = records.snapshot()?;
+            let preview = preview(&mut records.open_for_job(spec)?, spec, assets)?;
+            let (dataset, _) = records.load(spec, assets)?;
+            Ok(TextFacts { preview, size: dataset.table_size(spec, *declared) })
+        };
+        let tokenizer = spec.text.as_ref().map(|text| &text.tokenizer);
+        if let Some(TokenizerSpec::File { sha256, .. }) = tokenizer
+            && assets.find("tokenizer", sha256).is_err()
+        {
+            return Err(format!(
+                "To see a record and an estimate for your texts, have the job's pretrained model installed first \
+                 (`tributary node model fetch {job}`). That approves nothing."
+            ));
+        }
+        read().map_err(|error| format!("The texts cannot be read for this job: {error}"))
+    }
+
+    /// Renders the time and memory for the agency's texts, or the public bound if they were not read.
+    pub(crate) fn cost_section(
+        &self,
+        context: &CommandContext,
+        job: &Job,
+        facts: Option<&TextFacts>,
+    ) -> Section {
+        let bound = TableSize::upper_bound(self.declared);
+        let (size, basis) = match facts {
+            Some(facts) => (&facts.size, "your texts; these figures stay at this node"),
+            None => (&bound, "your declared records, if each is as long as the job allows"),
+        };
+        let relative_time = read_relative_time(context.storage.dir(), job);
+        let mut lines =
+            describe_times(job.spec(), job.plan(), size, relative_time).unwrap_or_default();
+        lines.push((
+            "memory",
+            format!("about {} MiB", local_memory_mib(job, size, &context.policy)),
+        ));
+        lines.push(("estimated from", basis.to_owned()));
+        Section::new("Work at this node").facts(lines)
+    }
+}
+
+impl TextFacts {
+    /// Renders the share that is cut, and a record's text if `shows_record` is set.
+    pub(crate) fn record_section(&self, shows_record: bool) -> Section {
+        let section = Section::new(RECORD_TITLE);
+        let Some(preview) = &self.preview else { return section };
+        let section = if shows_record {
+            section.paragraphs(preview.record_lines())
+        } else {
+            section.paragraph(
+                "The output is not a terminal, so no record is shown; --record shows one.",
+            )
+        };
+        section.paragraphs(preview.summary())
+    }
+}
+
+/// Prints both sections for `study show`.
+pub(super) fn print(context: &CommandContext, job: &Job, options: Options) {
+    let Some(reader) = TextReader::new(context, job) else { return };
+    let is_terminal = std::io::stdout().is_terminal();
+    let read = (!options.no_texts).then(|| {
+        if is_terminal {
+            eprintln!("\nnote: reading the texts, which --no-texts skips");
+        }
+        reader.read(&context.records(&job.spec().dataset)?)
+    });
+    let (facts, problem) = match read.transpose() {
+        Ok(facts) => (facts, None),
+        Err(problem) => (None, Some(problem)),
+    };
+    if let Some(facts) = &facts {
+        print!("\n{}", facts.record_section(is_terminal || options.record));
+    }
+    print!("\n{}", reader.cost_section(context, job, facts.as_ref()).warn(problem));
+}
+
+/// Describes the time of the job and of its rounds. Returns `None` unless it uses a pretrained language model.
+fn describe_times(
+    spec: &JobSpec,
+    plan: &Plan,
+    size: &TableSize,
+    relative_time: Option<f64>,
+) -> Option<Vec<(&'static str, String)>> {
+    let time = TuningTime::new(spec, plan)?;
+    let describe = |seconds: f64| time.describe(seconds * relative_time.unwrap_or(1.0));
+    let describe_round = |operation: Option<&OperationPlan>| {
+        operation
+            .and_then(|operation| describe(time.round_seconds(operation, size)))
+            .unwrap_or_default()
+    };
+    let speed = match relative_time {
+        Some(_) => "at the speed of this node's last trial",
+        None => "on one typical processor core",
+    };
+    Some(vec![
+        ("whole job", format!("{} {speed}", describe(time.job_seconds(size))?)),
+        (
+            "a training round",
+            describe_round(plan.releases().find(|planned| planned.operation.is_training())),
+        ),
+        (
+            "an evaluation",
+            describe_round(plan.releases().find(|planned| planned.operation.is_evaluation())),
+        ),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::model::speed::store_relative_time;
+    use crate::commands::requests::tests::context;
+    use crate::fixtures::steward::node_with_pending_text_job;
+
+    #[tokio::test]
+    async fn a_record_is_shown_only_on_request_and_is_not_in_the_brief() {
+        let (_root, dir, hash) = node_with_pending_text_job().await;
+        let mut context = context(&dir).await;
+        let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
+        let facts =
+            TextReader::new(&context, &job).unwrap().read(&context.records("d").unwrap()).unwrap();
+        let [shown, hidden] = [true, false].map(|shows| facts.record_section(shows).to_string());
+        assert!(shown.contains("⟦ <b>gull") && shown.contains("tokens fit"), "{shown}");
+        assert!(!hidden.contains("gull") && hidden.contains("tokens fit"), "{hidden}");
+        assert!(!serde_json::to_string(&context.brief(&job)).unwrap().contains("gull"));
+        context.policy.max_memory_mib = 1;
+        assert!(TextReader::new(&context, &job).is_none());
+
+        store_relative_time(dir.path(), &job, 0.25).unwrap();
+        let other = crate::fixtures::Federation::new(crate::fixtures::JOB);
+        assert_eq!(read_relative_time(dir.path(), &job), Some(0.25));
+        assert_eq!(read_relative_time(dir.path(), &other.job), None);
+    }
+
+    #[test]
+    fn the_time_follows_the_texts_and_the_measured_speed() {
+        let job = include_str!("../../../../../proto/job/src/family/transformers/llama-8b.toml");
+        let spec = JobSpec::from_toml(job).unwrap();
+        let plan = Plan::expected(&spec, &[1000; 3], false).unwrap();
+        let round = |windows: usize, relative_time| {
+            let size = TableSize::measured(1000, std::iter::repeat_n(windows, 1000), None);
+            describe_times(&spec, &plan, &size, relative_time).unwrap().remove(1)
+        };
+        assert_ne!(round(4, None), round(1, None));
+        assert_eq!(round(4, Some(0.25)), round(1, None));
+    }
+}
