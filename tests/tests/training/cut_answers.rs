@@ -35,5 +35,6 @@ fn a_job_that_cuts_its_answers_pays_only_for_the_count_until_it_is_resumed() {
 
     let resumed = submit_until_held();
     tributary(root, &format!("job resume {resumed}")).ok();
-    aggregator.wait_until_done(&resumed);
+    let warnings = aggregator.wait_until_done(&resumed)["row_warnings"].to_string();
+    expect_words("the result", &warnings, &["% of the answers were cut"]);
 }

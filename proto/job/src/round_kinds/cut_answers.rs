@@ -18,19 +18,35 @@ impl Plan {
     pub fn describe_cut_answers(&self, spec: &JobSpec, state: &ModelState) -> Option<String> {
         let has_just_counted =
             self.operation(state.completed.checked_sub(1)?)?.operation == Operation::Statistics;
-        let learns_answers =
-            spec.data.is_language_model() && !spec.data.has_documents() && !spec.only_evaluates();
-        if !has_just_counted || !learns_answers || !spec.privacy.mode.is_private() {
-            return None;
-        }
-        let (counts, noise) = self.decode_row_counts(state)?;
-        let share = cut_share(&self.row_count_plan()?.1.outcomes, &counts, noise)?;
+        let share = self
+            .share_of_cut_answers(spec, state)
+            .filter(|_| has_just_counted && !spec.only_evaluates())?;
         Some(format!(
             "by the noisy count, the context of {} tokens would cut up to {:.0} % of the answers. Only that count has been \
              charged to the privacy budget",
             spec.data.text.as_ref()?.context,
             100.0 * share
         ))
+    }
+
+    /// Returns the warning that most answers were cut.
+    pub(super) fn cut_answers_warning(&self, spec: &JobSpec, state: &ModelState) -> Option<String> {
+        let share = self
+            .share_of_cut_answers(spec, state)
+            .filter(|_| self.main().version.totals_cut_answers())?;
+        Some(format!(
+            "In all, up to {:.0} % of the answers were cut. The counts by column include only half of each row whose prompt and \
+             answer were both cut.",
+            100.0 * share
+        ))
+    }
+
+    fn share_of_cut_answers(&self, spec: &JobSpec, state: &ModelState) -> Option<f64> {
+        let has_answers = spec.data.is_language_model() && !spec.data.has_documents();
+        let (counts, noise) = self
+            .decode_row_counts(state)
+            .filter(|_| has_answers && spec.privacy.mode.is_private())?;
+        cut_share(&self.row_count_plan()?.1.outcomes, &counts, noise)
     }
 }
 

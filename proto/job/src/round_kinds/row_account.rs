@@ -125,6 +125,7 @@ impl Plan {
             warnings.extend(account.omission_warnings(missing));
             warnings.extend(account.change_warnings(min_share, spec.data.max_windows_per_text));
         }
+        warnings.extend(self.cut_answers_warning(spec, state));
         warnings.extend(self.person_weight_warning(spec, state, declared));
         warnings
     }

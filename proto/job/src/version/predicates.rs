@@ -294,6 +294,12 @@ impl Version {
         self.0 >= 2
     }
 
+    /// Whether a result warns that most answers were cut, which its row account can understate by half.
+    #[must_use]
+    pub fn totals_cut_answers(self) -> bool {
+        self.0 >= 16
+    }
+
     /// Whether duplicate records are numbered so that they are held out independently. In version 1, duplicates were
     /// held out together.
     #[must_use]
