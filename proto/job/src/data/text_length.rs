@@ -75,6 +75,13 @@ pub fn windows_per_unit(windows_per_text: u32, has_persons: bool) -> u32 {
     windows_per_text.max(1).saturating_mul(texts).min(MAX_RECORDS_PER_PERSON)
 }
 
+/// Returns a sentence if records of this many tokens do not fit the context.
+#[must_use]
+pub fn describe_cut(tokens: u32, context: u32) -> Option<String> {
+    (tokens > context)
+        .then(|| format!("A long record has about {tokens} tokens, and will be cut to {context}."))
+}
+
 impl DataSpec {
     /// Whether the job's context is longer than that of short texts.
     #[must_use]

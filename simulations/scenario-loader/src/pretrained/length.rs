@@ -4,7 +4,9 @@
 use std::num::NonZeroU32;
 
 use toml::{Table, Value};
-use tributary_job::spec::text_length::{CHARACTERS_PER_TOKEN, TextKind, windows_per_unit};
+use tributary_job::spec::text_length::{
+    CHARACTERS_PER_TOKEN, TextKind, describe_cut, windows_per_unit,
+};
 
 /// How much text a base model reads at once.
 #[derive(Debug, Clone, Copy)]
@@ -52,15 +54,15 @@ pub(super) fn complete(
     if kind == TextKind::Document && clips_units {
         let windows = windows_per_unit(tokens.div_ceil(context), has_persons);
         data.entry("max_windows_per_text").or_insert(windows.into());
-    } else if kind != TextKind::Document && tokens > context {
+    } else if kind != TextKind::Document
+        && let Some(cut) = describe_cut(tokens, context)
+    {
         let remedy = if base.positions == Some(context.into()) {
             "choose a base with a longer context"
         } else {
             "raise data.text.context, or split the records"
         };
-        on_note(&format!(
-            "a long record has about {tokens} tokens, and will be cut to {context}. To read it whole, {remedy}"
-        ));
+        on_note(&format!("{cut} To read it whole, {remedy}."));
     }
     Ok(())
 }

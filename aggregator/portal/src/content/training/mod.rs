@@ -14,6 +14,7 @@ use tributary_control_plane::projects;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission::{self, Preview};
 use tributary_job::JobSpec;
+use tributary_job::spec::text_length::{CHARACTERS_PER_TOKEN, describe_cut};
 use tributary_store::JobState;
 
 use crate::request::error::{FieldError, PortalError};
@@ -78,6 +79,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     let mut preview = submission::preview(store, &spec, None, &submitter)
         .await
         .map_err(attribute_to_field("job"))?;
+    preview.notes.extend(cut_note(&job.toml, &spec));
     // The queue quota applies to everyone except operators.
     if required_owner(member).is_some() {
         match submission::check_queue_quota(store, &submitter).await {
@@ -87,6 +89,14 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     }
     let duplicate = find_open_duplicate(visitor, &preview.spec, &submitter).await?;
     Ok(Review { toml, spec, preview, study, duplicate })
+}
+
+/// Returns a note if the length that the unpinned `job_file` states exceeds the pinned job's context.
+fn cut_note(job_file: &str, pinned: &JobSpec) -> Option<String> {
+    let text = pinned.data.text.as_ref().filter(|_| !pinned.data.has_documents())?;
+    let job: toml::Table = job_file.parse().ok()?;
+    let characters = job.get("data")?.get("text")?.get("characters")?.as_integer()?;
+    describe_cut(u32::try_from(characters).ok()?.div_ceil(CHARACTERS_PER_TOKEN), text.context)
 }
 
 /// Queues a job and returns its identifier. If an identical job of the visitor is already waiting or running, its
