@@ -7,13 +7,13 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use aws_lc_rs::digest;
 use tributary_data::DataError;
-use tributary_data::source::Row;
+use tributary_data::source::{JsonLines, Row};
 
 use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
@@ -203,17 +203,13 @@ fn row_hashes(records: &Records) -> Result<HashSet<u64>, DataError> {
     Ok(found)
 }
 
-/// Hashes of a file's lines.
+/// Hashes of a JSON file's records.
 fn line_hashes(bytes: impl Read) -> io::Result<HashSet<u64>> {
-    let (mut reader, mut line) = (BufReader::new(bytes), Vec::new());
-    let mut found = HashSet::new();
-    while reader.read_until(b'\n', &mut line)? > 0 {
-        if !line.trim_ascii().is_empty() {
-            let mut hasher = DefaultHasher::new();
-            line.trim_ascii().hash(&mut hasher);
-            found.insert(hasher.finish());
-        }
-        line.clear();
+    let (mut records, mut found) = (JsonLines::new(bytes), HashSet::new());
+    while let Some(record) = records.next_record()? {
+        let mut hasher = DefaultHasher::new();
+        record.hash(&mut hasher);
+        found.insert(hasher.finish());
     }
     Ok(found)
 }

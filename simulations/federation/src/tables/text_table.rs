@@ -5,13 +5,12 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
-use std::io::BufRead as _;
 
 use serde_json::{Map, Value};
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::source::survey::select_all;
-use tributary_data::source::{Cell, Defect, Number, Row, Table, column_key};
+use tributary_data::source::{Cell, Defect, JsonLines, Number, Row, Table, column_key};
 
 use crate::error::SimulationError;
 use crate::tables::user_tables::TableFile;
@@ -174,11 +173,10 @@ struct JsonFields {
 /// Returns the fields of a JSON lines file in order of first appearance. Malformed lines are reported later, when they
 /// are read.
 fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
-    let lines = file.bytes().map_err(|e| file.explain_error(&e))?.split(b'\n');
+    let mut lines = JsonLines::new(file.bytes().map_err(|e| file.explain_error(&e))?);
     let (mut names, mut known, mut nested) = (Vec::new(), HashSet::new(), BTreeSet::new());
-    for line in lines {
-        let line = line.map_err(SimulationError::io(file.path()))?;
-        let Ok(object) = serde_json::from_slice::<Map<String, Value>>(&line) else { continue };
+    while let Some(line) = lines.next_record().map_err(SimulationError::io(file.path()))? {
+        let Ok(object) = serde_json::from_slice::<Map<String, Value>>(line) else { continue };
         // Fields with nested values do not become columns, except for a list of objects, which may be a conversation's
         // messages, and a list of numbers or of lists, which may be an array.
         let is_cell = |cell: &Value| match cell {

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use super::Column;
 use super::lists::object_list_path;
-use super::values::Values;
+use super::values::{Kind, Values};
 use crate::source::{Cell, Row, Zone};
 
 /// Maximum number of values in one cell, which bounds the memory of its JSON form.
@@ -122,14 +122,17 @@ fn to_json(column: &Column, at: usize, zone: &Zone) -> Json {
     if let Values::Bool(values) = &column.values {
         return json!(values.get(at));
     }
+    if let (Values::Bytes(values), Kind::Plain) = (&column.values, column.kind) {
+        return json!(values.get(at).and_then(|bytes| bytes.as_utf8().ok()));
+    }
     let mut scratch = Row::default();
     scratch.start(0, 1);
     column.put((&column.values, at), (&mut scratch, 0), zone);
     match scratch.cell(0) {
         Cell::Integer(number) => json!(number),
         Cell::Real(number) => json!(number),
-        Cell::Missing if !matches!(column.values, Values::Bytes(_)) => Json::Null,
-        Cell::Text(_) | Cell::Missing => json!(std::str::from_utf8(scratch.untrimmed_text(0)).ok()),
+        Cell::Text(text) => json!(std::str::from_utf8(text).ok()),
+        Cell::Missing => Json::Null,
     }
 }
 
