@@ -13,6 +13,7 @@ mod length;
 mod network;
 pub(crate) mod release;
 mod template;
+mod template_tags;
 #[cfg(test)]
 mod tests;
 mod tokenization;

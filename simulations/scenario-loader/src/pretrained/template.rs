@@ -9,6 +9,8 @@ use time::format_description::parse_strftime_borrowed;
 use tributary_hub_client::{CHAT_TEMPLATE, TOKENIZER_CONFIG, read_json};
 use tributary_job::spec::ChatRole;
 
+use super::template_tags::replace_extensions;
+
 /// A template, with the tokenizer's settings that it may read.
 pub(super) struct Template {
     source: String,
@@ -21,7 +23,7 @@ impl Template {
         let config = optional_json(&folder.join(TOKENIZER_CONFIG))?;
         let from_file = std::fs::read_to_string(folder.join(CHAT_TEMPLATE)).ok();
         let source = from_file.or_else(|| default_template(&config));
-        Ok(source.map(|source| Self { source: without_generation_tags(&source), config }))
+        Ok(source.map(|source| Self { source: replace_extensions(&source), config }))
     }
 
     /// Renders a conversation with the template, which asks for an answer if the last message is the user's. The template
@@ -100,18 +102,4 @@ fn default_template(config: &Json) -> Option<String> {
     let is_default = |one: &&Json| one.get("name").and_then(Json::as_str) == Some("default");
     let named = || templates.as_array()?.iter().find(is_default)?.get("template")?.as_str();
     templates.as_str().or_else(named).map(str::to_owned)
-}
-
-/// Replaces transformers' `{% generation %}` block, whose only effect is to mark the assistant's messages, by a block
-/// that always runs. Jinja's white space control characters (`-` and `+`) are kept.
-fn without_generation_tags(source: &str) -> String {
-    let replace = |piece: &str| {
-        let Some((tag, rest)) = piece.split_once("%}") else { return piece.to_owned() };
-        match tag.trim_matches(|c: char| c.is_whitespace() || "-+".contains(c)) {
-            "generation" => format!("{}%}}{rest}", tag.replace("generation", "if true")),
-            "endgeneration" => format!("{}%}}{rest}", tag.replace("endgeneration", "endif")),
-            _ => piece.to_owned(),
-        }
-    };
-    source.split("{%").map(replace).collect::<Vec<_>>().join("{%")
 }
