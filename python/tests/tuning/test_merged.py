@@ -168,6 +168,22 @@ class Merged(unittest.TestCase):
     def chat_tokens(self, conversation):
         return self.tokenizer.apply_chat_template(conversation, add_generation_prompt=True)["input_ids"]
 
+    def test_a_template_that_treats_the_last_exchange_differently_is_followed(self) -> None:
+        # It ends only the last answer with the stop token, and asks for reasoning, as gpt-oss does.
+        template = (
+            "{% for m in messages %}{{ m.role }}<m>{{ m.content }}{{ '<stop>' if loop.last and m.role == 'assistant' else '<end>' }}"
+            "{% endfor %}{% if add_generation_prompt %}assistant{% endif %}"
+        )
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder, self.auto_class = Path(folder.name), transformers.AutoModelForCausalLM
+        publish(Traits(["<m>", "<end>", "<stop>"], ["<stop>"], template), self.folder / "base")
+        tuned = self.tune([{"messages": messages(EXCHANGES[n - 1], EXCHANGES[n])} for n in range(3)])
+        conversation = messages(EXCHANGES[0], [("user", QUESTION)])
+        tokens = self.chat_tokens(conversation)
+        self.assertTrue(self.tokenizer.decode(tokens).endswith(f"a gull<end>user<m>{QUESTION}<end>assistant<m>"))
+        self.assertEqual(self.assert_same_text(tuned, conversation, tokens), ANSWERS["nose"])
+
     def check(self, traits):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)

@@ -442,3 +442,23 @@ fn context_and_windows_follow_from_the_length_and_the_base() {
             .contains("data.text.context")
     );
 }
+
+#[test]
+fn text_marks_are_the_default_only_if_every_agency_honours_them() {
+    use tributary_job::Version;
+    use tributary_job::spec::Party;
+
+    let submit = |text_marks, version| {
+        let mut job = resolve_job(&gpt2(), JOB).unwrap();
+        job.data.text_marks = text_marks;
+        let agency = Party { name: "a", version: Some(version), can_be_awaited: true };
+        let is_warned =
+            job.downgrade(&[agency], |names| names.concat()).concat().contains("weights");
+        job.resolve_defaults(&[1000; 3]);
+        (job.data.honours_text_marks(), Version::minimum_for(&job) <= version, is_warned)
+    };
+    assert_eq!(submit(None, Version::NEWEST), (true, true, false));
+    assert_eq!(submit(None, Version::OF_RELEASE_0_6), (false, true, true));
+    assert_eq!(submit(Some(false), Version::OF_RELEASE_0_6), (false, true, false));
+    assert_eq!(submit(Some(true), Version::OF_RELEASE_0_6), (true, false, false));
+}
