@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use serde_json::json;
 use tributary_data::card_file::find_card;
-use tributary_data::source::{Content, Folder, Format, table_name};
+use tributary_data::source::{Description, Pattern, table_name};
 use tributary_job::catalogue::card_path;
 
 use crate::reader::interpreters;
@@ -61,9 +61,8 @@ const PRELUDE: &str = "import sys; sys.path[:] = [sys.argv.pop(), *filter(None, 
                        from _documents.__main__ import main; sys.exit(main())";
 
 /// Whether `path` is a folder of documents of which some are not plain text.
-pub fn needs_conversion(path: &Path) -> bool {
-    Format::detect(path) == Format::Texts
-        && Folder::new(path, Content::Texts).is_ok_and(|folder| folder.has_document_names())
+pub fn needs_conversion(path: &Path, pattern: Option<&Pattern>) -> bool {
+    Description::new(path, pattern).is_ok_and(|folder| folder.needs_conversion)
 }
 
 /// Converts a folder for a command that then reads `out` in its place. The folder's card is copied beside `out`, so the
@@ -96,7 +95,9 @@ pub(crate) fn run(options: &Options) -> Result<(), ConvertError> {
     match &options.out {
         None => refuse("name the folder for its texts with --out"),
         Some(out) if !options.working_copy => convert(options, out),
-        Some(out) if needs_conversion(&options.file) => convert_with_card(options, out),
+        Some(out) if needs_conversion(&options.file, options.pattern.as_ref()) => {
+            convert_with_card(options, out)
+        }
         Some(_) => Ok(()),
     }
 }

@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 use tributary_arguments::SharedOption as _;
 use tributary_data::source::signature::StatisticalFormat;
-use tributary_data::source::table_name;
+use tributary_data::source::{Pattern, table_name};
 use tributary_value::terminal::printable;
 
 use self::card::Card;
@@ -89,6 +89,9 @@ pub struct Options {
     /// For the Python package: convert a folder only if it needs conversion, and copy its card beside OUT.
     #[arg(long, hide = true)]
     pub working_copy: bool,
+    /// The pattern of the records that decide whether a working copy is needed.
+    #[arg(long, hide = true, value_name = "PATTERN", requires = "working_copy")]
+    pub pattern: Option<Pattern>,
     /// The Python interpreter with the libraries [default: python3 in this program's folder, or else python3 on the
     /// PATH].
     #[arg(long, value_name = "PROGRAM", env = "TRIBUTARY_PYTHON")]

@@ -7,7 +7,7 @@ use std::path::Path;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
 
 use crate::error::DataError;
-use crate::source::{self, ReadOptions, Row, Table};
+use crate::source::{self, Defect, ReadOptions, Row, Table};
 
 /// Checks that a file has a UTF-8 header and from 1 to [`MAX_RECORDS_PER_NODE`] rows, all readable. A row is unreadable
 /// if its number of cells differs from the header's or, in a JSON file, if it is not an object. Returns the number of
@@ -71,10 +71,12 @@ fn count_valid_rows(table: &mut dyn Table, limit: u64) -> Result<u64, DataError>
     table.select(&[])?;
     let (mut row, mut rows) = (Row::default(), 0);
     while table.next(&mut row)? {
-        if let Some(defect) = row.defect() {
-            return Err(DataError::from_defect(defect, row.line()));
+        match row.defect() {
+            None => rows = check_count(rows + 1, limit)?,
+            // The folder's inventory reports it.
+            Some(Defect::File(_)) => {}
+            Some(defect) => return Err(DataError::from_defect(defect, row.line())),
         }
-        rows = check_count(rows + 1, limit)?;
     }
     check_count(rows, limit)
 }

@@ -84,8 +84,7 @@ pub(crate) fn read_dataset(
 
 /// Returns the columns that identify a record: the job's person column, and the name and label of a folder's file.
 pub(crate) fn identifying_columns(records: &Records, spec: &DataSpec) -> Vec<String> {
-    let names = records.path().is_dir().then(|| records.open().ok()?.names()).flatten();
-    let is_folder = names.is_some_and(|names| names.iter().take(2).eq(FOLDER_COLUMNS));
+    let is_folder = records.has_file_per_record();
     let of_folder = FOLDER_COLUMNS.into_iter().filter(|_| is_folder).map(str::to_owned);
     let exists = |column: &String| {
         let table = records.open_mapped();

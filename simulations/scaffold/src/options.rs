@@ -11,7 +11,7 @@ use tributary_settings::edit::Setting;
 /// The options of `tributary new`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Path of the table: a CSV, JSON lines, fixed-width text, Excel or Parquet file, or a folder of Parquet files or of
+    /// Path of the table: a CSV, JSON lines, fixed-width text, Excel or Parquet file, or a folder of table files or of
     /// pictures. The three text formats may be compressed with gzip or zip. A dataset card beside it, named like `visits.card.toml` for
     /// `visits.csv`, decides how the columns that it describes are read.
     #[arg(value_name = "TABLE")]

@@ -1,7 +1,7 @@
 //! Drafts a job that predicts one column of a table, and the rules with which the scenario reads that table.
 
 use toml::Table;
-use tributary_data::source::column_key;
+use tributary_data::source::{LABEL, column_key};
 use tributary_drafting::{
     Ask, ClassifierDraft, Decision, Draft, FAMILIES, JobOptions, Task, Topic,
 };
@@ -60,11 +60,14 @@ pub(super) fn propose(
     columns: &mut Columns,
     ask: Ask<'_>,
 ) -> Result<TrainingProposal, SimulationError> {
+    // A subfolder named `None` is a class, and no missing value.
+    let mut strings = source.options.strings.clone();
+    strings.extend(source.file.has_file_per_row().then(|| LABEL.to_owned()));
     let request = Request {
         options,
         card: &source.card,
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
-        strings: &source.options.strings,
+        strings: &strings,
         mapping: source.file.mapping(),
         epsilon: source.options.epsilon.0,
         // The first model family is boosted trees.

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use tributary_data::source::{column_key, table_name};
+use tributary_data::source::{PERSON, column_key, table_name};
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{
     Ask, DEFAULT_FAMILY, Decision, DraftedJob, JobOptions, JobSettings, LeftOut, Reason, Topic,
@@ -59,6 +59,9 @@ impl<'a> Source<'a> {
         let mut card = file.card().map(|found| found.codebook.clone()).unwrap_or_default();
         if let Some(shape) = file.picture() {
             card.columns.entry(FIRST_PIXEL.to_owned()).or_default().picture = Some(shape);
+        }
+        if file.pattern().is_some_and(|pattern| pattern.has(PERSON)) {
+            card.person = Some(PERSON.to_owned());
         }
         let mut names = table.names().to_vec();
         for listed in card.columns.keys() {
@@ -222,6 +225,10 @@ impl<'a> Source<'a> {
         let TrainingProposal { codebook, hints, .. } = proposal;
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
+        hints.decisions.extend(self.file.pattern().map(|pattern| {
+            let text = format!("The folder's records are in the files that match '{pattern}'.");
+            Decision::about_job(Topic::Rows, &text).with_option("--pattern", &pattern.to_string())
+        }));
         hints.decisions.extend(self.file.picture().map(picture_note));
         if let Some(warning) = self.file.picture_depth_warning() {
             hints.decisions.push(Decision::about_job(Topic::Kind, &warning).warn_if(true));

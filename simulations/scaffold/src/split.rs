@@ -41,6 +41,8 @@ pub fn scenario_text(
     site: Option<&str>,
     tables: &TableFormat,
 ) -> Result<String, SimulationError> {
+    let mut tables = tables.clone();
+    tables.pattern = tables.describe(table)?.pattern;
     let absolute = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
     let table = toml::Value::from(relative(&absolute(table)?, &absolute(out)?));
     let mut text = format!(

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use tributary_data::Assets;
 use tributary_data::card_file::find_card;
-use tributary_data::source::{Content, Folder, Format, column_key};
+use tributary_data::source::{Content, Description, Folder, Pattern, ReadOptions, column_key};
 use tributary_federation::conditions::attacks::{self, Attack, AttackSection};
 use tributary_federation::conditions::canaries::Canaries;
 use tributary_federation::conditions::defence::Defence;
@@ -72,14 +72,17 @@ impl DataSource {
         let identifiers = match self {
             Self::Folder(tables) => {
                 let identifier = |table: &PathBuf| {
-                    find_identifier(table).or_else(|| {
-                        find_identifier(&table.with_file_name(format!("{}.csv", job.dataset)))
+                    find_identifier(table, None).or_else(|| {
+                        find_identifier(&table.with_file_name(format!("{}.csv", job.dataset)), None)
                     })
                 };
                 tables.paths(&job.agencies).iter().map(identifier).collect()
             }
             Self::Partition(partition) => {
-                vec![find_identifier(&partition.table); job.agencies.len()]
+                vec![
+                    find_identifier(&partition.table, partition.format.pattern.as_ref());
+                    job.agencies.len()
+                ]
             }
             _ => Vec::new(),
         };
@@ -89,12 +92,15 @@ impl DataSource {
 }
 
 /// Returns the column that identifies a table's records. An invalid card is reported when the table is read.
-fn find_identifier(table: &Path) -> Option<String> {
+fn find_identifier(table: &Path, pattern: Option<&Pattern>) -> Option<String> {
     let card = find_card(table).ok()?;
     let of_folder = || {
-        let files = Folder::new(table, Content::Texts).ok()?;
-        matches!(Format::detect(table), Format::Texts | Format::Images)
-            .then(|| files.distinct_column())
+        let found = Description::new(table, pattern)
+            .ok()
+            .filter(|found| found.format.has_file_per_record())?;
+        let mut options = ReadOptions { format: found.format, ..ReadOptions::from_path(table) };
+        options.part.pattern = found.pattern;
+        Some(Folder::with_options(table, Content::Texts, &options).ok()?.distinct_column())
     };
     card.as_ref()
         .and_then(|card| card.codebook.identifier())

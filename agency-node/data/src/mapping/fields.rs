@@ -62,6 +62,9 @@ pub(super) struct File {
     /// `totals`, `notes` and `headers`. Adding `no-others` confirms that all other rows are
     /// records, and `"none"` that all rows are.
     pub skip_rows: Option<String>,
+    /// The files of a folder that hold its records, such as `"{person}/*.pdf"`, `"*/{label}/*.png !*.json"` or `"*.jsonl"`.
+    /// Registration proposes and stores it, unless the folder is stated to hold texts or pictures.
+    pub pattern: Option<String>,
     /// The quoting convention of a CSV file; inferred at registration if left out.
     pub quoting: Option<Quoting>,
     /// The column names of a dataset that is a folder of Parquet files. By default, a column is included if, at
@@ -105,7 +108,7 @@ pub(super) struct DetectedFormat {
     /// Whether pictures are read as viewers show them: upright, and on white where they are transparent. Without it, their
     /// orientation and transparency are ignored.
     pub pictures_as_shown: Option<bool>,
-    /// The columns of a folder of Parquet files.
+    /// The columns of a folder of table files.
     pub columns: Option<Vec<String>>,
     /// The table's location in a workbook or archive.
     #[serde(default)]

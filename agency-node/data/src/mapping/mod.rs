@@ -113,7 +113,10 @@ impl Mapping {
         let skip_rows =
             skip_rows.map_err(|problem: String| MappingError::new("file.skip_rows", problem))?;
         let (lines_above, positions) = (fields.file.lines_above, fields.file.positions);
-        let part = Part { sheet, member, layout, lines_above, positions, skip_rows };
+        let pattern = fields.file.pattern.as_deref().map(str::parse).transpose();
+        let pattern =
+            pattern.map_err(|problem: String| MappingError::new("file.pattern", problem))?;
+        let part = Part { sheet, member, layout, lines_above, positions, skip_rows, pattern };
         if let Some(shape) = fields.file.picture {
             shape.check().map_err(|problem| MappingError::new("file.picture", problem))?;
         }
@@ -265,6 +268,11 @@ impl Mapping {
     /// under `[file]`.
     pub fn part(&self) -> &Part {
         &self.part
+    }
+
+    /// Makes the pattern match the same types of files in any layout.
+    pub(crate) fn ignore_folder_layout(&mut self) {
+        self.part.pattern = self.part.pattern.take().and_then(|pattern| pattern.at_any_depth());
     }
 
     /// Whether `[file]` names the format.

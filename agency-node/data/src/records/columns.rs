@@ -4,7 +4,7 @@
 use super::Records;
 use crate::DataError;
 use crate::mapping::MappedTable;
-use crate::source::{Format, Number, Row, Table as _};
+use crate::source::{Format, LABEL, Number, PERSON, Row, Table as _};
 
 /// Statistics of a column, for the data's owner only.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -46,7 +46,19 @@ impl Records {
     pub fn reads_same_identifiers(&self, other: &Self, column: &str) -> bool {
         let origin = |records: &Self| {
             let part = records.read_options().part;
-            (records.source_columns(column), part.sheet, part.member, part.layout)
+            let sources = records.source_columns(column);
+            let is_from_pattern =
+                sources.iter().any(|source| [LABEL, PERSON].contains(&source.trim()));
+            let pattern = part
+                .pattern
+                .filter(|pattern| is_from_pattern && (pattern.has(LABEL) || pattern.has(PERSON)));
+            (
+                sources,
+                part.sheet,
+                part.member,
+                part.layout,
+                pattern.map(|pattern| pattern.without_ending().to_owned()),
+            )
         };
         origin(self) == origin(other) && other.mapping.check_person(column).is_ok()
     }

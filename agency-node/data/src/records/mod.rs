@@ -7,12 +7,14 @@
 
 mod changes;
 mod columns;
+mod folder;
 mod inspection;
 mod non_records;
 mod pictures;
 mod pushdown;
 mod registration;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,8 +33,10 @@ use crate::mapping::{CardRules, MappedTable, Mapping};
 use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, compute_sums};
 use crate::report::Report;
-use crate::source::survey::{Findings, bad_files, select_all, survey};
-use crate::source::{self, ColumnTypes, CsvDialect, Format, Names, ReadOptions, Row, Table};
+use crate::source::survey::{Findings, select_all, survey};
+use crate::source::{
+    self, ColumnTypes, CsvDialect, Format, Inventory, Names, ReadOptions, Row, Table,
+};
 use crate::{Assets, DataError, Dataset, Skipped, check_counted, check_table};
 
 /// The source of a dataset's records.
@@ -79,6 +83,8 @@ pub struct Records {
     path: PathBuf,
     source: Source,
     mapping: Mapping,
+    /// See [`ReadOptions::omitted_files`]. It is empty for jobs.
+    omitted_files: BTreeSet<u64>,
 }
 
 impl Records {
@@ -92,7 +98,12 @@ impl Records {
         mapping: Option<&str>,
     ) -> Result<Self, String> {
         let mapping = mapping.map(Mapping::parse).transpose().map_err(|e| e.to_string())?;
-        Ok(Self { path, source: source.into(), mapping: mapping.unwrap_or_default() })
+        Ok(Self {
+            path,
+            source: source.into(),
+            mapping: mapping.unwrap_or_default(),
+            omitted_files: BTreeSet::new(),
+        })
     }
 
     /// Applies a dataset card to every read, in place of any earlier card.
@@ -295,17 +306,17 @@ impl Records {
     }
 
     fn survey_with(&self, options: ReadOptions) -> Result<Findings, DataError> {
-        let has_file_per_record = matches!(options.format, Format::Texts | Format::Images);
-        if self.path.is_dir() && has_file_per_record && !self.is_external() {
-            let files = bad_files(source::open(&self.path, options)?.as_mut());
-            let files = files.map_err(|e| e.with_file(&self.path))?;
-            return Ok(Findings { bad_files: files, ..Findings::default() });
-        }
         if self.is_external() {
             return Ok(Findings::default());
         }
+        let files = Inventory::new(&self.path, &options)?.require_usable()?;
+        if self.path.is_dir() && options.format.has_file_per_record() {
+            return Ok(Findings { files, ..Findings::default() });
+        }
         let mut table = source::open(&self.path, options)?;
-        survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
+        let findings =
+            survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))?;
+        Ok(Findings { files, ..findings })
     }
 
     /// Returns the options with which the file is read while its format is detected.
@@ -329,18 +340,19 @@ impl Records {
         source::detected_part(&self.path, &self.read_options())
     }
 
-    /// The bytes of the file, unpacked if it is compressed.
-    ///
-    /// # Errors
-    /// If it cannot be opened.
-    pub fn unpacked(&self) -> Result<source::Unpacked, DataError> {
-        source::open_unpacked(&self.path, &self.read_options().part)
+    /// The bytes of each of the table's files, unpacked if they are compressed.
+    pub fn unpacked(&self) -> impl Iterator<Item = Result<source::Unpacked, DataError>> {
+        let options = self.read_options();
+        source::table_files(&self.path, &options)
+            .into_iter()
+            .map(move |file| source::open_unpacked(&file, &options.part))
     }
 
     fn read_options(&self) -> ReadOptions {
         let mut options = ReadOptions {
             is_registered: true,
             trusts_table_range: false,
+            omitted_files: self.omitted_files.clone(),
             ..self.mapping.read_options(&self.path)
         };
         if let Source::Format(format) = self.source {

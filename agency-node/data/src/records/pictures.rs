@@ -26,14 +26,17 @@ impl Records {
         if !self.lacks_appearance() {
             return Vec::new();
         }
-        let Ok(folder) = Folder::new(&self.path, Content::Texts) else { return Vec::new() };
+        let Ok(folder) = Folder::with_options(&self.path, Content::Texts, &self.read_options())
+        else {
+            return Vec::new();
+        };
         folder.images_with_two_appearances().into_iter().cloned().collect()
     }
 
     /// Returns a warning if the records are pictures that use too few of their 16 bits. It must not leave the agency.
     pub fn picture_depth_warning(&self) -> Option<String> {
         self.picture_shape()?;
-        Folder::new(&self.path, Content::Texts).ok()?.depth_warning()
+        Folder::with_options(&self.path, Content::Texts, &self.read_options()).ok()?.depth_warning()
     }
 
     /// Returns the TOML that a registration appends to the mapping. It does not depend on any picture.

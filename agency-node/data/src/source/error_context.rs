@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Defect, Row, parquet_parts, record_file_name};
+use super::{Defect, Row, locate_line};
 use crate::error::{DataError, line_prefix};
 
 impl DataError {
@@ -10,7 +10,9 @@ impl DataError {
     pub(crate) fn from_defect(defect: Defect, line: u64) -> Self {
         match defect {
             Defect::Ragged { expected, found } => Self::Ragged { line, expected, found },
-            Defect::Malformed(problem) => Self::Unreadable { line, problem },
+            Defect::Malformed(problem) | Defect::File(problem) => {
+                Self::Unreadable { line, problem }
+            }
         }
     }
 
@@ -20,17 +22,23 @@ impl DataError {
         defect.or_else(|| (!row.is_utf8()).then(|| Self::not_utf8(row.line())))
     }
 
-    /// Adds the file's path to the error. For a folder with one record per file, the line number is replaced by the
-    /// name of the file that holds the faulty record.
+    /// Adds the file's path to the error. For a folder, it names the file that holds the faulty record.
     pub fn with_file(self, path: &Path) -> Self {
         if let Self::Io { source, .. } = self {
             return Self::Io { path: path.to_owned(), source };
         }
-        let has_file_per_record = || path.is_dir() && parquet_parts(path).is_empty();
-        let Some(line) = self.line().filter(|_| has_file_per_record()) else { return self };
-        let Some(file) = record_file_name(path, line) else { return self };
+        self.in_folder(path).unwrap_or(self)
+    }
+
+    /// Returns the error with the name of the file in which its row is, if `path` is a folder.
+    pub fn in_folder(&self, path: &Path) -> Option<Self> {
+        let line = self.line().filter(|_| path.is_dir())?;
+        let (file, own_line) = locate_line(path, line)?;
         let text = self.to_string();
         let problem = text.split_once(&line_prefix(line)).map_or(&*text, |(_, rest)| rest);
-        Self::Record { file, problem: problem.to_owned() }
+        Some(Self::Record {
+            file,
+            problem: own_line.map(line_prefix).unwrap_or_default() + problem,
+        })
     }
 }

@@ -28,6 +28,7 @@ pub(crate) mod zone;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::path::Path;
@@ -49,8 +50,11 @@ pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
 pub use format::folder::markup::check_plain;
-pub(crate) use format::folder::record_file_name;
-pub use format::folder::{Appearance, Content, FILE_NAME, Folder, Shape};
+pub use format::folder::{
+    Appearance, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON, Pattern, Shape,
+    table_files,
+};
+use format::folder::{Parts, locate_line};
 pub use format::json::JsonLines;
 pub use format::parquet::{
     EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, parquet_parts,
@@ -95,19 +99,9 @@ impl Format {
         }
     }
 
-    /// Like [`Format::from_path`], for a file or a folder. A folder without Parquet files holds pictures if most of its
-    /// files are named like them, and otherwise documents. That depends on the files, so a node stores the result when it
-    /// registers the folder.
-    pub fn detect(path: &Path) -> Self {
-        if !path.is_dir() {
-            Self::from_path(path)
-        } else if !parquet_parts(path).is_empty() {
-            Self::Parquet
-        } else if Folder::new(path, Content::Texts).is_ok_and(|files| files.has_image_names()) {
-            Self::Images
-        } else {
-            Self::Texts
-        }
+    /// Whether this is the format of a folder in which each file is one record.
+    pub fn has_file_per_record(self) -> bool {
+        matches!(self, Self::Texts | Self::Images)
     }
 
     /// Whether a file of this format may have rows that are not records, such as totals.
@@ -171,7 +165,9 @@ pub struct ReadOptions {
     pub stored_encoding: Option<&'static encoding_rs::Encoding>,
     /// Whether a JSON file was one array at registration. With `None`, its first bytes decide.
     pub is_json_array: Option<bool>,
-    /// The columns of a folder of Parquet files, if the mapping declares them or they were stored at registration.
+    /// The numbers of the texts or pictures that are no rows, because the caller has reported them from an [`Inventory`].
+    pub omitted_files: BTreeSet<u64>,
+    /// The columns of a folder of table files, if the mapping declares them or they were stored at registration.
     pub folder_columns: Option<Vec<String>>,
     /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
     /// unreadable.
@@ -209,6 +205,7 @@ impl ReadOptions {
             keeps_blank_rows: false,
             stored_encoding: None,
             is_json_array: None,
+            omitted_files: BTreeSet::new(),
             folder_columns: None,
             is_registered: false,
             listed: ListedValues::default(),
@@ -223,9 +220,9 @@ impl ReadOptions {
 
 /// The error message for a folder that is opened as a single table.
 const FOLDER_ADVICE: &str = "the path is a folder without Parquet files: use --format texts or --format pictures to \
-    read each file as a record; any other table must be a single file";
+    read each file as a record, or name the parts of a table with --pattern";
 
-/// Opens a file or folder. A folder of Parquet files is one table.
+/// Opens a file or folder. A folder of table files is one table.
 ///
 /// # Errors
 /// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::Malformed`] (such as an invalid Parquet file, or a
@@ -237,34 +234,7 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
     let listed = options.listed.clone();
     let reads_all_columns =
         options.format == Format::Parquet && (options.needs_whole_rows || rules.is_some());
-    let table: Result<Box<dyn Table>, DataError> = match (options.format, options.shape) {
-        (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => {
-            if path.is_dir() {
-                Err(DataError::Malformed(FOLDER_ADVICE.to_owned()))
-            } else {
-                text_file::open(path, &options)
-            }
-        }
-        (Format::Parquet, _) if path.is_dir() => match ParquetFolder::new(path, &options) {
-            Err(DataError::Empty) => Err(DataError::Malformed(FOLDER_ADVICE.to_owned())),
-            table => table.map(|t| Box::new(t) as _),
-        },
-        (Format::Parquet, _) => {
-            let file = File::open(path).map_err(format::container::io_error(path))?;
-            let table = ParquetTable::new(file).map_err(|e| text_file::misnamed_parquet(path, e));
-            table.map(|t| Box::new(t.in_zone(options.zone).with_stored_types(options.types)) as _)
-        }
-        (Format::Numpy, _) => format::numpy::NumpyTable::new(path).map(|t| Box::new(t) as _),
-        (Format::Texts, _) => Folder::new(path, Content::Texts).map(|t| Box::new(t) as _),
-        (Format::Images, Some(shape)) => {
-            Folder::new(path, Content::Images(shape, options.appearance)).map(|t| Box::new(t) as _)
-        }
-        (Format::Images, None) => {
-            let problem = "a folder of images needs this setting, such as { width = 28, height = 28, channels = 1 }";
-            Err(MappingError::new("file.picture", problem).into())
-        }
-    };
-    let mut table = table.map_err(|error| error.with_file(path))?;
+    let mut table = open_plain(path, &options).map_err(|error| error.with_file(path))?;
     if reads_all_columns {
         let names = table.names().unwrap_or_default();
         table = Box::new(AllColumns::new(table, names));
@@ -273,4 +243,46 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
         table = Box::new(SkippingTable::new(table, rules, listed));
     }
     Ok(if types.is_empty() { table } else { Box::new(TypeRestoringTable::new(table, types, zone)) })
+}
+
+/// Opens a file or folder with its format's reader, which neither skips rows by rules nor restores types.
+fn open_plain(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>, DataError> {
+    match (options.format, options.shape) {
+        (format, _)
+            if !format.has_file_per_record() && options.part.pattern.is_some() && path.is_dir() =>
+        {
+            Parts::new(path, options).map(|t| Box::new(t) as _)
+        }
+        (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => {
+            if path.is_dir() {
+                Err(DataError::Malformed(FOLDER_ADVICE.to_owned()))
+            } else {
+                text_file::open(path, options)
+            }
+        }
+        (Format::Parquet, _) if path.is_dir() => match ParquetFolder::new(path, options) {
+            Err(DataError::Empty) => Err(DataError::Malformed(FOLDER_ADVICE.to_owned())),
+            table => table.map(|t| Box::new(t) as _),
+        },
+        (Format::Parquet, _) => {
+            let file = File::open(path).map_err(format::container::io_error(path))?;
+            let table = ParquetTable::new(file).map_err(|e| text_file::misnamed_parquet(path, e));
+            table.map(|t| {
+                Box::new(t.in_zone(options.zone.clone()).with_stored_types(options.types.clone()))
+                    as _
+            })
+        }
+        (Format::Numpy, _) => format::numpy::NumpyTable::new(path).map(|t| Box::new(t) as _),
+        (Format::Texts, _) => {
+            Folder::with_options(path, Content::Texts, options).map(|t| Box::new(t) as _)
+        }
+        (Format::Images, Some(shape)) => {
+            Folder::with_options(path, Content::Images(shape, options.appearance), options)
+                .map(|t| Box::new(t) as _)
+        }
+        (Format::Images, None) => {
+            let problem = "a folder of images needs this setting, such as { width = 28, height = 28, channels = 1 }";
+            Err(MappingError::new("file.picture", problem).into())
+        }
+    }
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use tributary_value::terminal::printable;
 
 use super::non_records::SkipRows;
-use super::{Layout, Positions};
+use super::{Layout, Pattern, Positions};
 use crate::error::DataError;
 
 /// Maximum number of names that a message lists.
@@ -26,6 +26,8 @@ pub struct Part {
     pub positions: Option<Positions>,
     /// The rules for skipping rows that are not records.
     pub skip_rows: Option<SkipRows>,
+    /// The files of a folder that hold the records.
+    pub pattern: Option<Pattern>,
 }
 
 impl Part {
@@ -39,6 +41,7 @@ impl Part {
             lines_above: self.lines_above.or(fallback.lines_above),
             positions: self.positions.or(fallback.positions),
             skip_rows: self.skip_rows.or(fallback.skip_rows),
+            pattern: self.pattern.or(fallback.pattern),
         }
     }
 

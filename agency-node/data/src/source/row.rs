@@ -41,9 +41,11 @@ pub enum Defect {
         /// Number of cells in this row.
         found: u64,
     },
-    /// The row cannot be parsed. The message states the expected form, or, in a folder with one file per record, the
-    /// problem with that file.
+    /// The row cannot be parsed. The message states the expected form.
     Malformed(&'static str),
+    /// The row is an unusable file of a folder, and has only the cells that come from its path. The message follows the
+    /// file's name.
+    File(&'static str),
 }
 
 /// A row. Its buffers are reused for the next row.
@@ -91,6 +93,11 @@ impl Row {
         self.defect = None;
         self.truncate(0);
         self.cells.resize(width, StoredCell::Missing);
+    }
+
+    /// Adds to the line number.
+    pub(crate) fn shift_line(&mut self, lines: u64) {
+        self.line += lines;
     }
 
     /// Appends a missing cell and returns its position.

@@ -177,7 +177,7 @@ impl Skipped {
     pub(crate) fn count(&mut self, problem: RowProblem) {
         *match problem {
             RowProblem::Defect(Defect::Ragged { .. }) => &mut self.ragged,
-            RowProblem::Defect(Defect::Malformed(_)) => &mut self.malformed,
+            RowProblem::Defect(Defect::Malformed(_) | Defect::File(_)) => &mut self.malformed,
             RowProblem::NotUtf8 => &mut self.not_utf8,
             RowProblem::UnknownLabel => &mut self.unknown_labels,
             RowProblem::MissingPersonId => &mut self.missing_person_ids,

@@ -34,6 +34,8 @@ pub(super) struct RetainedColumns<'a> {
 /// The observations recorded while a table is read.
 #[derive(Debug, Default)]
 pub(super) struct TableObservations {
+    /// The error for the first array whose shape is not the model's.
+    pub(super) wrong_shape: Option<DataError>,
     /// Number of rows in the table.
     pub(super) rows: usize,
     /// The identifiers of each row, row by row.
@@ -158,7 +160,7 @@ impl<'a> LabelledTable<'a> {
     /// Returns why the model cannot read the current row, of which `inputs` has the model's columns.
     fn find_problem(&self, inputs: &Row) -> Option<RowProblem> {
         let (row, width) = (&self.row, self.observations.ranges.len());
-        if self.extras.are_records {
+        if self.extras.are_records || row.defect().is_some() {
             let not_utf8 = || (!inputs.is_utf8()).then_some(Defect::Malformed("is not UTF-8"));
             if let Some(defect) = row.defect().or_else(not_utf8) {
                 return Some(RowProblem::Defect(defect));
@@ -182,6 +184,23 @@ impl<'a> LabelledTable<'a> {
             !self.wide_features.is_empty() && self.columns.iter().enumerate().any(has_bad_vector)
         };
         lacks_input.then_some(RowProblem::NoInput)
+    }
+
+    /// Returns the error for an array of the current row that has another shape than the model's.
+    fn find_wrong_shape(&self) -> Option<DataError> {
+        self.columns.iter().enumerate().find_map(|(at, column)| {
+            let FeatureSpec::Array { shape, .. } = self.wide_features.get(column)? else {
+                return None;
+            };
+            self.row.read_shaped(at, shape, &mut Vec::new()).err()?;
+            let found = Some(self.row.read_array(at, &mut Vec::new()).ok()?);
+            Some(DataError::Array {
+                line: self.row.line(),
+                column: column.clone(),
+                shape: shape.clone(),
+                found,
+            })
+        })
     }
 
     /// Adds the cells of the current row, which the model can read, to the observations.
@@ -243,7 +262,7 @@ impl Table for LabelledTable<'_> {
         while self.table.next(&mut self.row)? {
             row.start(self.row.line(), width);
             match self.row.defect() {
-                Some(defect) if !self.extras.are_records => {
+                Some(defect) if !self.extras.are_records && !matches!(defect, Defect::File(_)) => {
                     row.set_defect(defect);
                     return Ok(true);
                 }
@@ -257,6 +276,8 @@ impl Table for LabelledTable<'_> {
             if let Some(problem) = self.find_problem(row) {
                 let (index, line) = (self.observations.rows - 1, self.row.line());
                 self.observations.unscored.push(UnscoredRow { index, line, problem });
+                self.observations.wrong_shape =
+                    self.observations.wrong_shape.take().or_else(|| self.find_wrong_shape());
                 continue;
             }
             if !self.reads_text {

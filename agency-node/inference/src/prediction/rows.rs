@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use tributary_data::records::Records;
-use tributary_data::source::{Row, Table as _, column_key};
+use tributary_data::source::{Table as _, column_key};
 use tributary_data::{Assets, DataError, Dataset, DatePartsTable};
 use tributary_job::spec::{DataSpec, LabelSpec};
 
@@ -86,6 +85,11 @@ pub(super) fn load(
         }
         warnings.push(format!("{problem}. As in jobs, such dates count as missing"));
     }
+    if observed.unscored.len() == observed.rows
+        && let Some(error) = observed.wrong_shape.take()
+    {
+        return Err(explain(error));
+    }
     let (data, skipped) = read.map_err(explain)?;
     if skipped.over_record_limit {
         let problem = "has more rows than a node reads: predict it in parts";
@@ -93,8 +97,8 @@ pub(super) fn load(
     }
     if are_records {
         warnings.extend(reading_warnings(&mapped.notes(), &skipped));
-        warnings.extend(unscored_warning(source, &observed, model_data));
     }
+    warnings.extend(unscored_warning(source, &observed, model_data));
     if data.is_empty() {
         let problem = format!("{}: no row can be predicted", path.display());
         warnings.insert(0, problem);
@@ -114,30 +118,6 @@ pub(super) fn load(
             path.display()
         )));
     }
-    if let Some(folder) = records.filter(|_| path.is_dir() && !observed.unscored.is_empty()) {
-        identify_unscored_files(folder, &id_names, &mut observed).map_err(explain)?;
-    }
     id_names.extend(are_records.then(|| LINE.to_owned()));
     Ok(Rows { data, observations: observed, id_names, warnings, are_records })
-}
-
-/// Fills in the identifiers of a folder's unusable files, whose rows have no cells. A file is not opened if only its name
-/// and label are selected.
-fn identify_unscored_files(
-    folder: &Records,
-    id_names: &[String],
-    observed: &mut TableObservations,
-) -> Result<(), DataError> {
-    let (mut table, mut row) = (folder.open_mapped()?, Row::default());
-    table.select(id_names)?;
-    while table.next(&mut row)? {
-        let found = observed.unscored.binary_search_by_key(&row.line(), |unscored| unscored.line);
-        let Some(unscored) = found.ok().and_then(|at| observed.unscored.get(at)) else { continue };
-        // Each row's identifiers end with its line.
-        let cells = observed.ids.iter_mut().skip(unscored.index * (id_names.len() + 1));
-        for (at, cell) in cells.take(id_names.len()).enumerate() {
-            *cell = row.cell(at).text(&mut Vec::new()).to_owned();
-        }
-    }
-    Ok(())
 }

@@ -162,7 +162,7 @@ pub(super) fn unscored_warning(
         RowProblem::Defect(Defect::Ragged { expected, found }) => {
             Some(DataError::Ragged { line, expected, found })
         }
-        RowProblem::Defect(Defect::Malformed(problem)) => {
+        RowProblem::Defect(Defect::Malformed(problem) | Defect::File(problem)) => {
             Some(DataError::Unreadable { line, problem })
         }
         RowProblem::Exposure => {

@@ -185,8 +185,14 @@ fn row_hashes(records: &Records) -> Result<HashSet<u64>, DataError> {
     let mut table = records.open()?;
     let Some(mut columns) = table.names() else {
         let path = records.path();
-        return line_hashes(records.unpacked()?.bytes)
-            .map_err(|source| DataError::Io { path: path.to_owned(), source });
+        let mut found = HashSet::new();
+        for file in records.unpacked() {
+            found.extend(
+                line_hashes(file?.bytes)
+                    .map_err(|source| DataError::Io { path: path.to_owned(), source })?,
+            );
+        }
+        return Ok(found);
     };
     columns.sort();
     columns.dedup();

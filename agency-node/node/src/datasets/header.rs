@@ -40,7 +40,7 @@ pub fn can_read(row: &DatasetRow, columns: &[String]) -> bool {
 pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let kind = Kind::parse(&row.source.kind).ok()?;
     let is_file = !Path::new(&row.path).is_dir();
-    let may_be_table_folder = matches!(kind, Kind::File | Kind::Format(Format::Parquet));
+    let may_be_table_folder = !matches!(kind, Kind::Format(Format::Texts | Format::Images));
     if kind == Kind::Postgres || !(is_file || may_be_table_folder) {
         return None;
     }

@@ -1,5 +1,6 @@
 //! Words the result of a comparison: a table of shares, and a sentence for each mismatch. Neither contains a cell.
 
+use tributary_data::source::Inventory;
 use tributary_job::catalogue::Codebook;
 use tributary_value::matching::{exact_number, fold};
 use tributary_value::number::format_thousands;
@@ -27,6 +28,24 @@ pub struct Finding {
     pub text: String,
 }
 
+impl Finding {
+    /// Returns the finding about a folder's unusable entries, if it has any. It names no file.
+    #[must_use]
+    pub fn from_files(files: &Inventory) -> Option<Self> {
+        let (_, problem) = files.unusable.values().next()?;
+        let (unusable, has_folder) = (files.unusable.len() as u64, files.has_closed_folder());
+        let all = files.used + unusable;
+        let folder = if has_folder { ", including a whole subfolder" } else { "" };
+        Some(Self {
+            column: None,
+            is_serious: has_folder || reaches(unusable, all, SERIOUS_SHARE),
+            text: format!(
+                "jobs cannot use {unusable} of the folder's {all} entries{folder}. The first {problem}"
+            ),
+        })
+    }
+}
+
 impl Conformance {
     /// The headings of [`Conformance::shares`].
     pub const HEADINGS: [&'static str; 4] = ["column", "missing", "unlisted", "out of bounds"];
@@ -46,7 +65,7 @@ impl Conformance {
     /// Returns the mismatches with the codebook that the table was compared with.
     #[must_use]
     pub fn findings(&self, codebook: &Codebook) -> Vec<Finding> {
-        let mut findings = Vec::new();
+        let mut findings = Vec::from_iter(Finding::from_files(&self.files));
         if self.unreadable_rows > 0 {
             let all_rows = self.rows + self.unreadable_rows;
             let text = format!(

@@ -16,7 +16,7 @@ mod tests;
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
-use tributary_data::source::{FILE_NAME, Names, Notes, Row, SkippedRows, Table as _};
+use tributary_data::source::{FILE_NAME, Inventory, Names, Notes, Row, SkippedRows, Table as _};
 use tributary_job::catalogue::{Codebook, ColumnCard};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
@@ -34,6 +34,8 @@ pub struct Conformance {
     pub rows: u64,
     /// Number of malformed rows, which jobs skip.
     pub unreadable_rows: u64,
+    /// What becomes of a folder's entries. Its unusable texts and pictures are in no other count.
+    pub files: Inventory,
     /// The rows that jobs skip because they are not records.
     pub non_records: Option<SkippedRows>,
     /// The warning about listed values whose rows are skipped.
@@ -55,7 +57,8 @@ pub struct Conformance {
 /// # Errors
 /// If the table cannot be read.
 pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, DataError> {
-    let records = records.clone().with_codebook(codebook);
+    let files = records.inventory()?;
+    let records = records.clone().with_codebook(codebook).without_unusable(&files);
     let source = records.open()?;
     let with_file_name = |mut names: Vec<String>| {
         names.extend(
@@ -90,8 +93,11 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
         has_name(mapped.as_deref(), name)
             && records.source_columns(name).iter().all(|input| has_name(header.as_deref(), input))
     };
-    let mut conformance =
-        Conformance { picture_depth: records.picture_depth_warning(), ..Conformance::default() };
+    let mut conformance = Conformance {
+        files,
+        picture_depth: records.picture_depth_warning(),
+        ..Conformance::default()
+    };
     let (present, absent): (Vec<_>, Vec<_>) =
         described.iter().partition(|(name, _)| has_column(name));
     conformance.absent = absent.into_iter().map(|(name, _)| name.clone()).collect();

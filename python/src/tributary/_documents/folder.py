@@ -90,8 +90,9 @@ def _update(source: Path, name: str, output: Output, converter: bytes, request: 
     """Converts a file unless its text is current, and returns how the text has changed."""
     try:
         mode = (source / name).lstat().st_mode
-        if stat.S_ISDIR(mode):
-            raise Refused("is a folder that cannot be listed: check its permissions")
+        if (source / name).is_dir():
+            # The programs recognise the first three words.
+            raise Refused("is a folder that cannot be listed, or a link to a folder: put a readable folder in its place")
         if not stat.S_ISREG(mode):
             raise Refused("is a link or a special file: put the document itself in the folder")
         entry = Entry(name, text=text_name(name), input_sha256=hash_file(source / name, converter))

@@ -245,8 +245,9 @@ impl Tables {
     /// Returns the exact account of the user's training tables. Rows that were held out from them count as used.
     pub fn row_account(&self, job: &JobSpec) -> RowAccount {
         let mut filter = RowCounter::new(vec![self.data.filter_columns.join(" + ")]);
-        let DroppedRows { filtered, non_records } = self.data.dropped_rows;
-        filter.count_read(filtered);
+        let DroppedRows { filtered, non_records, unusable_files } = self.data.dropped_rows;
+        filter.count_read(filtered + unusable_files);
+        filter.count_left_out(Omission::UnusableFile, None, unusable_files);
         filter.count_left_out(Omission::Filter, Some(0), filtered);
         let mut account = filter.account().with_non_records(non_records);
         let clips_units = job.privacy.mode.is_private() && job.unit() != Unit::Silo;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tributary_data::source::parquet_parts;
+use tributary_data::source::{Format, ReadOptions, parquet_parts, table_files};
 
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
@@ -24,14 +24,21 @@ pub fn digest_files(paths: impl IntoIterator<Item = PathBuf>) -> Result<String, 
     Ok(hex::encode(tributary_secagg::hash("tributary/utility/tables/v1", &digests).0))
 }
 
-/// Returns a file's contents or, for a folder of Parquet files, the concatenated hashes of each file's name and
+/// Returns a file's contents or, for a folder, the concatenated hashes of each file's name and
 /// contents.
 pub fn contents(path: &Path) -> Result<Vec<u8>, SimulationError> {
     if path.is_file() {
         return fs::read(path).map_err(SimulationError::io(path));
     }
     let mut all = Vec::new();
-    for part in parquet_parts(path) {
+    let mut parts = parquet_parts(path);
+    if parts.is_empty() {
+        parts = table_files(
+            path,
+            &ReadOptions { format: Format::Texts, ..ReadOptions::from_path(path) },
+        );
+    }
+    for part in parts {
         let bytes = fs::read(&part).map_err(SimulationError::io(&part))?;
         let name = part.strip_prefix(path).unwrap_or(&part).to_string_lossy();
         let parts: [&[u8]; 2] = [name.as_bytes(), &bytes];

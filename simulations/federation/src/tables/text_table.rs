@@ -22,12 +22,15 @@ pub(crate) struct DroppedRows {
     pub(crate) filtered: u64,
     /// Totals, notes and headers.
     pub(crate) non_records: u64,
+    /// A folder's unusable entries.
+    pub(crate) unusable_files: u64,
 }
 
 impl std::ops::AddAssign for DroppedRows {
     fn add_assign(&mut self, other: Self) {
         self.filtered += other.filtered;
         self.non_records += other.non_records;
+        self.unusable_files += other.unusable_files;
     }
 }
 
@@ -49,7 +52,7 @@ impl<'a> TextTable<'a> {
         let mut table = file.open().map_err(|e| file.explain_error(&e))?;
         let JsonFields { names, nested } = match table.names() {
             Some(names) => JsonFields { names, nested: Vec::new() },
-            None => json_lines_columns(file)?,
+            None => JsonFields::from_parts(file)?,
         };
         let mut names = select_all(table.as_mut(), names).map_err(|e| file.explain_error(&e))?;
         let is_new =
@@ -102,7 +105,11 @@ impl<'a> TextTable<'a> {
     /// Returns the numbers of rows that were dropped so far.
     pub(crate) fn dropped_rows(&self) -> DroppedRows {
         let notes = self.table.notes();
-        DroppedRows { filtered: notes.filtered, non_records: notes.non_record_count() }
+        DroppedRows {
+            filtered: notes.filtered,
+            non_records: notes.non_record_count(),
+            unusable_files: self.file.unusable_files(),
+        }
     }
 
     /// Returns the column names in order.
@@ -142,9 +149,6 @@ impl<'a> TextTable<'a> {
             }
         }
         let line = self.row.line();
-        if self.file.has_file_per_row() && !self.row.is_utf8() {
-            self.row.set_defect(Defect::Malformed("is not UTF-8"));
-        }
         let error = match self.row.defect() {
             None => match self.derived.iter().find(|at| self.row.cell(**at).is_invalid()) {
                 None => return Ok(Some(&self.row)),
@@ -156,7 +160,9 @@ impl<'a> TextTable<'a> {
                 Some(at) => DataError::Number { line, column: self.names[*at].clone() },
             },
             Some(Defect::Ragged { expected, found }) => DataError::Ragged { line, expected, found },
-            Some(Defect::Malformed(problem)) => DataError::Unreadable { line, problem },
+            Some(Defect::Malformed(problem) | Defect::File(problem)) => {
+                DataError::Unreadable { line, problem }
+            }
         };
         Err(self.file.explain_error(&error))
     }
@@ -168,6 +174,22 @@ struct JsonFields {
     names: Vec<String>,
     /// The other fields.
     nested: Vec<String>,
+}
+
+impl JsonFields {
+    /// Returns the fields of all files of a table.
+    fn from_parts(file: &TableFile) -> Result<Self, SimulationError> {
+        let (mut names, mut known, mut nested) = (Vec::new(), HashSet::new(), BTreeSet::new());
+        for part in file.parts() {
+            let fields = json_lines_columns(&part)?;
+            names.extend(fields.names.into_iter().filter(|name| known.insert(name.clone())));
+            nested.extend(fields.nested);
+        }
+        Ok(Self {
+            names,
+            nested: nested.into_iter().filter(|name| !known.contains(name)).collect(),
+        })
+    }
 }
 
 /// Returns the fields of a JSON lines file in order of first appearance. Malformed lines are reported later, when they

@@ -7,10 +7,10 @@ use tributary_data::DataError;
 use tributary_data::card_file::find_card;
 use tributary_data::mapping::{CardRules, MappedTable};
 use tributary_data::records::{self, Records};
-use tributary_data::source::{Format, parquet_parts};
+use tributary_data::source::Description;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::user_tables::{
-    NumberColumns, TableFile, TableFormat, has_pictures, with_options,
+    NumberColumns, TableFile, TableFormat, with_options,
 };
 use tributary_inference::{InferenceError, ReadSource, Source, records_with_detected_format};
 use tributary_job::catalogue::Codebook;
@@ -148,14 +148,14 @@ fn mapped_records(
     mapping: &Path,
     card: Option<&Path>,
 ) -> Result<Records, InferenceError> {
-    let kind = if has_pictures(path) {
-        records::Source::Format(Format::Images)
-    } else if path.is_dir() && parquet_parts(path).is_empty() {
-        records::Source::Format(Format::Texts)
-    } else {
-        records::Source::File
-    };
     let mapping = read_text(mapping).map_err(to_inference_error)?;
+    let mut kind = records::Source::File;
+    if path.is_dir() {
+        let stated = Records::new(path.to_owned(), kind, Some(&mapping))
+            .map_err(InferenceError::Settings)?;
+        let found = Description::new(path, stated.mapping().part().pattern.as_ref());
+        kind = records::Source::Format(found.map_err(|error| stated.explain(error))?.format);
+    }
     let codebook = if let Some(card) = card {
         let codebook = Codebook::from_toml(&read_text(card).map_err(to_inference_error)?);
         Some(

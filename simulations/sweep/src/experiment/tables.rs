@@ -109,7 +109,7 @@ impl<'a> Sources<'a> {
         for path in values.flat_map(collect_strings).map(|text| folder.join(text)) {
             if let Some(cached) = self.file_hashes.get(&path) {
                 hashes.push(cached.clone());
-            } else if is_table(&path) {
+            } else if is_table(&path) || (path.is_dir() && parsed.inputs().contains(&path)) {
                 let bytes = contents(&path)?;
                 let hash = tributary_secagg::hash("tributary/sweep/file/v1", &[&bytes]).to_string();
                 hashes.push(hash.clone());

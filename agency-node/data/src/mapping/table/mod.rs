@@ -13,7 +13,7 @@ use super::rule::Rule;
 use crate::error::{DataError, MappingError};
 use crate::source::batch::CellLayout;
 use crate::source::column_format::ColumnFormat;
-use crate::source::{Batch, Cell, Notes, Row, Table, UnmappedCodes, Zone};
+use crate::source::{Batch, Cell, Defect, Notes, Row, Table, UnmappedCodes, Zone};
 use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
@@ -208,7 +208,9 @@ impl<'a> MappedTable<'a> {
     /// the table.
     fn map_row(&mut self, input: &mut Row, row: &mut Row) -> Result<bool, DataError> {
         while self.inner.next(input)? {
-            if let Some(defect) = input.defect() {
+            // An unusable file keeps the cells of its path, which the filter reads and which name its person.
+            if let Some(defect) = input.defect().filter(|defect| !matches!(defect, Defect::File(_)))
+            {
                 row.start(input.line(), self.sources.len());
                 row.set_defect(defect);
                 return Ok(true);
@@ -239,6 +241,7 @@ impl<'a> MappedTable<'a> {
                 );
             }
             self.card_columns.iter().for_each(|column| column.apply(row, column.position));
+            input.defect().into_iter().for_each(|defect| row.set_defect(defect));
             return Ok(true);
         }
         Ok(false)

@@ -37,6 +37,9 @@ const SIDE_COLUMNS: usize = 4;
 
 /// Returns whether the table is large and nothing at its ends is suspicious.
 pub(super) fn is_clear(path: &Path, options: &ReadOptions) -> Result<bool, DataError> {
+    if path.is_dir() && options.part.pattern.is_some() {
+        return Ok(false);
+    }
     if options.format != Format::Parquet {
         return text_ends(path, options)?.map_or(Ok(false), has_only_records);
     }

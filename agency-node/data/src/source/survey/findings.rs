@@ -10,7 +10,9 @@ use super::inference::{
     unresolved_for_persons,
 };
 use crate::source::column_format::ColumnFormat;
-use crate::source::{ColumnType, CsvDialect, Positions, Structure, TextRule, column_key};
+use crate::source::{
+    ColumnType, CsvDialect, Inventory, Positions, Structure, TextRule, column_key,
+};
 
 /// The detected formats of a table and its columns.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -57,8 +59,8 @@ pub struct Findings {
     pub non_utf8_rows: Option<(u64, u64)>,
     /// Whether the non-UTF-8 text seems to use an MS-DOS code page.
     pub is_dos_text: bool,
-    /// The unusable files of a folder, each with its problem.
-    pub bad_files: Vec<(String, &'static str)>,
+    /// What becomes of a folder's entries.
+    pub files: Inventory,
 }
 
 /// A column whose format cannot be inferred from its cells.

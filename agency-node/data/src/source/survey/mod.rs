@@ -20,7 +20,7 @@ use self::column_stats::ColumnStats;
 pub use self::findings::{Ambiguity, Findings, Setting};
 use self::inference::{is_format_sensitive, own_decimal_mark};
 use super::decode::looks_like_dos;
-use super::row::{Cell, Defect, Row};
+use super::row::{Cell, Row};
 use super::{Notes, Table};
 use crate::error::DataError;
 
@@ -221,36 +221,5 @@ impl KeySurvey {
         if let Some(stats) = self.columns.get_mut(at) {
             stats.add(text, missing);
         }
-    }
-}
-
-/// Returns the unusable files of a folder of texts or images, each with its problem.
-///
-/// # Errors
-/// If reading the folder fails, or none of its files is usable.
-pub fn bad_files(table: &mut dyn Table) -> Result<Vec<(String, &'static str)>, DataError> {
-    // The first content column follows `file` and `label`.
-    let content = table.names().and_then(|names| names.into_iter().nth(2));
-    table.select(&["file".to_owned(), content.unwrap_or_default()])?;
-    let (mut row, mut bad, mut scratch) = (Row::default(), Vec::new(), Vec::new());
-    let mut files = 0;
-    while table.next(&mut row)? {
-        files += 1;
-        let problem = match row.defect() {
-            Some(Defect::Malformed(problem)) => problem,
-            Some(Defect::Ragged { .. }) => "cannot be read",
-            None if row.cell(1) == Cell::Missing => "is empty",
-            None if !row.is_utf8() => "is not UTF-8: save it as UTF-8",
-            None => continue,
-        };
-        let name = String::from_utf8_lossy(row.cell(0).text(&mut scratch)).into_owned();
-        bad.push((name, problem));
-    }
-    match bad.first() {
-        Some((file, problem)) if bad.len() == files => {
-            let problem = format!("{problem}, and no other file in the folder can be used either");
-            Err(DataError::Record { file: file.clone(), problem })
-        }
-        _ => Ok(bad),
     }
 }

@@ -106,10 +106,16 @@ impl AddArgs {
         let path = std::fs::canonicalize(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
         let mapping = self.part.add_to_mapping(mapping)?;
-        let source = Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
+        let mut source =
+            Source { kind: self.format.unwrap_or_default(), mapping, ..Source::default() };
+        let registered = dir.storage().await?.datasets().await?;
+        if let Some(old) = registered.iter().find(|old| old.name == name.as_str() && path.is_dir())
+        {
+            source = super::folder::inherit(source, &old.source)?;
+        }
         let failure_context = || format!("{} could not be registered", path.display());
         let described = codebook::received(&dir, name.as_str()).unwrap_or_default();
-        let mut source = format_detection::describe_folder(&path, source, &described)
+        let mut source = super::folder::describe(&path, source, &described, None)
             .with_context(failure_context)?;
         let unit = match &budget {
             BudgetSource::SharedWith(other) => {
@@ -120,7 +126,7 @@ impl AddArgs {
         let detected_rows = format_detection::detect_format(unit, &path, &mut source)
             .with_context(failure_context)?;
         let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
-        if !dir.storage().await?.datasets().await?.is_empty() {
+        if !registered.is_empty() {
             // Take a snapshot, so that a database runs its query only once although the table is read again to compare
             // it with the existing datasets.
             records = records.snapshot().with_context(failure_context)?;

@@ -9,6 +9,7 @@ use tributary_data::mapping::Mapping;
 use tributary_data::records::{Extent, RegistrationError};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
+use tributary_profile::conformance::Finding;
 
 use super::new_version::NewReading;
 use super::table_location::inherit_table_location;
@@ -54,6 +55,12 @@ pub(super) fn check_dataset(
         try_mapping(&mut row, file, check.unit).with_context(error_context)?;
     }
     let records = row.records().map_err(anyhow::Error::msg).with_context(error_context)?;
+    let files = records.inventory().with_context(error_context)?;
+    super::folder::print_inventory(&files);
+    if let Some(finding) = Finding::from_files(&files).filter(|finding| finding.is_serious) {
+        bail!("{name} does not fit job {}: {}", spec.name, finding.text);
+    }
+    let records = records.without_unusable(&files);
     let warnings = format_changes::warnings(name, &records, Extent::Full);
     for warning in warnings.into_iter().chain(records.picture_depth_warning()) {
         println!("warning: {warning}");

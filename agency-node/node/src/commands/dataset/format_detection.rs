@@ -3,15 +3,12 @@
 
 use std::path::Path;
 
-use anyhow::Context;
 use tributary_data::mapping::Mapping;
 use tributary_data::records::Registration;
 use tributary_data::source::survey::{Ambiguity, Findings};
 use tributary_data::source::{Format, Positions, column_key};
-use tributary_job::catalogue::Codebook;
 
 use super::card::toml_key;
-use super::table_location::merge_file_settings;
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::data_dir::DataDir;
 use crate::datasets::records::postgres::Review;
@@ -37,43 +34,12 @@ pub(crate) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Resu
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
 }
 
-/// Completes the source of a folder of documents or pictures: its kind, unless the owner states a format, and the size of
-/// its pictures, if only the `described` columns state it.
-pub(crate) fn describe_folder(
-    path: &Path,
-    mut source: Source,
-    described: &Codebook,
-) -> anyhow::Result<Source> {
-    let mapping = Mapping::parse(source.mapping.as_deref().unwrap_or_default())?;
-    if source.kind.is_empty()
-        && !mapping.declares_format()
-        && let format @ (Format::Texts | Format::Images) = Format::detect(path)
-    {
-        source.kind = format.name().to_owned();
-    }
-    let options = mapping.read_options(path);
-    let has_pictures = source.kind == Format::Images.name() || options.format == Format::Images;
-    if has_pictures && options.shape.is_none() {
-        let size = described.columns.values().find_map(|column| column.picture).context(
-            "the folder holds pictures, and no codebook states the size in which they are read. Give `tributary node \
-             setup` a --codebook with the line `columns.p0.picture = { height = 96, width = 96, channels = 3 }`, or \
-             give a --mapping with that `picture` under [file]",
-        )?;
-        let keys = toml::Table::from_iter([("picture".to_owned(), toml::Value::try_from(size)?)]);
-        source.mapping = merge_file_settings(source.mapping, keys)?;
-    }
-    Ok(source)
-}
-
 /// Returns a source with the detected format and prints nothing, so that a table can be read before it is registered.
 pub(crate) fn preview(path: &Path, source: Source) -> anyhow::Result<Source> {
     let detected = source.records(path).map_err(anyhow::Error::msg)?.register()?.stored;
     let mapping = source.mapping.clone().unwrap_or_default();
     Ok(Source { mapping: Some(format!("{mapping}{DETECTED_MARKER}{detected}")), ..source })
 }
-
-/// Maximum number of a folder's unusable files that are listed.
-const MAX_LISTED_FILES: usize = 20;
 
 /// Adds the detected format to the mapping and reports it. Returns how many rows were read, if that is known. Fails,
 /// with the lines to add to the mapping, if the format of the file or of a column is ambiguous, except that two-digit
@@ -102,6 +68,14 @@ pub(super) fn detect_format(
     }
     if let Kind::Format(format @ (Format::Texts | Format::Images)) = kind {
         println!("the folder is read as {}, with one record for each file", format.name());
+    }
+    if let Some(pattern) = explicit.part().pattern.as_ref().filter(|_| path.is_dir()) {
+        println!("the folder's pattern is '{pattern}'");
+    }
+    if records.person_of_pattern().is_some() && unit == ProtectedUnit::Record {
+        eprintln!(
+            "warning: the pattern names persons, but the budget protects single files: see `tributary node dataset unit`"
+        );
     }
     remarks.iter().for_each(|remark| println!("{remark}"));
     if findings.structure.positions == Some(Positions::Bytes) {
@@ -154,7 +128,7 @@ pub(super) fn detect_format(
              --layout"
         );
     }
-    print_unusable_files(&findings.bad_files);
+    super::folder::print_inventory(&findings.files);
     if detected_toml.is_empty() {
         return Ok(findings.rows);
     }
@@ -217,22 +191,6 @@ fn unseparated_header(path: &Path, kind: Kind, mapping: &str) -> Option<String> 
     match records.open().ok()?.names()?.as_slice() {
         [name] if name.contains([' ', '"']) => Some(name.clone()),
         _ => None,
-    }
-}
-
-/// Prints the names of the unusable files in a dataset's folder, each with its problem.
-pub(super) fn print_unusable_files(files: &[(String, &'static str)]) {
-    if files.is_empty() {
-        return;
-    }
-    println!("files that no job can use: {} (all other files are used):", files.len());
-    files
-        .iter()
-        .take(MAX_LISTED_FILES)
-        .for_each(|(name, problem)| println!("  {name:?} {problem}"));
-    match files.len().saturating_sub(MAX_LISTED_FILES) {
-        0 => {}
-        more => println!("  and {more} more"),
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tributary_data::mapping::{Mapping, MissingOption};
 use tributary_data::source::non_records::SkipRows;
-use tributary_data::source::{Layout, Part, Positions};
+use tributary_data::source::{Layout, Part, Pattern, Positions};
 
 // Options of `dataset add`.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -29,6 +29,10 @@ pub(crate) struct TableLocationArgs {
     /// stops and names the value. `none` reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
+    /// For a folder, the files that hold its records, such as `{person}/*.pdf`, `*/{label}/*.png` or `*.jsonl`. Add
+    /// ` !NAME` for entries that are not records [default: proposed from the files' names].
+    #[arg(long, value_name = "PATTERN")]
+    pattern: Option<Pattern>,
     /// Cell contents that are read as missing values: `smoker=7,9` in one column of the file, or `-999` in all.
     #[arg(long, value_name = "[COLUMN=]TEXT,..", value_parser = MissingOption::parse, allow_hyphen_values = true)]
     missing: Vec<MissingOption>,
@@ -40,7 +44,8 @@ impl TableLocationArgs {
         self,
         mut mapping: Option<String>,
     ) -> anyhow::Result<Option<String>> {
-        let Self { sheet, member, layout, lines_above, positions, skip_rows, missing } = self;
+        let Self { sheet, member, layout, lines_above, positions, skip_rows, pattern, missing } =
+            self;
         if !missing.is_empty() {
             let mut table: toml::Table = mapping.unwrap_or_default().parse()?;
             let listed = table.entry("missing").or_insert(toml::Value::Array(Vec::new()));
@@ -51,7 +56,7 @@ impl TableLocationArgs {
         }
         merge_file_settings(
             mapping,
-            Part { sheet, member, layout, lines_above, positions, skip_rows }.to_table(),
+            Part { sheet, member, layout, lines_above, positions, skip_rows, pattern }.to_table(),
         )
     }
 }
@@ -59,7 +64,7 @@ impl TableLocationArgs {
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
 /// file. If `stored` has any of the three, `lines_above` and `positions` are inherited in the same way.
-/// `skip_rows` and the size of pictures are always inherited.
+/// `skip_rows`, `pattern` and the size of pictures are always inherited.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
@@ -69,7 +74,7 @@ pub(super) fn inherit_table_location(
     let mut keys = stored.part().to_table();
     let has_location = ["sheet", "member", "layout"].iter().any(|key| keys.contains_key(*key));
     if !has_location || parsed.declares_format() {
-        keys.retain(|key, _| key == "skip_rows");
+        keys.retain(|key, _| key == "skip_rows" || key == "pattern");
     }
     let explicit_keys = parsed.part().to_table();
     keys.retain(|key, _| !explicit_keys.contains_key(key));

@@ -15,8 +15,8 @@ use crate::state::storage::DatasetRow;
 /// How long a page waits for all of its results.
 pub(super) const WAIT: Duration = Duration::from_secs(2);
 
-/// How long the result for a database is reused. Its version does not show changes to its rows.
-const DATABASE_LIFETIME: Duration = Duration::from_secs(60);
+/// How long the result for a database or folder is reused. A version shows neither a database's rows nor a folder's links.
+const LIFETIME: Duration = Duration::from_secs(60);
 
 /// Maximum number of requests that wait for one dataset.
 const MAX_WAITING: usize = 4;
@@ -78,10 +78,11 @@ fn refresh<K: PartialEq, T>(
     read: impl FnOnce(&Records, &K) -> Result<T, String>,
 ) -> Outcome<T> {
     let version = tracker.current()?;
-    let is_database = Kind::parse(&row.source.kind)? == Kind::Postgres;
+    let expires = Kind::parse(&row.source.kind)? == Kind::Postgres
+        || std::path::Path::new(&row.path).is_dir();
     let is_current = |entry: &&Entry<K, T>| {
         (&entry.version, &entry.key) == (&version, &key)
-            && (!is_database || entry.finished.elapsed() < DATABASE_LIFETIME)
+            && (!expires || entry.finished.elapsed() < LIFETIME)
     };
     if let Some(entry) = entry.as_ref().filter(is_current) {
         return Ok(entry.result.clone());

@@ -44,7 +44,7 @@ impl<'a> NodeHost<'a> {
             let mapping = (source.mapping.as_deref().unwrap_or_default(), &source.card_rules);
             return records_with_detected_format(path, &records::Source::File, mapping);
         }
-        source.records(path).map_err(InferenceError::Data)
+        source.records(path).map(Records::in_any_layout).map_err(InferenceError::Data)
     }
 }
 

@@ -60,7 +60,7 @@ impl Steps {
         let descriptions = self.find_descriptions(dir, &table.name).await?;
         let Descriptions { shared, own, is_published, .. } = &descriptions;
         let target = shared.as_ref().map_or(own, |(shared, _)| &shared.codebook);
-        let table = &table.with_detected_format(target)?;
+        let table = &table.with_detected_format(target, self.terminal)?;
         let name = &table.name;
         let purpose = table.folder_purpose().unwrap_or_else(|| target.purpose());
         self.proposal = Proposal { purpose, agencies: None };

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use tributary_convert::{Options, documents};
+use tributary_data::source::Pattern;
 use tributary_model_files::provenance::sha256;
 use tributary_process::shell::quoted;
 
@@ -13,6 +14,7 @@ use crate::state::storage::DatasetRow;
 pub(super) fn readable_path(
     dir: &DataDir,
     path: PathBuf,
+    pattern: Option<&Pattern>,
     datasets: &[DatasetRow],
 ) -> anyhow::Result<PathBuf> {
     let is_registered = |path: &Path| datasets.iter().any(|row| Path::new(&row.path) == path);
@@ -20,7 +22,9 @@ pub(super) fn readable_path(
     let hash: String = sha256(path.as_os_str().as_encoded_bytes()).chars().take(12).collect();
     let parent = dir.path().canonicalize()?.join("documents").join(hash);
     let texts = parent.join(path.file_name().unwrap_or_default());
-    if is_registered(&path) || !(is_registered(&texts) || documents::needs_conversion(&path)) {
+    if is_registered(&path)
+        || !(is_registered(&texts) || documents::needs_conversion(&path, pattern))
+    {
         return Ok(path);
     }
     let command =

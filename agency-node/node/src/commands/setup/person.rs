@@ -44,6 +44,7 @@ impl Steps {
         let is_open = table.registered.is_none() || lacks_column || is_unfinished;
         let default =
             described.filter(|person| !agreement.absent.iter().any(|name| name == person));
+        let proposed = default.or(table.records(&agreement.edits)?.person_of_pattern());
         let check =
             |column: &str| unit::check_person_column(&table.records(&agreement.edits)?, column);
         let answer = match (&answers.person, self.terminal) {
@@ -52,12 +53,16 @@ impl Steps {
             }
             _ if answers.no_person => None,
             _ if !is_open => return Ok(current),
-            (None, Some(terminal)) => ask(terminal, default.unwrap_or_default(), check)?,
-            (None, None) => match (default, described) {
+            (None, Some(terminal)) => ask(terminal, proposed.unwrap_or_default(), check)?,
+            (None, None) => match (proposed, described) {
                 (Some(column), _) => {
                     check(column).context("give --person COLUMN or --no-person")?;
                     Some(column.to_owned())
                 }
+                (None, Some(column)) if table.folder_purpose().is_some() => bail!(
+                    "the column {column} identifies persons, but the folder's pattern names none. Give a --pattern such as \
+                     '{{person}}/**/*' if each person has a subfolder, or --no-person if no person has several files"
+                ),
                 (None, Some(column)) => bail!(
                     "the column {column} identifies persons, but the table has no such column. Give --accept-mapping \
                      if the mapping above names it, --person COLUMN with your name for it, or --no-person if no person \

@@ -13,9 +13,10 @@ use crate::commands::dataset::add::{self, AddArgs};
 use crate::commands::dataset::card::codebook;
 use crate::commands::dataset::fit::MappingEdits;
 use crate::commands::dataset::table_location::TableLocationArgs;
-use crate::commands::dataset::{check, format_detection};
+use crate::commands::dataset::{check, folder, format_detection};
 use crate::commands::policy::preset::Preset;
 use crate::commands::support::context;
+use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, Records};
 use crate::state::storage::{DatasetRow, Source};
@@ -37,9 +38,13 @@ impl ChosenTable {
     }
 
     /// Detects the format of a table that is not registered yet. The `described` columns give the size of pictures.
-    pub(super) fn with_detected_format(mut self, described: &Codebook) -> anyhow::Result<Self> {
+    pub(super) fn with_detected_format(
+        mut self,
+        described: &Codebook,
+        terminal: Option<Terminal>,
+    ) -> anyhow::Result<Self> {
         if self.registered.is_none() {
-            self.source = format_detection::describe_folder(&self.path, self.source, described)
+            self.source = folder::describe(&self.path, self.source, described, terminal)
                 .and_then(|source| format_detection::preview(&self.path, source))
                 .with_context(|| format!("{} could not be registered", self.path.display()))?;
         }
@@ -91,7 +96,12 @@ impl Steps {
                 return Ok(row.map(ChosenTable::from_row));
             }
         };
-        let path = super::documents::readable_path(dir, path, &datasets)?;
+        let mapping = answers.mapping.as_deref().map(check::read_mapping).transpose()?;
+        let (kind, mapping) =
+            (answers.file_format.clone().unwrap_or_default(), location.add_to_mapping(mapping)?);
+        let source = Source { kind, mapping, ..Source::default() };
+        let pattern = folder::stated_pattern(&source)?;
+        let path = super::documents::readable_path(dir, path, pattern.as_ref(), &datasets)?;
         let registered = datasets.iter().find(|row| Path::new(&row.path) == path);
         let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let stem = stem.split('.').next().unwrap_or_default();
@@ -132,13 +142,14 @@ impl Steps {
                 row.path,
                 limit.unwrap_or_default()
             );
+            ensure!(
+                pattern.is_none() || pattern == folder::stated_pattern(&row.source)?,
+                "{name} is already registered without this pattern: set `pattern` under [file] of its mapping, and store that \
+                 with `tributary node dataset map {name} --mapping FILE`"
+            );
             println!("the dataset {name} is kept");
             return Ok(Some(ChosenTable::from_row(row)));
         }
-        let mapping = answers.mapping.as_deref().map(check::read_mapping).transpose()?;
-        let (kind, mapping) =
-            (answers.file_format.clone().unwrap_or_default(), location.add_to_mapping(mapping)?);
-        let source = Source { kind, mapping, ..Source::default() };
         Ok(Some(ChosenTable { name, path, source, registered: None }))
     }
 

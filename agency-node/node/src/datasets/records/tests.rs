@@ -79,7 +79,10 @@ fn an_image_that_cannot_be_read_is_named_with_its_cause() {
     let kind = Kind::parse("pictures").unwrap();
     let records = Records::new(dir.path().to_owned(), kind, Some(mapping)).unwrap();
     let found = records.survey().unwrap();
-    assert_eq!(found.bad_files, [("b/3.png".to_owned(), "is neither PNG nor JPEG")]);
+    assert_eq!(
+        Vec::from_iter(found.files.unusable.into_values()),
+        [("b/3.png".to_owned(), "is neither PNG nor JPEG")]
+    );
     assert_eq!(
         records.check_with_row_count(found.rows, 0).unwrap(),
         3,

@@ -14,13 +14,14 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use tributary_data::Assets;
+use tributary_data::source::Format;
 use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, MAX_SIMULATED_AGENCIES, SecureAggregationSpec};
 
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
 use crate::tables::text_table::TextTable;
-use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat, has_pictures, is_table};
+use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat};
 use assignment::{HELD_OUT, assign_rows};
 pub(crate) use hold_out::hold_out;
 use hold_out::split_test_table;
@@ -146,7 +147,7 @@ impl PartitionSection {
         self,
         job: &JobSpec,
         folder: &Path,
-        format: TableFormat,
+        mut format: TableFormat,
         seed: u64,
     ) -> Result<Partition, String> {
         let table = folder.join(&self.table);
@@ -163,16 +164,21 @@ impl PartitionSection {
             return Err("partition.test_share: must be between 0 and 1".into());
         }
         let test_path = if let TestRecords::Table(test) = &test { Some(test) } else { None };
+        let format_of =
+            |path: &Path| format.describe(path).map_or(Format::Texts, |found| found.format);
+        let table_format = format_of(&table);
         for path in [&table].into_iter().chain(test_path) {
-            let is_unsupported_folder =
-                path.is_dir() && !is_table(path) && job.data.text.is_none() && !has_pictures(path);
-            if is_unsupported_folder {
+            if job.data.text.is_none() && format_of(path) == Format::Texts {
                 let path = path.display();
                 return Err(format!(
-                    "partition: {path}: a table must be one file (such as CSV, Parquet or Excel), a folder of Parquet \
-                     files, a folder of PNG or JPEG pictures or, for a job on texts, a folder of documents"
+                    "partition: {path}: a table must be one file (such as CSV, Parquet or Excel), a folder of such files or \
+                     of PNG or JPEG pictures that tables.pattern describes or, for a job on texts, a folder of documents"
                 ));
             }
+        }
+        if table_format == Format::Texts && format.pattern.is_none() {
+            // Scenarios of earlier releases have no pattern, and read every text with its first subfolder as the label.
+            format.pattern = Some("**/*".parse()?);
         }
         let canonical = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
         if test_path.is_some_and(|test| canonical(test) == canonical(&table)) {
@@ -212,7 +218,11 @@ impl PartitionSection {
             return Err("partition.column: needs by = \"column\"".into());
         }
         let keep_together = self.keep_together.or_else(|| job.data.person_column.clone());
-        let format = if has_pictures(&table) { format.with_picture_of(&job.model) } else { format };
+        let format = if table_format == Format::Images {
+            format.with_picture_of(&job.model)
+        } else {
+            format
+        };
         Ok(Partition { table, format, test, by, keep_together, seed })
     }
 }

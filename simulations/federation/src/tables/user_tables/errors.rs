@@ -7,11 +7,11 @@ use tributary_data::DataError;
 use tributary_data::dataset::DATE_ADVICE;
 use tributary_data::mapping::MappingError;
 use tributary_data::source::signature::{CONVERT_COMMAND, JSON, PARQUET};
-use tributary_data::source::survey::{Ambiguity, bad_files, survey};
+use tributary_data::source::survey::{Ambiguity, survey};
 use tributary_data::source::{Format, Row, column_key};
 
 use super::TableFile;
-use crate::error::{SimulationError, join_truncated};
+use crate::error::SimulationError;
 
 /// Returns the advice for text that is not UTF-8.
 fn encoding_advice() -> String {
@@ -70,9 +70,6 @@ const MAX_LISTED_COLUMNS: usize = 12;
 impl TableFile {
     /// Returns an error that names the file, quotes the cell and recommends a setting.
     pub fn explain_error(&self, error: &DataError) -> SimulationError {
-        if let Some(problem) = self.describe_bad_files(error) {
-            return SimulationError::Data(format!("{}: {problem}", self.path.display()));
-        }
         let mut text = match error {
             DataError::Unreadable { line, .. } if error.is_not_utf8() => {
                 let advice =
@@ -82,7 +79,7 @@ impl TableFile {
             DataError::Mapping(MappingError { rule, problem }) => {
                 format!("tables.{rule}: {problem}")
             }
-            _ => error.to_string(),
+            _ => error.in_folder(&self.path).as_ref().unwrap_or(error).to_string(),
         };
         for (agency_advice, replacement) in ADVICE_REPLACEMENTS {
             text = text.replace(agency_advice, replacement);
@@ -90,20 +87,6 @@ impl TableFile {
         text += &self.hint_for(error).unwrap_or_default();
         let name = self.path.display().to_string();
         SimulationError::Data(if text.contains(&name) { text } else { format!("{name}: {text}") })
-    }
-
-    /// Names the unreadable files of a folder, if one of them has caused `error`.
-    fn describe_bad_files(&self, error: &DataError) -> Option<String> {
-        if !self.has_file_per_row() || !matches!(error, DataError::Unreadable { .. }) {
-            return None;
-        }
-        let files = match bad_files(self.open().ok()?.as_mut()) {
-            Ok(files) => files,
-            Err(error) => return Some(error.to_string()),
-        };
-        let problems = files.iter().map(|(file, problem)| format!("{file:?} {problem}"));
-        let advice = "Convert such files or move them out of the folder; a node would skip them";
-        (!files.is_empty()).then(|| format!("{}. {advice}", join_truncated(problems, "; ")))
     }
 
     /// Returns an error for a column with an ambiguous format, which recommends a setting.

@@ -3,17 +3,17 @@
 //! Every local command opens its tables through this module, some of them several times. A file is therefore examined
 //! once per process, and the remarks on it are printed here, to standard error, so that no output format lacks them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use tributary_data::mapping::Mapping;
 use tributary_data::records::examine_rows;
 use tributary_data::source::non_records::Depth;
-use tributary_data::source::{PositionEvidence, Positions, ReadOptions, open};
+use tributary_data::source::{Inventory, PositionEvidence, Positions, ReadOptions, open};
 
 use super::TableFormat;
-use crate::error::SimulationError;
+use crate::error::{SimulationError, join_truncated};
 
 /// Where the settings belong for commands that read a scenario.
 const SECTION: &str = "in a scenario, under [tables]";
@@ -26,6 +26,7 @@ static VERDICTS: Mutex<BTreeMap<String, Result<Adjustments, String>>> = Mutex::n
 struct Adjustments {
     positions: Option<Positions>,
     uncalculated: Vec<String>,
+    omitted_files: BTreeSet<u64>,
 }
 
 impl TableFormat {
@@ -57,9 +58,10 @@ impl TableFormat {
         let known = verdicts().get(&key).cloned();
         let verdict = known.unwrap_or_else(|| judge(path, options.clone(), mapping, self));
         verdicts().insert(key, verdict.clone());
-        let Adjustments { positions, uncalculated } = verdict
+        let Adjustments { positions, uncalculated, omitted_files } = verdict
             .map_err(|problem| SimulationError::Data(format!("{}: {problem}", path.display())))?;
         (options.part.positions, options.uncalculated) = (positions, uncalculated);
+        options.omitted_files = omitted_files;
         Ok(())
     }
 }
@@ -71,6 +73,21 @@ fn judge(
     mapping: &Mapping,
     format: &TableFormat,
 ) -> Result<Adjustments, String> {
+    let files = Inventory::new(path, &options)
+        .unwrap_or_default()
+        .require_usable()
+        .map_err(|error| error.to_string())?;
+    if !files.unusable.is_empty() {
+        let problems = files.unusable.values().map(|(file, problem)| format!("{file:?} {problem}"));
+        eprintln!(
+            "warning: {}: {}. {}",
+            path.display(),
+            files.summary(),
+            join_truncated(problems, "; ")
+        );
+    } else if files.excluded > 0 || files.persons > 0 {
+        eprintln!("note: {}: {}", path.display(), files.summary());
+    }
     if options.part.positions.is_none() {
         match PositionEvidence::collect(path, &options) {
             Ok(PositionEvidence::Clear(Positions::Bytes)) => {
@@ -108,5 +125,9 @@ fn judge(
         None => {}
     }
     rows.skipped.iter().for_each(|skipped| eprintln!("note: {}: {skipped}", path.display()));
-    Ok(Adjustments { positions: options.part.positions, uncalculated: rows.uncalculated })
+    Ok(Adjustments {
+        positions: options.part.positions,
+        uncalculated: rows.uncalculated,
+        omitted_files: files.unusable.into_keys().collect(),
+    })
 }

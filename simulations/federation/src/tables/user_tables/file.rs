@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::survey::Findings;
-use tributary_data::source::{self, Container, CsvDialect, Format, ReadOptions, Table, column_key};
+use tributary_data::source::{
+    self, Container, CsvDialect, Format, Pattern, ReadOptions, Table, column_key,
+};
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
@@ -68,8 +70,7 @@ pub struct TableFile {
 impl TableFile {
     /// A file in the default format for its name.
     pub(crate) fn plain(path: &Path) -> Self {
-        let read_options =
-            ReadOptions { format: Format::detect(path), ..ReadOptions::from_path(path) };
+        let read_options = ReadOptions::from_path(path);
         let is_plain = read_options.format == Format::Csv
             && Container::detect(path).is_ok_and(|container| container == Container::Plain);
         Self { is_plain, ..Self::new(path, read_options, Mapping::default()) }
@@ -111,9 +112,10 @@ impl TableFile {
         self
     }
 
-    /// Includes the rows whose cells are all empty.
+    /// Includes the rows whose cells are all empty, and those of a folder's unusable files.
     pub fn with_blank_rows(mut self) -> Self {
         self.read_options.keeps_blank_rows = true;
+        self.read_options.omitted_files.clear();
         self
     }
 
@@ -149,8 +151,25 @@ impl TableFile {
     }
 
     /// Returns whether the table is a folder in which each file is a row.
-    pub(crate) fn has_file_per_row(&self) -> bool {
-        matches!(self.read_options.format, Format::Texts | Format::Images)
+    pub fn has_file_per_row(&self) -> bool {
+        self.read_options.format.has_file_per_record()
+    }
+
+    /// Returns the pattern by which a folder is read.
+    pub fn pattern(&self) -> Option<&Pattern> {
+        self.read_options.part.pattern.as_ref()
+    }
+
+    /// Returns the number of a folder's entries that are left out as unusable.
+    pub(crate) fn unusable_files(&self) -> u64 {
+        self.read_options.omitted_files.len() as u64
+    }
+
+    /// Returns this file, or each table file of this folder.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = Self> {
+        source::table_files(&self.path, &self.read_options)
+            .into_iter()
+            .map(|path| Self { path, ..self.clone() })
     }
 
     /// Returns the file's path.

@@ -22,8 +22,8 @@ use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
 use tributary_data::source::{
-    CsvDialect, Format, Layout, Part, Positions, Shape, Table, column_key, open_unpacked,
-    unpacked_name,
+    CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, Table, column_key,
+    open_unpacked, unpacked_name,
 };
 use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::{Codebook, ColumnCard};
@@ -35,7 +35,7 @@ pub use self::file::{NumberColumns, TableFile};
 pub use self::folder::UserTables;
 pub use self::folder::is_table;
 pub(crate) use self::lookup::{has_table_name, tables_named};
-pub use self::pictures::{FIRST_PIXEL, has_pictures};
+pub use self::pictures::FIRST_PIXEL;
 use crate::error::SimulationError;
 
 /// Format settings that cannot be detected from the files: the `[tables]` section, or a command's options.
@@ -79,6 +79,11 @@ pub struct TableFormat {
     /// stops and names the value. `none` reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
+    /// For a folder, the files that hold its records, such as `{person}/*.pdf`, `*/{label}/*.png` or `*.jsonl`. Add
+    /// ` !NAME` for entries that are not records [default: proposed from the files' names].
+    #[arg(long, value_name = "PATTERN")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<Pattern>,
     /// For a folder of pictures, the size to which each is converted, such as `28x28` for greyscale or `224x224x3` for
     /// colour [default: the size that the model reads, or else that of the pictures, up to 96 pixels a side].
     #[arg(long, value_name = "SIZE", value_parser = pictures::parse_shape)]
@@ -198,6 +203,7 @@ impl TableFormat {
             lines_above: self.lines_above.or(run_format.lines_above),
             positions: self.positions.or(run_format.positions),
             skip_rows: self.skip_rows.as_ref().or(run_format.skip_rows.as_ref()).cloned(),
+            pattern: self.pattern.as_ref().or(run_format.pattern.as_ref()).cloned(),
             ..with_derived.clone()
         };
         // The last candidate is for a table that already has the derived columns.
@@ -224,6 +230,15 @@ impl TableFormat {
         Mapping::parse(&(text + found))
     }
 
+    /// Returns the format of a file or folder, with the folder's stated or proposed pattern.
+    ///
+    /// # Errors
+    /// If a folder needs a pattern, or another one.
+    pub fn describe(&self, path: &Path) -> Result<Description, SimulationError> {
+        Description::new(path, self.pattern.as_ref())
+            .map_err(|error| TableFile::plain(path).explain_error(&error))
+    }
+
     /// Describes a file by these settings and its card alone, before its format is detected.
     ///
     /// # Errors
@@ -232,7 +247,8 @@ impl TableFormat {
         let mapping =
             self.mapping("").map_err(|e| TableFile::plain(path).explain_error(&e.into()))?;
         let mut read_options = mapping.read_options(path);
-        read_options.format = Format::detect(path);
+        let Description { format, pattern, .. } = self.describe(path)?;
+        read_options.format = format;
         // Leave the header position and multiline cells to be detected from the file.
         read_options.csv =
             CsvDialect { delimiter: read_options.csv.delimiter, ..CsvDialect::default() };
@@ -244,7 +260,8 @@ impl TableFormat {
         if layout.is_some() && read_options.format == Format::Csv && !is_delimited {
             read_options.format = Format::Fixed;
         }
-        read_options.part = Part { sheet, member, layout, lines_above, positions, skip_rows };
+        read_options.part =
+            Part { sheet, member, layout, lines_above, positions, skip_rows, pattern };
         // All agencies share these settings, so ignore the encoding for a file that is valid UTF-8.
         let has_encoding_setting = read_options.encoding.is_some() && path.is_file();
         if has_encoding_setting {
@@ -258,11 +275,11 @@ impl TableFormat {
         let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
         let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
         read_options.listed = mapping.read_options(path).listed;
-        self.examine(path, &mut read_options, &mapping)?;
         if read_options.format == Format::Images {
-            read_options.shape = Some(self.picture_shape(path, codebook)?);
+            read_options.shape = Some(self.picture_shape(path, &read_options, codebook)?);
             read_options.appearance = tributary_data::source::Appearance::Shown;
         }
+        self.examine(path, &mut read_options, &mapping)?;
         Ok(TableFile::new(path, read_options, mapping).with_card(card))
     }
 
@@ -292,6 +309,7 @@ impl TableFormat {
         if found.column_formats.is_empty()
             && (Self { picture: None, ..self.clone() }) == Self::default()
             && !has_rules
+            && !path.is_dir()
         {
             return Ok(TableFile::plain(path).with_card(file.card().cloned()));
         }

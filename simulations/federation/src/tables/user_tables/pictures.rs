@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use tributary_data::source::{Content, Folder, Format, Shape};
+use tributary_data::source::{Content, Folder, Format, ReadOptions, Shape};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{ImageShape, ModelSpec};
 
@@ -16,11 +16,6 @@ pub const FIRST_PIXEL: &str = "p0";
 
 /// Larger pictures are reduced to this side by default, because a simulation keeps every pixel in memory and on disk.
 const MAX_DEFAULT_SIDE: u32 = 96;
-
-/// Whether a path is a folder of pictures.
-pub fn has_pictures(path: &Path) -> bool {
-    Format::detect(path) == Format::Images
-}
 
 /// Parses `WIDTHxHEIGHT` or `WIDTHxHEIGHTxCHANNELS`.
 pub(super) fn parse_shape(text: &str) -> Result<Shape, String> {
@@ -55,19 +50,21 @@ impl TableFormat {
     pub(super) fn picture_shape(
         &self,
         folder: &Path,
+        options: &ReadOptions,
         card: Option<&Codebook>,
     ) -> Result<Shape, SimulationError> {
         let of_card = || Some(to_shape(card?.column(FIRST_PIXEL)?.1.picture?));
         let typical = || {
             let Shape { width, height, channels } =
-                Folder::new(folder, Content::Texts).ok()?.typical_shape()?;
+                Folder::with_options(folder, Content::Texts, options).ok()?.typical_shape()?;
             let longer = width.max(height).max(MAX_DEFAULT_SIDE);
             let reduce = |side: u32| (side * MAX_DEFAULT_SIDE / longer).max(1);
             Some(Shape { width: reduce(width), height: reduce(height), channels })
         };
         let shape = self.picture.or_else(of_card).or_else(typical);
         let shape = shape.ok_or_else(|| {
-            "its files are named as pictures, but are neither PNG nor JPEG".to_owned()
+            "its files are named as pictures, but are links, damaged, or neither PNG nor JPEG"
+                .to_owned()
         });
         let shape = shape.and_then(|shape| shape.check().map(|()| shape));
         shape.map_err(|problem| SimulationError::Data(format!("{}: {problem}", folder.display())))
@@ -84,7 +81,7 @@ impl TableFile {
     /// Returns a warning if the table is a folder of pictures that use too few of their 16 bits.
     pub fn picture_depth_warning(&self) -> Option<String> {
         self.picture()?;
-        Folder::new(&self.path, Content::Texts).ok()?.depth_warning()
+        Folder::with_options(&self.path, Content::Texts, &self.read_options).ok()?.depth_warning()
     }
 
     /// Checks that a job which reads pixels reads exactly one picture's, because others would be a different image.

@@ -31,3 +31,9 @@ pub fn check_plain(file: &Path, bytes: &[u8]) -> Result<(), &'static str> {
     }
     Ok(())
 }
+
+/// Returns the name of the document whose text `tributary convert` writes to `name`. It inverts that command's `text_name`.
+pub(super) fn source_name(name: &str) -> &str {
+    let is_converted = has_document_name(Path::new(name.trim_end_matches(".txt")));
+    name.strip_suffix(".txt").filter(|_| is_converted).unwrap_or(name)
+}

@@ -1,11 +1,17 @@
-//! A folder as a table, with one file per record and the sub-folder's name as the label.
+//! A folder as a table, with one file per record. Its submodules describe and list folders, and read those of table files.
 //!
-//! The columns are `file` (the relative path, with `/`), `label` (the first component of that path) and the content:
-//! `text`, or an image's pixel values `p0`, `p1`, ... Files are read one at a time in path order. An invalid file gives
-//! a defective row rather than an error, so that no single file can make reading the folder fail.
+//! The columns are `file` (the relative path, with `/`), those of the [`Pattern`]'s placeholders, and the content: `text`,
+//! or an image's pixel values `p0`, `p1`, ... Without placeholders, `label` is the first subfolder. Files are read one at a
+//! time in path order. An unusable entry gives a defective row, so that no single file can make reading the folder fail.
 
+mod file_type;
 mod image;
-pub(crate) mod markup;
+mod inventory;
+mod listing;
+mod markup;
+mod parts;
+mod pattern;
+mod proposal;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,9 +19,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 pub use self::image::{Appearance, Shape};
+pub use self::inventory::Inventory;
+use self::listing::Entry;
+use self::parts::LINES_PER_PART;
+pub(crate) use self::parts::Parts;
+pub use self::parts::table_files;
+pub use self::pattern::{LABEL, PERSON, Pattern};
+pub use self::proposal::Description;
 use crate::error::DataError;
 use crate::source::row::{Defect, Row};
-use crate::source::{Table, decode};
+use crate::source::{Format, ReadOptions, Table, decode};
 use tributary_settings::nearest::nearest;
 
 /// The column with a file's name without its folders, which stays when the file is edited or gets another label. It serves
@@ -25,9 +38,6 @@ pub const FILE_NAME: &str = "file_name";
 /// Maximum file size in bytes.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// Maximum nesting depth of sub-folders. Deeper sub-folders are skipped without an error.
-const MAX_DEPTH: usize = 16;
-
 /// Number of files from which a folder's images are judged.
 const SAMPLED_IMAGES: usize = 50;
 
@@ -35,10 +45,9 @@ const SAMPLED_IMAGES: usize = 50;
 pub struct Folder {
     root: PathBuf,
     content: Content,
-    /// The sorted relative paths.
-    files: Vec<PathBuf>,
-    /// Those of `files` that are sub-folders which cannot be listed. Each gives one defective row.
-    unlisted: BTreeSet<PathBuf>,
+    entries: Vec<Entry>,
+    /// The columns that the pattern's placeholders fill.
+    placeholders: Vec<&'static str>,
     columns: Vec<Column>,
     next: usize,
 }
@@ -56,44 +65,60 @@ pub enum Content {
 enum Column {
     File,
     FileName,
-    Label,
+    FirstSubfolder,
+    Placeholder(&'static str),
     Text,
     /// The index of one pixel value.
     Pixel(usize),
 }
 
 impl Folder {
-    /// Lists the files. Symbolic links, and files and sub-folders whose names start with a dot, are left out.
+    /// Lists the entries of a folder that has no pattern.
     ///
     /// # Errors
     /// [`DataError::Io`] if the folder cannot be listed.
     pub fn new(root: &Path, content: Content) -> Result<Self, DataError> {
-        let (mut files, mut unlisted) = (Vec::new(), BTreeSet::new());
-        list_files(root, Path::new(""), 0, &mut files, &mut unlisted)?;
-        files.extend(unlisted.iter().cloned());
-        files.sort();
-        Ok(Self { root: root.to_owned(), content, files, unlisted, columns: Vec::new(), next: 0 })
+        Self::with_options(
+            root,
+            content,
+            &ReadOptions { format: Format::Texts, ..ReadOptions::from_path(root) },
+        )
+    }
+
+    /// Lists the entries by the format and the pattern of `options`.
+    ///
+    /// # Errors
+    /// As [`Folder::new`].
+    pub fn with_options(
+        root: &Path,
+        content: Content,
+        options: &ReadOptions,
+    ) -> Result<Self, DataError> {
+        let pattern = options.part.pattern.as_ref();
+        let mut entries = listing::list_by(root, pattern, options.format)?;
+        // An annotation may belong to another file's record, which would then count twice in the noisy row account. It is
+        // therefore no row, and only the inventory counts it.
+        entries.retain(|entry| {
+            entry.problem.is_none() || !entry.file_type().may_annotate(options.format)
+        });
+        entries.retain(|entry| !options.omitted_files.contains(&entry.number));
+        let mut placeholders = vec![LABEL, PERSON];
+        placeholders.retain(|column| pattern.is_some_and(|pattern| pattern.has(column)));
+        Ok(Self {
+            root: root.to_owned(),
+            content,
+            entries,
+            placeholders,
+            columns: Vec::new(),
+            next: 0,
+        })
     }
 
     /// Returns the column that tells the files apart: their name, or their path if names repeat. The result depends on the
     /// records, so a node must not use it.
     pub fn distinct_column(&self) -> &'static str {
-        let names: BTreeSet<_> = self.files.iter().map(|file| file.file_name()).collect();
-        if names.len() == self.files.len() { FILE_NAME } else { "file" }
-    }
-
-    /// Whether a file is named like a document that needs conversion, such as a PDF or Word file.
-    pub fn has_document_names(&self) -> bool {
-        self.files.iter().any(|file| markup::has_document_name(file))
-    }
-
-    /// Whether most files are named as PNG or JPEG images.
-    pub(crate) fn has_image_names(&self) -> bool {
-        let is_image = |file: &&PathBuf| {
-            let extension = file.extension().unwrap_or_default();
-            ["png", "jpg", "jpeg"].iter().any(|known| extension.eq_ignore_ascii_case(known))
-        };
-        2 * self.files.iter().filter(is_image).count() > self.files.len()
+        let names: BTreeSet<_> = self.entries.iter().map(|entry| entry.path.file_name()).collect();
+        if names.len() == self.entries.len() { FILE_NAME } else { "file" }
     }
 
     /// Returns the median size of a sample of the images, with three channels if one of them has colours. Returns `None`
@@ -131,14 +156,23 @@ impl Folder {
     }
 
     fn sample(&self) -> impl Iterator<Item = &PathBuf> {
-        self.files.iter().step_by(self.files.len().div_ceil(SAMPLED_IMAGES).max(1))
+        let files =
+            self.entries.iter().filter(|entry| entry.problem.is_none()).map(|entry| &entry.path);
+        let step = files.clone().count().div_ceil(SAMPLED_IMAGES).max(1);
+        files.step_by(step)
     }
 
     fn column(&self, name: &str) -> Option<Column> {
         match (name.trim(), self.content) {
             ("file", _) => Some(Column::File),
             (FILE_NAME, _) => Some(Column::FileName),
-            ("label", _) => Some(Column::Label),
+            (LABEL, _) if self.placeholders.is_empty() => Some(Column::FirstSubfolder),
+            (name @ (LABEL | PERSON), _) => self
+                .placeholders
+                .iter()
+                .copied()
+                .find(|column| *column == name)
+                .map(Column::Placeholder),
             ("text", Content::Texts) => Some(Column::Text),
             (name, Content::Images(shape, _)) => {
                 let digits = name.strip_prefix('p')?;
@@ -151,15 +185,20 @@ impl Folder {
     }
 
     /// Sets the cells that come from the path, even for an unusable file.
-    fn set_path_cells(&self, file: &Path, row: &mut Row) {
-        let name = file.to_string_lossy().replace('\\', "/");
+    fn set_path_cells(&self, entry: &Entry, row: &mut Row) {
+        let name = &entry.name;
         for (at, column) in self.columns.iter().enumerate() {
             match column {
                 Column::File => row.set_text(at, name.as_bytes()),
-                Column::FileName => {
-                    row.set_text(at, name.rsplit('/').next().unwrap_or_default().as_bytes())
+                Column::FileName => row.set_text(at, file_type::file_name(name).as_bytes()),
+                Column::Placeholder(wanted) => {
+                    if let Some((_, text)) =
+                        entry.captures.iter().find(|(column, _)| column == wanted)
+                    {
+                        row.set_text(at, text.as_bytes());
+                    }
                 }
-                Column::Label => {
+                Column::FirstSubfolder => {
                     let label = name.split_once('/').map(|(label, _)| label).unwrap_or_default();
                     row.set_text(at, label.as_bytes());
                 }
@@ -173,9 +212,6 @@ impl Folder {
     /// # Errors
     /// The problem, as a phrase that follows the file name: `is ...`, `cannot ...`.
     fn fill(&self, file: &Path, row: &mut Row) -> Result<(), &'static str> {
-        if self.unlisted.contains(file) {
-            return Err("is a folder that cannot be listed");
-        }
         let is_content_column = |column: &Column| matches!(column, Column::Text | Column::Pixel(_));
         let (mut bytes, needs_content) = (Vec::new(), self.columns.iter().any(is_content_column));
         if needs_content {
@@ -184,8 +220,12 @@ impl Folder {
         if self.columns.iter().any(|column| matches!(column, Column::Text)) {
             bytes = decode::normalise_text(bytes);
             markup::check_plain(file, &bytes)?;
-            if bytes.contains(&0) && std::str::from_utf8(&bytes).is_err() {
-                return Err("is not a text file");
+            if std::str::from_utf8(&bytes).is_err() {
+                return Err(if bytes.contains(&0) {
+                    "is not a text file"
+                } else {
+                    "is not UTF-8: save it as UTF-8"
+                });
             }
         }
         let pixels = match self.content {
@@ -196,7 +236,10 @@ impl Folder {
         };
         for (at, column) in self.columns.iter().enumerate() {
             match column {
-                Column::File | Column::FileName | Column::Label => {}
+                Column::File
+                | Column::FileName
+                | Column::FirstSubfolder
+                | Column::Placeholder(_) => {}
                 Column::Text => row.set_text(at, &bytes),
                 Column::Pixel(index) => {
                     if let Some(value) = pixels.get(*index) {
@@ -214,7 +257,7 @@ impl Table for Folder {
         let find = |column: &String| {
             self.column(column).ok_or_else(|| {
                 let names = self.names().unwrap_or_default();
-                // Only `file`, `label` and the first content column are suggested, not every pixel column.
+                // Only the first columns are suggested, not every pixel column.
                 let near = nearest(column.trim(), names.iter().take(3).map(String::as_str));
                 DataError::MissingColumn {
                     column: column.clone(),
@@ -227,18 +270,20 @@ impl Table for Folder {
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        let Some(file) = self.files.get(self.next) else { return Ok(false) };
+        let Some(entry) = self.entries.get(self.next) else { return Ok(false) };
         self.next += 1;
-        row.start(self.next as u64, self.columns.len());
-        self.set_path_cells(file, row);
-        if let Err(problem) = self.fill(file, row) {
-            row.set_defect(Defect::Malformed(problem));
+        row.start(entry.number, self.columns.len());
+        self.set_path_cells(entry, row);
+        if let Some(problem) = entry.problem.or_else(|| self.fill(&entry.path, row).err()) {
+            row.set_defect(Defect::File(problem));
         }
         Ok(true)
     }
 
     fn names(&self) -> Option<Vec<String>> {
-        let mut names = vec!["file".to_owned(), "label".to_owned()];
+        let mut names = vec!["file".to_owned()];
+        names.extend(self.placeholders.is_empty().then(|| LABEL.to_owned()));
+        names.extend(self.placeholders.iter().map(|column| (*column).to_owned()));
         match self.content {
             Content::Texts => names.push("text".to_owned()),
             Content::Images(shape, _) => {
@@ -249,12 +294,15 @@ impl Table for Folder {
     }
 }
 
-/// Returns the file path, relative to `root`, of the record with this 1-based number, or `None` if there is no such
-/// folder or record.
-pub(crate) fn record_file_name(root: &Path, number: u64) -> Option<String> {
-    let files = Folder::new(root, Content::Texts).ok()?.files;
-    let file = files.get(usize::try_from(number).ok()?.checked_sub(1)?)?;
-    Some(file.to_string_lossy().into_owned())
+/// Returns the relative path of the file that holds the row with this line, and for a table file the line within it.
+pub(crate) fn locate_line(root: &Path, line: u64) -> Option<(String, Option<u64>)> {
+    let (number, line) = match line / LINES_PER_PART {
+        0 if !super::parquet::parquet_parts(root).is_empty() => return None,
+        0 => (line, None),
+        part => (part, Some(line % LINES_PER_PART).filter(|line| *line > 0)),
+    };
+    let entry = listing::list(root).ok()?.into_iter().find(|entry| entry.number == number)?;
+    Some((entry.name, line))
 }
 
 fn read_file(path: &Path) -> Result<Vec<u8>, &'static str> {
@@ -267,36 +315,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, &'static str> {
     })
 }
 
-fn list_files(
-    root: &Path,
-    relative_dir: &Path,
-    depth: usize,
-    files: &mut Vec<PathBuf>,
-    unlisted: &mut BTreeSet<PathBuf>,
-) -> Result<(), DataError> {
-    let dir = root.join(relative_dir);
-    let io = |source| DataError::Io { path: dir.clone(), source };
-    for entry in fs::read_dir(&dir).map_err(io)? {
-        let entry = entry.map_err(io)?;
-        // The type is unknown if the file has just been deleted.
-        let (name, Ok(kind)) = (entry.file_name(), entry.file_type()) else { continue };
-        // Skip hidden files and Windows metadata files.
-        let windows_metadata_files = ["desktop.ini", "thumbs.db"];
-        let lower = name.to_string_lossy().to_lowercase();
-        if lower.starts_with('.') || windows_metadata_files.contains(&lower.as_str()) {
-            continue;
-        }
-        let path = relative_dir.join(name);
-        if kind.is_dir() && depth < MAX_DEPTH {
-            if list_files(root, &path, depth + 1, files, unlisted).is_err() {
-                unlisted.insert(path);
-            }
-        } else if kind.is_file() {
-            files.push(path);
-        }
-    }
-    Ok(())
-}
-
+#[cfg(test)]
+mod pattern_tests;
 #[cfg(test)]
 mod tests;

@@ -6,11 +6,17 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
 
 use super::*;
 use crate::records::{Records, Source};
-use crate::source::survey::bad_files;
-use crate::source::{Cell, Format};
+use crate::source::Cell;
 use crate::{Assets, Dataset};
 
-fn write(root: &Path, name: &str, bytes: &[u8]) {
+fn unusable(root: &Path, shape: Option<Shape>) -> Result<Vec<(String, &'static str)>, DataError> {
+    let format = if shape.is_some() { Format::Images } else { Format::Texts };
+    let files =
+        Inventory::new(root, &ReadOptions { format, shape, ..ReadOptions::from_path(root) })?;
+    Ok(files.require_usable()?.unusable.into_values().collect())
+}
+
+pub(super) fn write(root: &Path, name: &str, bytes: &[u8]) {
     let path = root.join(name);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, bytes).unwrap();
@@ -49,6 +55,7 @@ fn texts_have_their_folder_as_label() {
         [
             "ham|grüße|ham/2020/a.txt",
             "ham||ham/empty.txt",
+            "3 defect",
             "|x|loose.txt",
             "spam|buy\nnow|spam/b.txt"
         ]
@@ -69,7 +76,7 @@ fn unusable_text_files_are_reported_by_name() {
     // A sparse file, which uses no disk space.
     let oversized = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
     oversized.set_len(MAX_FILE_BYTES + 1).unwrap();
-    let bad = bad_files(&mut Folder::new(dir.path(), Content::Texts).unwrap()).unwrap();
+    let bad = unusable(dir.path(), None).unwrap();
     let reported: Vec<String> =
         bad.iter().map(|(name, problem)| format!("{name} {problem}")).collect();
     assert_eq!(reported[0], "ham/empty.txt is empty");
@@ -125,7 +132,7 @@ fn images_are_resized_and_invalid_files_are_skipped() {
         Dataset::read_table(&mut table(), &spec, &no_assets).unwrap_err().with_file(dir.path());
     let reported = strict.to_string();
     assert!(reported.starts_with("\"top/c.png\": is damaged or truncated"), "{reported}");
-    let bad = bad_files(&mut table()).unwrap();
+    let bad = unusable(dir.path(), Some(shape)).unwrap();
     let reported: Vec<String> =
         bad.iter().map(|(name, problem)| format!("{name} {problem}")).collect();
     assert_eq!(reported[1], "top/d.gif is neither PNG nor JPEG");
@@ -145,8 +152,7 @@ fn folder_without_a_usable_image_is_rejected() {
     write(dir.path(), "left/a.webp", b"RIFF");
     write(dir.path(), "left/b.heic", b"ftyp");
     let shape = Shape { width: 2, height: 2, channels: 1 };
-    let mut table = Folder::new(dir.path(), Content::Images(shape, Appearance::Shown)).unwrap();
-    let error = bad_files(&mut table).unwrap_err().to_string();
+    let error = unusable(dir.path(), Some(shape)).unwrap_err().to_string();
     assert!(error.starts_with("\"left/a.webp\": is neither PNG nor JPEG, and no other"), "{error}");
 }
 
@@ -313,9 +319,16 @@ fn twelve_bits_in_sixteen_give_a_warning_at_registration() {
     write(dir.path(), "a/dark.png", &grey(BitDepth::Eight, &[3]));
     write(dir.path(), "a/full.png", &grey(BitDepth::Sixteen, &0x2000_u16.to_be_bytes()));
     let records = transparent_records(dir.path(), "");
-    assert_eq!(Format::detect(dir.path()), Format::Images);
     assert!(records.register().unwrap().remarks.is_empty());
     write(dir.path(), "a/scan.png", &grey(BitDepth::Sixteen, &4095_u16.to_be_bytes()));
     let remarks = records.register().unwrap().remarks.concat();
     assert!(remarks.contains("1 of 4 sampled pictures") && !remarks.contains("scan"), "{remarks}");
+}
+
+#[test]
+fn a_truncated_jpeg_is_unusable_even_with_a_whole_thumbnail() {
+    let jpeg = hex::decode(HALVES).unwrap();
+    let photo = [&jpeg[..2], b"\xff\xfe\0\x06\xff\xd8\xff\xd9".as_slice(), &jpeg[2..]].concat();
+    assert!((0..photo.len()).all(|length| Shape::from_image(&photo[..length]).is_none()));
+    assert!(Shape::from_image(&[photo.as_slice(), b"a camera's trailer"].concat()).is_some());
 }

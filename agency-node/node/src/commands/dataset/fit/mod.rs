@@ -111,9 +111,7 @@ pub(super) async fn check_card(
             println!("{}: unlisted values: {listed}", column.name);
         }
     }
-    if records.path().is_dir() {
-        format_detection::print_unusable_files(&records.survey()?.bad_files);
-    }
+    super::folder::print_inventory(&conformance.files);
     ensure!(!is_serious, "{name} does not fit its card");
     println!("{name} fits its card: {} rows", conformance.rows);
     Ok(())

@@ -97,7 +97,12 @@ impl NodeDiagnostics<'_> {
             let Some(column) = &finding.column else {
                 let message = format!("dataset {name}: {}", finding.text);
                 let finding = if finding.is_serious {
-                    report.problem("rows", message, replace_command(row))
+                    let fix = if conformance.files.unusable.is_empty() {
+                        replace_command(row)
+                    } else {
+                        self.command(&format!("dataset check {name}"))
+                    };
+                    report.problem("rows", message, fix)
                 } else {
                     report.note("rows", message)
                 };

@@ -35,6 +35,7 @@ pub(super) fn decode(bytes: &[u8], appearance: Appearance) -> Result<Pixels, &'s
     match bytes {
         [] => Err("is empty"),
         _ if bytes.starts_with(PNG) => png(bytes, appearance),
+        _ if bytes.starts_with(JPEG) && !has_end_marker(bytes) => Err(BROKEN),
         _ if bytes.starts_with(JPEG) => jpeg(bytes, appearance),
         _ => Err(UNKNOWN_FORMAT),
     }
@@ -97,6 +98,22 @@ fn put_on_white(pixel: &mut [u8]) {
         let darkness = u32::from(u8::MAX - *value) * u32::from(*opacity);
         *value = u8::MAX - ((darkness + 127) / 255) as u8;
     }
+}
+
+/// Whether a JPEG file reaches its end marker (ITU-T T.81, annex B). The decoder would fill a missing remainder with grey.
+/// Segments are skipped by their length, because a thumbnail in one has its own end marker.
+fn has_end_marker(mut bytes: &[u8]) -> bool {
+    while let Some(at) = memchr::memchr(0xff, bytes) {
+        let length = match bytes[at + 1..] {
+            [0xd9, ..] => return true,
+            // A stuffed byte, a marker without a segment, or padding.
+            [0x00 | 0x01 | 0xd0..=0xd8 | 0xff, ..] => 1,
+            [_, high, low, ..] => 2 + usize::from(u16::from_be_bytes([high, low])),
+            _ => return false,
+        };
+        bytes = bytes.get(at + length..).unwrap_or_default();
+    }
+    false
 }
 
 fn jpeg(bytes: &[u8], appearance: Appearance) -> Result<Pixels, &'static str> {

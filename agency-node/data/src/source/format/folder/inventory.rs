@@ -1,0 +1,116 @@
+//! Accounts for every visible entry of a folder. The result is exact and names files, so it stays with the folder's owner.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use super::file_type::is_documentation;
+use super::listing::{CLOSED_FOLDER, list, list_by};
+use super::parts::{DAMAGED, LINES_PER_PART};
+use super::pattern::PERSON;
+use crate::error::DataError;
+use crate::source::{Cell, Defect, Format, ReadOptions, Row, open_plain, parquet_parts};
+
+/// What becomes of a folder's entries.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// Number of usable files.
+    pub used: u64,
+    /// Number of entries that the pattern excludes.
+    pub excluded: u64,
+    /// Number of persons that the pattern finds in the usable files.
+    pub persons: usize,
+    /// The name and the problem of each unusable entry, by its number in the folder.
+    pub unusable: BTreeMap<u64, (String, &'static str)>,
+}
+
+impl Inventory {
+    /// Reads all files of a folder. The inventory of any other path is empty.
+    ///
+    /// # Errors
+    /// If the folder cannot be opened.
+    pub fn new(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        if !path.is_dir() {
+            return Ok(Self::default());
+        }
+        let mut entries = list_by(path, options.part.pattern.as_ref(), options.format)?;
+        let mut damaged = BTreeMap::new();
+        if options.format.has_file_per_record() || options.part.pattern.is_some() {
+            damaged = find_damaged(path, options)?;
+        } else {
+            // A folder of Parquet files has its writers' conventions in place of a pattern.
+            open_plain(path, options)?;
+            let parts = BTreeSet::from_iter(parquet_parts(path));
+            entries.retain(|entry| {
+                !is_documentation(&entry.name)
+                    && !entry.name.split('/').any(|name| name.starts_with('_'))
+            });
+            for entry in entries.iter_mut().filter(|entry| !parts.contains(&path.join(&entry.path)))
+            {
+                entry.problem = Some(
+                    "is a link, or no Parquet file of the table: replace it, or begin its name with _",
+                );
+            }
+        }
+        let excluded = list(path)?.len().saturating_sub(entries.len()) as u64;
+        let (mut inventory, mut persons) = (Self { excluded, ..Self::default() }, BTreeSet::new());
+        for entry in entries {
+            if let Some(problem) = entry.problem.or_else(|| damaged.remove(&entry.number)) {
+                inventory.unusable.insert(entry.number, (entry.source_name().to_owned(), problem));
+            } else {
+                inventory.used += 1;
+                persons.extend(entry.captures.into_iter().filter(|(column, _)| *column == PERSON));
+            }
+        }
+        Ok(Self { persons: persons.len(), ..inventory })
+    }
+
+    /// Refuses a folder in which all files are unusable.
+    ///
+    /// # Errors
+    /// The problem of the first file.
+    pub fn require_usable(self) -> Result<Self, DataError> {
+        if let Some((file, problem)) = self.unusable.values().next().filter(|_| self.used == 0) {
+            let problem = format!("{problem}, and no other file in the folder can be used either");
+            return Err(DataError::Record { file: file.clone(), problem });
+        }
+        Ok(self)
+    }
+
+    /// Whether an unusable entry is a folder, and so stands for an unknown number of files.
+    pub fn has_closed_folder(&self) -> bool {
+        self.unusable.values().any(|(_, problem)| *problem == CLOSED_FOLDER)
+    }
+
+    /// Returns the counts as a phrase.
+    pub fn summary(&self) -> String {
+        let Self { used, excluded, persons, unusable } = self;
+        let persons = if *persons > 0 { format!("; persons: {persons}") } else { String::new() };
+        format!("files: {used} used, {} unusable, {excluded} excluded{persons}", unusable.len())
+    }
+}
+
+/// Returns the problem of each entry whose content is unusable, by the entry's number.
+fn find_damaged(
+    path: &Path,
+    options: &ReadOptions,
+) -> Result<BTreeMap<u64, &'static str>, DataError> {
+    let (mut table, mut row, mut damaged) =
+        (open_plain(path, options)?, Row::default(), BTreeMap::new());
+    let content = match options.format {
+        Format::Texts => vec!["text".to_owned()],
+        Format::Images => vec!["p0".to_owned()],
+        _ => Vec::new(),
+    };
+    table.select(&content)?;
+    while table.next(&mut row)? {
+        damaged.extend(match row.defect() {
+            Some(Defect::File(problem)) => Some((row.line(), problem)),
+            Some(Defect::Malformed(DAMAGED)) => Some((row.line() / LINES_PER_PART, DAMAGED)),
+            None if !row.is_empty() && row.cell(0) == Cell::Missing => {
+                Some((row.line(), "is empty"))
+            }
+            _ => None,
+        });
+    }
+    Ok(damaged)
+}

@@ -1,0 +1,167 @@
+//! Tests of folders with a pattern: its syntax, its proposal, tables in parts, and the count of unusable entries.
+
+use tempfile::TempDir;
+use tributary_job::spec::{DataSpec, RowOutcome};
+
+use super::tests::write;
+use super::*;
+use crate::Assets;
+use crate::records::{Records, Source};
+
+fn folder_with(names: &str) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    names.split_whitespace().for_each(|name| write(dir.path(), name, b"text"));
+    dir
+}
+
+fn register(root: &Path, format: Format, pattern: &str) -> Result<Records, String> {
+    let with = |found: &str| {
+        Records::new(
+            root.to_owned(),
+            Source::Format(format),
+            Some(&format!("[file]\npattern = '{pattern}'\n{found}")),
+        )
+    };
+    with(&with("")?.register().map_err(|error| error.to_string())?.stored)
+}
+
+/// Returns a column's cells, with `!` after those of defective rows.
+fn cells(records: &Records, column: &str) -> String {
+    let (mut table, mut row, mut cells) =
+        (records.open_mapped().unwrap(), Row::default(), Vec::new());
+    table.select(&[column.to_owned()]).unwrap();
+    while table.next(&mut row).unwrap() {
+        let text = String::from_utf8_lossy(row.cell(0).text(&mut Vec::new())).into_owned();
+        cells.push(text + row.defect().map_or("", |_| "!"));
+    }
+    cells.join(" ")
+}
+
+#[test]
+fn placeholders_take_their_text_from_the_path() {
+    for (pattern, path, expected) in [
+        ("{person}/*.pdf", "Zoë/a.b.PDF", Some("Zoë")),
+        ("{person}/*.pdf", "7/old/a.pdf", None),
+        ("{person}/**/*.{pdf,docx}", "7/old/a.docx", Some("7")),
+        ("**/{person}_*.pdf", "2024/7_first_visit.pdf", Some("7")),
+        ("{person}_*.pdf", "_a.pdf", None),
+        ("*/{label}/*", "train/mild/1", Some("mild")),
+    ] {
+        let captures = pattern.parse::<Pattern>().unwrap().captures(path);
+        assert_eq!(captures.as_ref().map(|captures| captures[0].1.as_str()), expected, "{pattern}");
+    }
+    assert!(
+        ("*a".repeat(40) + "b").parse::<Pattern>().unwrap().captures(&"a".repeat(200)).is_none()
+    );
+    for invalid in [
+        "",
+        "/a/*",
+        "../*",
+        "{patient}/*",
+        "{person",
+        "{person}*",
+        "{label}/{label}",
+        "a**/b",
+        "**",
+        "!a",
+        "* !",
+    ] {
+        assert!(invalid.parse::<Pattern>().is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn a_pattern_is_proposed_only_for_a_clear_layout() {
+    let propose = |names: &str| Description::new(folder_with(names).path(), None);
+    for (names, format, pattern) in [
+        ("train/a/1.png test/b/2.jpg", Format::Images, "*/{label}/**/*.{png,jpg,jpeg}"),
+        ("test/x/1.png control/x/2.png", Format::Images, "{label}/**/*.{png,jpg,jpeg}"),
+        (
+            "a/1.png a/1.json metadata.parquet",
+            Format::Images,
+            "{label}/**/*.{png,jpg,jpeg} !*.json !metadata.parquet",
+        ),
+        ("1.txt 1.ann README.md", Format::Texts, "**/*.txt !*.ann !README.md"),
+        ("7/a.pdf.txt 8/b.docx.txt", Format::Texts, "**/*.{docx,pdf}"),
+        ("train/1 test/2", Format::Texts, "**/*"),
+        ("1.jsonl 2.jsonl.gz _SUCCESS", Format::Jsonl, "**/*.{gz,jsonl} !_SUCCESS"),
+    ] {
+        let found = propose(names).unwrap();
+        assert_eq!((found.format, found.pattern.unwrap().to_string().as_str()), (format, pattern));
+    }
+    for unclear in
+        ["1.txt 2.txt 3.png", "train/1.png test/2.png", "train/a/1.png b/2.png", "README"]
+    {
+        assert!(propose(unclear).unwrap_err().to_string().contains("--pattern"), "{unclear}");
+    }
+}
+
+#[test]
+fn every_entry_is_used_excluded_or_unusable_and_counts_for_its_own_unit() {
+    let dir =
+        folder_with(&format!("1/a.pdf.txt 1/a.json 2/{}b.pdf.txt 2/c.tif README", "d/".repeat(20)));
+    std::os::unix::fs::symlink("a.pdf.txt", dir.path().join("1/link.pdf.txt")).unwrap();
+    std::os::unix::fs::symlink("1", dir.path().join("4")).unwrap();
+    let log = ["1/a.pdf", "3/x.pdf", r"3/\udcfc.pdf"]
+        .map(|file| format!(r#"{{"file": "{file}", "problem": "is a scan"}}"#));
+    write(dir.path(), ".conversion.jsonl", log.join("\n").as_bytes());
+    let records = register(dir.path(), Format::Texts, "{person}/**/*.pdf !README").unwrap();
+    assert_eq!(cells(&records, PERSON), "1 1! 2! 2 3! 3! !");
+    assert!(cells(&records, FILE_NAME).starts_with("a.pdf.txt "));
+    let files = records.inventory().unwrap();
+    assert_eq!(files.summary(), "files: 2 used, 6 unusable, 1 excluded; persons: 2");
+    assert!(files.has_closed_folder());
+
+    let load = |person: &str| {
+        let text = "row_account = true\ntext = { column = 'text', context = 8, tokenizer = { kind = 'bytes' } }";
+        let spec: DataSpec = toml::from_str(&format!("{person}\n{text}")).unwrap();
+        (records.load(&spec, &Assets::none()).unwrap().0, spec)
+    };
+    for (person, expected) in [("", [2.0, 5.0]), ("person_column = 'person'", [1.0, 2.0])] {
+        let (data, spec) = load(person);
+        let others: Vec<u32> = (0..data.units_without_records() as u32).collect();
+        let counts =
+            data.count_units(&[RowOutcome::USED, RowOutcome::UNUSABLE_FILE], &[0, 1], &others);
+        assert_eq!(counts.into_values(), expected);
+        // An earlier manifest without noise counts the files as malformed.
+        assert_eq!(data.count_rows(&spec.counted_outcomes(false), 2).iter().sum::<f64>(), 7.0);
+    }
+}
+
+#[test]
+fn a_new_pattern_may_add_file_types_but_not_move_the_key() {
+    let dir = folder_with("a/b/1.txt");
+    let [old, wider, moved] = ["{person}/*/*.txt", "{person}/*/*.{txt,md} !x", "*/{person}/*.txt"]
+        .map(|pattern| register(dir.path(), Format::Texts, pattern).unwrap());
+    assert!(
+        old.reads_same_identifiers(&wider, PERSON) && !old.reads_same_identifiers(&moved, PERSON)
+    );
+    assert!(old.reads_same_identifiers(&moved, FILE_NAME));
+}
+
+#[test]
+fn table_files_are_one_table_and_a_later_bad_part_costs_only_itself() {
+    let dir = folder_with("");
+    write(dir.path(), "b.csv", b"x,y\n1,a\n2,b\n");
+    write(dir.path(), "c.csv", b"y,x\nc,3\nd,4\n");
+    let records = register(dir.path(), Format::Csv, "*.csv").unwrap();
+    assert_eq!(cells(&records, "x"), "1 2 3 4");
+    for bad in [&b""[..], b"z\n5\n", b"\x1f\x8bbroken", b"PK\x03\x04"] {
+        write(dir.path(), "a.csv", bad);
+        assert_eq!(cells(&records, "x"), "! 1 2 3 4");
+        assert_eq!(records.inventory().unwrap().unusable[&1].0, "a.csv");
+        assert!(register(dir.path(), Format::Csv, "*.csv").is_err());
+    }
+    write(dir.path(), "a.csv", b"x,y\n5,e\n6,f,g\n");
+    let error = records.check().unwrap_err().to_string();
+    assert!(error.starts_with("\"a.csv\": line 3: "), "{error}");
+    for name in ["a.csv", "b.csv", "c.csv"] {
+        fs::remove_file(dir.path().join(name)).unwrap();
+    }
+    assert_eq!(cells(&records, "x"), "");
+
+    write(dir.path(), "1.jsonl", br#"{"text": "a", "patient": 7}"#);
+    write(dir.path(), "2.jsonl", br#"{"text": "b"}"#);
+    assert_eq!(cells(&register(dir.path(), Format::Jsonl, "*").unwrap(), "text"), "a b");
+    assert!(register(dir.path(), Format::Texts, "*").is_err(), "raw JSON is no document");
+}

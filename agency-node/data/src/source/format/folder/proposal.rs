@@ -1,0 +1,179 @@
+//! Proposes a folder's pattern and format from the names of its files.
+//!
+//! The result depends on the records, so a node stores it at registration and never calls this module for a job. Each
+//! choice needs a clear lead, so that one more file can make a folder unclear, but cannot reverse the choice.
+
+use std::collections::{BTreeSet, HashSet};
+use std::path::Path;
+
+use super::file_type::{FileType, extension, file_name, is_documentation};
+use super::listing::{CLOSED_FOLDER, Entry, list};
+use super::pattern::Pattern;
+use crate::error::DataError;
+use crate::source::{Format, parquet_parts};
+
+/// The names of the subfolders into which datasets are split. The first two show a split; the others may be classes.
+const SPLITS: [&str; 9] =
+    ["train", "training", "test", "testing", "val", "valid", "validation", "dev", "eval"];
+
+/// How a file or folder is read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    /// The format of the file, or of the folder's files.
+    pub format: Format,
+    /// The pattern. A file has none, and a folder of Parquet files needs none.
+    pub pattern: Option<Pattern>,
+    /// Whether some records are documents that need `tributary convert`.
+    pub needs_conversion: bool,
+}
+
+impl Description {
+    /// Describes a path by the `stated` pattern, or else by a proposed one.
+    ///
+    /// # Errors
+    /// If a folder cannot be listed, no file matches, or the names of its files allow several readings.
+    pub fn new(path: &Path, stated: Option<&Pattern>) -> Result<Self, DataError> {
+        let without_pattern = |format| Ok(Self { format, pattern: None, needs_conversion: false });
+        if !path.is_dir() {
+            return without_pattern(Format::from_path(path));
+        }
+        if stated.is_none()
+            && parquet_parts(path).iter().any(|part| !is_documentation(&part.to_string_lossy()))
+        {
+            return without_pattern(Format::Parquet);
+        }
+        let entries = list(path)?;
+        let Some(first) = entries.first() else {
+            return Err(DataError::Unsupported(
+                "the folder has no files: check its path, and that it is mounted".into(),
+            ));
+        };
+        if entries.iter().all(|entry| entry.problem == Some(CLOSED_FOLDER)) {
+            return Err(DataError::Record {
+                file: first.name.clone(),
+                problem: CLOSED_FOLDER.to_owned(),
+            });
+        }
+        let pattern = stated.cloned().map_or_else(|| propose(&entries), Ok)?;
+        let is_record = |entry: &&Entry| {
+            !pattern.excludes(entry.source_name()) && entry.matches(&pattern).is_some()
+        };
+        let records: Vec<&Entry> = entries.iter().filter(is_record).collect();
+        if records.is_empty() {
+            return Err(ask_for_pattern(&format!(
+                "no file matches `{pattern}`; the first is {:?}",
+                first.source_name()
+            )));
+        }
+        let format =
+            choose(&records, |entry| Some(entry.file_type().format()))?.unwrap_or(Format::Texts);
+        let has_documents =
+            records.iter().any(|entry| FileType::from_name(&entry.name) == FileType::Document);
+        Ok(Self {
+            format,
+            needs_conversion: format == Format::Texts && has_documents,
+            pattern: Some(pattern),
+        })
+    }
+}
+
+fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
+    let files = entries.iter().filter(|entry| entry.problem != Some(CLOSED_FOLDER));
+    let (documentation, files): (Vec<&Entry>, Vec<&Entry>) =
+        files.partition(|entry| is_documentation(entry.source_name()));
+    let (annotations, mut records) = split_annotations(&files);
+    let kind_of = |entry: &Entry| match entry.file_type() {
+        FileType::Document => FileType::Text,
+        other => other,
+    };
+    let kind = choose(&records, |entry| Some(kind_of(entry)))?.ok_or_else(|| {
+        ask_for_pattern("the folder seems to hold only documentation and annotations")
+    })?;
+    records.retain(|entry| kind_of(entry) == kind);
+
+    let extension_of = |entry: &&Entry| extension(Path::new(entry.source_name()));
+    let extensions: BTreeSet<String> = records.iter().map(extension_of).collect();
+    let listed = Vec::from_iter(extensions.iter().map(String::as_str)).join(",");
+    let names = match kind {
+        FileType::Picture => "*.{png,jpg,jpeg}".to_owned(),
+        FileType::Unknown => "*".to_owned(),
+        _ if extensions.len() == 1 => format!("*.{listed}"),
+        _ => format!("*.{{{listed}}}"),
+    };
+    let annotations = annotations.into_iter().filter(|entry| kind_of(entry) != kind);
+    let exclusions: BTreeSet<String> = annotations
+        .map(|entry| format!(" !*.{}", extension_of(&entry)))
+        .chain(documentation.iter().map(|entry| format!(" !{}", file_name(entry.source_name()))))
+        .collect();
+    let text =
+        format!("{}{names}{}", propose_folders(&records, kind)?, String::from_iter(exclusions));
+    text.parse().map_err(|problem: String| ask_for_pattern(&problem))
+}
+
+/// Separates the annotations, such as `1.json` or `1.png.json` beside `1.png`, from the other files.
+fn split_annotations<'a>(files: &[&'a Entry]) -> (Vec<&'a Entry>, Vec<&'a Entry>) {
+    let stem = |entry: &Entry| Path::new(entry.source_name()).with_extension("");
+    let names_of = |types: &[FileType]| -> HashSet<_> {
+        let owners = files.iter().filter(|entry| types.contains(&entry.file_type()));
+        owners.flat_map(|entry| [stem(entry), entry.source_name().into()]).collect()
+    };
+    let (pictures, texts) =
+        (names_of(&[FileType::Picture]), names_of(&[FileType::Text, FileType::Document]));
+    files.iter().copied().partition(|entry| {
+        let kind = entry.file_type();
+        kind == FileType::Annotation
+            || (kind.may_annotate(Format::Images) && pictures.contains(&stem(entry)))
+            || (kind.may_annotate(Format::Texts) && texts.contains(&stem(entry)))
+    })
+}
+
+/// Returns the part of the pattern before the files' names.
+fn propose_folders(records: &[&Entry], kind: FileType) -> Result<&'static str, DataError> {
+    let is_in_split = |entry: &Entry| {
+        let (top, below) = entry.name.split_once('/').unwrap_or_default();
+        match SPLITS.iter().position(|name| top.eq_ignore_ascii_case(name)) {
+            // Texts need no classes.
+            Some(0 | 1) => Some(kind == FileType::Picture || below.contains('/')),
+            Some(_) => None,
+            None => Some(false),
+        }
+    };
+    Ok(match kind {
+        FileType::Table(_) => "**/",
+        _ if choose(records, is_in_split)? == Some(true) => "*/{label}/**/",
+        // Both of the remaining patterns take the label from the first subfolder.
+        FileType::Picture if records.iter().all(|entry| entry.name.contains('/')) => "{label}/**/",
+        _ => "**/",
+    })
+}
+
+/// Returns the value that more than twice as many entries have as any other, or `None` if no entry has a value.
+fn choose<T: Copy + PartialEq>(
+    entries: &[&Entry],
+    value_of: impl Fn(&Entry) -> Option<T>,
+) -> Result<Option<T>, DataError> {
+    let mut groups: Vec<(T, usize, &str)> = Vec::new();
+    for entry in entries {
+        let Some(value) = value_of(entry) else { continue };
+        match groups.iter_mut().find(|(other, ..)| *other == value) {
+            Some((_, count, _)) => *count += 1,
+            None => groups.push((value, 1, entry.source_name())),
+        }
+    }
+    groups.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
+    match groups[..] {
+        [(_, most, example), (_, next, other), ..] if most <= 2 * next => {
+            Err(ask_for_pattern(&format!(
+                "the folder has files of several types or layouts: {most} like {example:?}, and {next} like {other:?}"
+            )))
+        }
+        _ => Ok(groups.first().map(|(value, ..)| *value)),
+    }
+}
+
+fn ask_for_pattern(problem: &str) -> DataError {
+    DataError::Unsupported(format!(
+        "{problem}. Describe the records' subfolders and names with --pattern or the setting `pattern`, such as \
+         '{{person}}/*.pdf', '*/{{label}}/*.png !*.txt' or '*.jsonl'"
+    ))
+}
