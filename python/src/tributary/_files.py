@@ -14,16 +14,16 @@ from ._progress import without_progress
 STATISTICAL_SUFFIXES = (".sas7bdat", ".xpt", ".dta", ".sav", ".zsav", ".por")
 
 
-def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path:
+def readable_file(file: Path, target: Path, encoding: str | None = None, pattern: str | None = None) -> Path:
     """Returns ``file`` or, for SAS, Stata and SPSS, a converted copy at ``target`` with the suffix ``.parquet``.
 
-    For a folder with documents such as PDF files, it returns a folder of their texts.
+    For a folder whose ``pattern`` matches documents such as PDF files, it returns a folder of their texts.
 
     Raises:
         SimulationError: If the file is damaged, or the libraries for its format are not installed.
     """
     if file.is_dir():
-        return _readable_folder(file, target.with_suffix(".converted") / file.resolve().name)
+        return _readable_folder(file, target.with_suffix(".converted") / file.resolve().name, pattern)
     if not file.name.lower().removesuffix(".gz").removesuffix(".zip").endswith(STATISTICAL_SUFFIXES):
         return file
     converted = target.with_suffix(".parquet")
@@ -49,11 +49,11 @@ def readable_file(file: Path, target: Path, encoding: str | None = None) -> Path
     return converted
 
 
-def _readable_folder(folder: Path, texts: Path) -> Path:
+def _readable_folder(folder: Path, texts: Path, pattern: str | None) -> Path:
     options = {"python": sys.executable or None, "working_copy": True, "replace": True, "progress": None}
     shown, output = without_progress(), Output()
     try:
-        call("convert", folder, texts, options, shown, output)
+        call("convert", folder, texts, {**options, "pattern": pattern}, shown, output)
     finally:
         warn(event["text"] for event in output.all("warning"))
     if not output.text:

@@ -73,10 +73,10 @@ class Given:
         texts = (column for column in self._modelled() if column.is_category or column.holds_strings())
         return {**options, "strings": [column.name.strip() for column in texts]}
 
-    def file(self, path: Path, encoding: str | None = None, skip_rows: str | None = None) -> Path:
+    def file(self, path: Path, encoding: str | None = None, skip_rows: str | None = None, pattern: str | None = None) -> Path:
         """The table's file: the one that the caller passed, or ``path`` after the table and its card have been written."""
         if not self.columns:
-            return table_file(self._table, path, encoding)
+            return table_file(self._table, path, encoding, pattern)
         # A general rule would never skip a value that the card lists, such as "Total".
         lists_values = not GENERAL_RULE.search(skip_rows or "")
         return write_with_card(path, self.columns, (column for column in self._modelled() if column.is_category and lists_values))

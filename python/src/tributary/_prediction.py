@@ -57,7 +57,7 @@ def _call(
     model: Path, copies: Mapping[str, bytes], table: Table, out: Path, options: Mapping[str, Any], shown: Display
 ) -> Output:
     """Runs the command, with temporary files beside ``out``."""
-    file = table_file(table, out.with_name("table.csv"), options.get("encoding"))
+    file = table_file(table, out.with_name("table.csv"), options.get("encoding"), options.get("pattern"))
     # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
     every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}
     return call("predict", file, out, {"model": _as_loaded(model, copies, out.parent), **every_row, **options}, shown)

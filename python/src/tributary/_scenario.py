@@ -110,13 +110,13 @@ def writes_itself(frame: Any) -> bool:
     return hasattr(frame, "to_csv") and not library_of(frame)
 
 
-def table_file(table: Any, path: Path, encoding: Optional[str] = None) -> Path:
+def table_file(table: Any, path: Path, encoding: Optional[str] = None, pattern: Optional[str] = None) -> Path:
     """The file of a table: its own, or ``path`` for a data frame, which is written there.
 
     A file of SAS, Stata or SPSS, whose texts may have this ``encoding``, is converted to a file beside ``path``.
     """
     if isinstance(table, (str, os.PathLike)):
-        return readable_file(Path(table).expanduser(), path, encoding)
+        return readable_file(Path(table).expanduser(), path, encoding, pattern)
     path.parent.mkdir(parents=True, exist_ok=True)
     return write_table(path, table)
 

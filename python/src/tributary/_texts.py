@@ -12,10 +12,12 @@ from . import _scenario
 from ._frames import is_missing
 
 
-def texts_file(texts: Any, folder: Path) -> Path:
+def texts_file(texts: Any, folder: Path, pattern: str | None = None) -> Path:
     """The file or folder with the texts. Rows in memory are written as JSON lines, which can hold lists of messages."""
     if isinstance(texts, (str, os.PathLike)):
-        return _scenario.table_file(texts, folder / "texts.csv")
+        return _scenario.table_file(texts, folder / "texts.csv", pattern=pattern)
+    if pattern is not None:
+        raise TypeError("pattern describes a folder, and these texts are in memory: leave it out")
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / "texts.jsonl"
     with path.open("w", encoding="utf-8") as file:

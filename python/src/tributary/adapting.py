@@ -131,7 +131,7 @@ def adapt(
         given = {"validation": validation, "test": test}
         held_out = {name: texts_file(texts, Path(copies, name)) for name, texts in given.items() if texts is not None}
         options = {**held_out, "learning_rate": learning_rate, "passes": passes, "no_alone": not alone, "seed": seed}
-        files = [Path(model).expanduser(), texts_file(data, Path(copies, "data"))]
+        files = [Path(model).expanduser(), texts_file(data, Path(copies, "data"), more.get("pattern"))]
         output = call("model adapt", files, folder, {**options, "strength": strength, **more}, shown)
     warn(output.warnings)
     Display().say(output.text.rstrip())

@@ -35,6 +35,6 @@ def evaluate(
     models = finished_models(models)
     fixed = {"model": [model_name(model) for model in models], "epsilon": "none" if epsilon is None else epsilon}
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
-        source = {"data": texts_file(texts, Path(folder)), "json": True}
+        source = {"data": texts_file(texts, Path(folder), options.get("pattern")), "json": True}
         output = _command.run("evaluate", {**options, **fixed, **source}, echo=progress)
     return comparison_frame(output.json(), models)

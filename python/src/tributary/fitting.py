@@ -162,6 +162,7 @@ def fit(
     lines_above: Optional[int] = None,
     positions: Optional[str] = None,
     skip_rows: Optional[str] = None,
+    pattern: Optional[str] = None,
     class_weight: Union[Mapping[Any, float], str, None] = None,
     seed: Any = None,
     random_state: Any = None,
@@ -216,6 +217,7 @@ def fit(
         layout: For fixed-width text, a CSV file with the columns ``name``, ``start`` and ``end`` or ``width``.
         lines_above: The number of lines or rows above the header, where it is not found automatically.
         positions: Whether the positions of ``layout`` count ``"characters"`` or ``"bytes"``, if the lines do not show it.
+        pattern: The files of a folder that hold its records, such as ``"*.csv"`` or ``"*/{label}/*.png"``.
         skip_rows: The rows to skip because they are not records, such as ``"ward=Total"``. If the table has such
             rows, the error names the value. ``"none"`` reads every row as a record.
         class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
@@ -240,6 +242,7 @@ def fit(
         raise TypeError("seed and random_state are the same setting: give one of them")
     roles = {"target": target, "duration": duration, "site": site, "person": person, "exposure": exposure}
     part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
+    part["pattern"] = pattern
     formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
     folder, program, network = _scenario.folder(out), None, None
     if model is not None:
@@ -265,7 +268,7 @@ def fit(
         "timezone": timezone,
         "network": network, **formats,
     }
-    file = given.file(folder / GIVEN / "table.csv", encoding, skip_rows)
+    file = given.file(folder / GIVEN / "table.csv", encoding, skip_rows, pattern)
     decisions = _training.show_decisions(_training.draft(file, folder / GIVEN, epsilon, options, changes))
     run = run_draft(folder, more, progress, fit)
     if program:

@@ -118,6 +118,7 @@ def tune(
     passes: float | str | None = None,
     positive: Any = None,
     picture: str | None = None,
+    pattern: str | None = None,
     seed: Any = None,
     settings: Mapping[str, Any] | None = None,
     out: AnyPath | None = None,
@@ -149,6 +150,8 @@ def tune(
         passes: How often each text is used on average. ``"auto"``, the default, derives that from the job.
         positive: For a classifier, the label whose probability is predicted.
         picture: The size to which pictures are converted, such as ``"224x224x3"``.
+        pattern: The files of a folder that hold its records, such as ``"{person}/*.pdf"`` or ``"*/{label}/*.png"``.
+            ``{person}`` makes the person the privacy unit. By default, a pattern is proposed from the files' names.
         seed: The seed of the split into agencies, the adapters' initial values and the noise.
         settings: Overrides of job and scenario settings, such as ``{"training.learning_rate": 0.001}``.
         out: The results folder. The default is a temporary folder, which is removed when Python ends.
@@ -167,10 +170,10 @@ def tune(
     options = {
         "base": os.path.expanduser(base), "target": target, "prompt": prompt, "site": site, "person": person,
         "context": context, "keep": column_names(keep), "ignore": column_names(ignore), "picture": picture,
-        "positive": None if positive is None else label_text(positive),
+        "positive": None if positive is None else label_text(positive), "pattern": pattern,
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
-    table, output = texts_file(texts if rows is None else rows, folder / GIVEN), Output()
+    table, output = texts_file(texts if rows is None else rows, folder / GIVEN, pattern), Output()
     drafted = _training.draft(table, folder / GIVEN, epsilon, options, changes, output)
     if rank is not None:
         _settings.check_rank(output.last("draft"), changes)

@@ -129,3 +129,6 @@ class Folders(unittest.TestCase):
         self.assertIn("A report.", self.out.with_suffix(".card.toml").read_text())
         self.write({f"{number}.png": b"" for number in range(4)})
         self.assertEqual(texts_file(self.source, self.root / "run"), self.source)
+        self.assertEqual(texts_file(self.source, self.root / "run", "*.txt"), self.source)
+        with self.assertWarns(TributaryWarning):
+            self.assertEqual(texts_file(self.source, self.root / "run", "*.html"), self.out)
