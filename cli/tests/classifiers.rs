@@ -175,7 +175,7 @@ fn vectors_predict_numbers_and_times_to_an_event() {
 }
 
 #[test]
-fn a_folder_of_pictures_is_simulated_once_its_other_files_are_removed() {
+fn a_folder_of_pictures_is_simulated_without_its_other_files() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     for (label, bytes) in PICTURES {
@@ -184,15 +184,13 @@ fn a_folder_of_pictures_is_simulated_once_its_other_files_are_removed() {
             fs::write(folder.join(format!("scans/{label}/{at}.png")), bytes).unwrap()
         });
     }
-    let stray = folder.join("scans/dark/notes.txt");
-    fs::write(&stray, "A note.").unwrap();
-    let error = call(folder, "new scans --target label").unwrap_err();
-    assert!(error.contains("\"dark/notes.txt\" is neither PNG nor JPEG"), "{error}");
-    fs::remove_file(stray).unwrap();
+    fs::write(folder.join("scans/README.md"), "A note.").unwrap();
+    fs::write(folder.join("scans/dark/0.json"), "{}").unwrap();
+    std::os::unix::fs::symlink("0.png", folder.join("scans/light/link.png")).unwrap();
     let (printed, accuracy) = train(folder, "scans --target label --positive light --picture 3x3");
     assert!(accuracy > 0.95 && printed.contains("3 by 3 pixels"), "{accuracy}: {printed}");
     let predicted = predict(folder, "scans");
-    assert!(predicted[0] < 0.5 && predicted[399] > 0.5);
+    assert!(predicted[0] < 0.5 && predicted[399] > 0.5 && predicted[400].is_nan());
 
     // Without the setting, the pictures would have four of the job's nine pixels.
     fs::write(
@@ -220,10 +218,25 @@ fn files_that_are_not_text_are_named() {
     strays
         .iter()
         .for_each(|(name, bytes)| fs::write(folder.join("notes/fire").join(name), bytes).unwrap());
-    let error = call(folder, "new notes --base base").unwrap_err();
-    assert!(strays.iter().all(|(name, _)| error.contains(name)), "{error}");
-    strays
-        .iter()
-        .for_each(|(name, _)| fs::remove_file(folder.join("notes/fire").join(name)).unwrap());
-    call(folder, "new notes --base base").unwrap();
+    let printed = call(folder, "new notes --base base").unwrap();
+    assert!(strays.iter().all(|(name, _)| printed.contains(name)), "{printed}");
+}
+
+#[test]
+fn classes_are_taken_from_below_a_split_and_none_is_a_class() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    for at in 0..180 {
+        let class = folder
+            .join("scans")
+            .join(["train", "test"][at % 2])
+            .join(["None", "mild", "severe"][at % 3]);
+        fs::create_dir_all(&class).unwrap();
+        fs::write(class.join(format!("{at}.png")), PICTURES[0].1).unwrap();
+    }
+    call(folder, "new scans --target label --epsilon none --out job").unwrap();
+    let [job, scenario] = ["job", "scenario"]
+        .map(|name| fs::read_to_string(folder.join(format!("job/{name}.toml"))).unwrap());
+    assert!(job.contains("\"None\"") && job.contains("\"mild\""), "{job}");
+    assert!(scenario.contains("*/{label}/") && !scenario.contains("rows ="), "{scenario}");
 }

@@ -187,3 +187,33 @@ fn a_folder_of_documents_is_converted_and_its_texts_are_registered() {
     let added = fixture.run("tributary node dataset add raw --path reports --data-dir a");
     expect_words("add", &(added.stdout + &added.stderr), &["page.html", "tributary convert"]);
 }
+
+#[test]
+fn a_pattern_names_the_persons_and_refused_documents_fail_the_checks() {
+    let Some(python) = tributary_tests::python::interpreter() else { return };
+    let fixture = fixture();
+    let _aggregator = fixture.serve();
+    fixture.run("mkdir reports/1 reports/2 && echo '<p>Seen' | tee reports/{1,2}/a.html && touch reports/2/b.pdf").ok();
+    let setup = first_setup(
+        "a",
+        "--path reports --preset standard --pattern '{person}/*.{html,pdf} !*.txt'",
+    );
+    let setup = format!("TRIBUTARY_PYTHON='{}' {setup}", python.display());
+    expect_words(
+        "setup",
+        &fixture.run(&setup).ok(),
+        &["2 used, 1 unusable, 2 excluded; persons: 2"],
+    );
+    let card = fixture.run("tributary node dataset card reports --show --data-dir a").ok();
+    expect_words("card", &card, &["person = \"person\""]);
+    let check = "tributary node dataset check reports --data-dir a";
+    fixture.run(check).refused(&["1 of the folder's 3 entries"]);
+    disable_trainers(&fixture, "a");
+    expect_words(
+        "doctor",
+        &doctor(&fixture, "a"),
+        &["[rows:reports]", "1 of the folder's 3 entries"],
+    );
+    fixture.run(&format!("rm reports/2/b.pdf && {setup}")).ok();
+    fixture.run(check).ok();
+}
