@@ -1,6 +1,7 @@
 """Writes the inputs of shared_model.sh: three agencies' texts, and a tiny language model in the layout of a model hub.
 
 Usage: model_inputs.py RECORDS [BASE], where RECORDS is the size of each dataset and BASE the model's name on the hub.
+`python/tests` must be on the module path.
 """
 
 import json
@@ -9,6 +10,8 @@ import random
 import struct
 import sys
 from pathlib import Path
+
+from conversion import samples
 
 AGENCIES = ("north", "south", "west")
 BIRDS = ("gull", "hawk", "goose", "swallow")
@@ -19,6 +22,16 @@ WIDTH = 8
 VOCABULARY = 257
 
 
+def write_report(stem: Path, number: int, text: str) -> None:
+    """Writes a PDF, Word or text file. Most reports are text files, which take no time to convert."""
+    if number % 20 == 0:
+        stem.with_suffix(".pdf").write_bytes(samples.pdf(samples.line(text)))
+    elif number % 20 == 1:
+        stem.with_suffix(".docx").write_bytes(samples.docx(f"<p>{samples.run(text)}</p>"))
+    else:
+        stem.with_suffix(".txt").write_text(text)
+
+
 def write_texts(agency: str, records: int) -> None:
     reports = Path(agency, "reports")
     reports.mkdir(parents=True)
@@ -26,7 +39,7 @@ def write_texts(agency: str, records: int) -> None:
     with Path(agency, "chats.jsonl").open("w") as chats:
         for number in range(records):
             flight, bird, part = f"{agency[0].upper()}{number}", choose(BIRDS), choose(PARTS)
-            (reports / f"{flight}.txt").write_text(f"A {bird} hit the {part} of flight {flight}.")
+            write_report(reports / flight, number, f"A {bird} hit the {part} of flight {flight}.")
             question = {"role": "user", "content": f"What hit {flight}?"}
             answer = {"role": "assistant", "content": f"A {bird}."}
             print(json.dumps({"messages": [question, answer]}), file=chats)

@@ -3,6 +3,7 @@
 #
 # Usage: shared_model.sh AGENCY-FOLDER CENTRAL-FOLDER [published], in an empty folder. Each party has a folder of its own,
 # and only its package's programs. The base is a tiny model on a loopback hub or, with `published`, the guide's own.
+# TRIBUTARY_PYTHON names an interpreter with the libraries that read documents.
 
 here=$(dirname "$(realpath "$0")")
 source "$here/pages.sh"
@@ -18,6 +19,7 @@ trap 'status=$?; kill -- "${groups[@]}" 2> /dev/null || true; [ $status = 0 ] ||
 page() { cat "$here/../../docs/$2"; }
 guide() { block - start/shared-model.md "$@"; }
 free_port() { python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])'; }
+write_inputs() { PYTHONPATH=$here/../../python/tests python3 "$here/model_inputs.py" "$@"; }
 in_background() { "$@" & groups+=("-$!"); }
 
 # as PARTY COMMANDS: runs commands of the guide. The shell traces every command, also in a pipe, to PARTY.trace.
@@ -34,11 +36,11 @@ as() {
 if [ "${3:-}" = published ]; then
   base=$base_in_guide
   records=12 training="--set privacy.sampling_rate=0.25 --unset evaluation" evaluation="--epsilon 3 --holdout 1"
-  python3 "$here/model_inputs.py" $records
+  write_inputs $records
 else
   base=example/tiny
   records=600 training="--set privacy.sampling_rate=0.1" evaluation="--epsilon 1"
-  python3 "$here/model_inputs.py" $records $base
+  write_inputs $records $base
   hub_port=$(free_port)
   in_background python3 -m http.server --bind 127.0.0.1 --directory hub "$hub_port" > hub.log 2>&1
   export HF_ENDPOINT=http://127.0.0.1:$hub_port NO_PROXY=127.0.0.1,localhost
@@ -61,6 +63,9 @@ for agency in $agencies; do
 done
 all_cards_arrived() { [ "$(grep -c "the dataset has a new card" central.log)" -ge 6 ]; }
 eventually all_cards_arrived
+for kind in pdf docx; do
+  grep -rq --include "*.$kind.txt" "of flight N" north/node/documents || fail "no $kind file was converted"
+done
 
 commands=$(guide "Request a study" 1 $base_in_guide $base)
 in_background as ada "$commands" > ada.log 2>&1

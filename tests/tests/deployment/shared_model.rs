@@ -28,6 +28,7 @@ fn follow_guide(options: &[&str]) -> Option<TempDir> {
     let (packages, parties) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut script = Command::new(tributary_tests::root().join("tests/guides/shared_model.sh"));
     script.args(unpack_debian_packages(packages.path())).args(options).current_dir(parties.path());
+    script.env("TRIBUTARY_PYTHON", tributary_tests::python::interpreter()?);
     let stdout = call_within(&mut script, TIMEOUT).ok();
     // The guide states both numbers. The commands must never exceed 25.
     expect_words("the counts", &stdout, &["COMMANDS: 20\n", "APPROVALS: 6\n"]);
@@ -87,8 +88,19 @@ fn transformers_runs_the_merged_model_of_a_published_base() {
     let Some(parties) = follow_guide(&["published"]) else {
         return;
     };
-    let mut generate = Command::new(python);
+    let mut generate = Command::new(&python);
     generate.arg(tributary_tests::root().join("tests/guides/generate.py"));
     generate.arg(parties.path().join("west/merged")).arg("What is the capital of France?");
     expect_words("the answer", &call_within(&mut generate, TIMEOUT).ok(), &["Paris"]);
+
+    // The report has about 900 tokens, and the model was trained on 64 at a time.
+    let west = parties.path().join("west");
+    let report = "A gull hit the wing of the aircraft. ".repeat(100) + "A gull hit the";
+    fs::write(west.join("report.txt"), report).unwrap();
+    let guide =
+        fs::read_to_string(tributary_tests::root().join("docs/start/shared-model.md")).unwrap();
+    let (code, _) = guide.split_once("```python\n").unwrap().1.split_once("```").unwrap();
+    let mut script = Command::new(python);
+    script.args(["-c", code]).current_dir(west);
+    expect_words("the continuation", &call_within(&mut script, TIMEOUT).ok(), &["wing"]);
 }
