@@ -8,7 +8,7 @@ mod file_type;
 mod image;
 mod inventory;
 mod listing;
-mod markup;
+pub(crate) mod markup;
 mod parts;
 mod pattern;
 mod proposal;
