@@ -5,7 +5,7 @@ use rand_core::RngCore as _;
 use tributary_dp::sum::{Accumulator, Bound, BoundedSum};
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
-use tributary_job::{Measurement, OperationPlan, Plan};
+use tributary_job::{Job, Measurement, OperationPlan, Plan};
 use tributary_training::TrainerError;
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 
@@ -47,6 +47,9 @@ impl Contribution for Training {
                     // Embeddings stay in the trainer, which sums them as the gradients of a model of zeros.
                     Some((_, Measurement::Embeddings(_))) | None => {
                         let mut sum = sum_chunks(operation, data, input.trainer, state, chunks)?;
+                        if let Some(weight) = job.and_then(gradient_weight) {
+                            sum.sum = sum.sum.scaled(weight);
+                        }
                         if job.is_some_and(|(job, _)| job.plan().measures_tails()) {
                             sum.sum = sum.sum.padded_to(TAIL_LEN);
                         }
@@ -79,6 +82,13 @@ impl Contribution for Training {
         }
         clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
     }
+}
+
+/// Returns the public weight of the agency at this roster index, if it is below 1. Multiplying by it rounds each entry once
+/// more, which adds less than 2e-8 clip norms to the sensitivity of the largest table, within the margin of `FLOAT_ERROR`.
+fn gradient_weight((job, index): (&Job, usize)) -> Option<f64> {
+    let records = job.manifest().roster.get(index)?.declared_records;
+    Some(job.spec().training.gradient_weight(records)).filter(|weight| *weight < 1.0)
 }
 
 fn count_units(sample: &[u32]) -> BoundedSum {

@@ -247,6 +247,7 @@ impl JobSpec {
                 remove this setting";
             return Err(SpecError::new("training.weighting", problem));
         }
+        training::agency_weight::check(self)?;
         training::scaffold::check(&self.training, self.privacy.mode)?;
         match (self.privacy.mode, &self.training.local) {
             (PrivacyMode::Silo, None) => Err(SpecError::new(

@@ -1,5 +1,6 @@
 //! Tests of the sampling, grouping and clipping of records and persons.
 
+mod agency_weight;
 mod centring;
 mod learning;
 

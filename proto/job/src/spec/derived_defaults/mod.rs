@@ -76,6 +76,8 @@ pub struct OmittedSettings {
     calibration_rounds: bool,
     /// Whether the job has `passes`, which must be resolved even if the file omits nothing.
     has_recipe: bool,
+    /// Present if the job gets the recipe for documents.
+    pub(super) corpus: Option<recipe::Corpus>,
     trees: OpenTreeSettings,
     noise: OpenNoise,
     /// Whether the job omits `data.row_account`, and without it would use only the start of a person's rows or of a text.
@@ -117,6 +119,7 @@ impl OmittedSettings {
             calibration_rounds: lacks("training", "calibration_rounds")
                 && lacks("privacy", "clip_norm"),
             has_recipe: false,
+            corpus: None,
             trees: forest.map(|trees| OpenTreeSettings::new(trees, &lacks)).unwrap_or_default(),
             noise: OpenNoise::default(),
             unit_rows: false,
@@ -136,6 +139,7 @@ impl OmittedSettings {
             ..Self::from_model(&job.model, &lacks)
         };
         if recipe::passes(job).is_some() {
+            open.corpus = recipe::Corpus::from_job(job);
             // A server rule replaces the optimiser and its momentum.
             let lacks_all = |keys: &[&str]| keys.iter().all(|key| lacks("training", key));
             open.optimiser = lacks_all(&["optimiser", "optimizer", "server"]);
@@ -240,6 +244,7 @@ impl JobSpec {
             fifteen::fill(self, declared);
             sixteen::allow_refreshes(self);
         }
+        recipe::weight_agencies(self, declared);
         self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
         if self.gets_defaults_of_version_14() {
             fourteen::fill_dependent(self);
@@ -371,6 +376,8 @@ impl JobSpec {
         self.data.refreshable |= resolved.data.refreshable;
         self.data.skip_missing_targets |= resolved.data.skip_missing_targets;
         self.training.weighting = self.training.weighting.or(training.weighting);
+        self.training.max_agency_weight =
+            self.training.max_agency_weight.or(training.max_agency_weight);
         self.training.recount = self.training.recount.or(training.recount);
         self.data.max_windows_per_text =
             self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);
@@ -420,6 +427,8 @@ impl JobSpec {
         values.extend(centring.map(|rounds| format!("centring_rounds = {rounds}")));
         let windows = self.data.max_windows_per_text.filter(|_| self.open.has_recipe);
         values.extend(windows.map(|windows| format!("max_windows_per_text = {windows}")));
+        let weight = training.max_agency_weight.filter(|_| self.open.corpus.is_some());
+        values.extend(weight.map(|weight| format!("max_agency_weight = {weight}")));
         let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
     }

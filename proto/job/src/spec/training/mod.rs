@@ -2,6 +2,7 @@
 //!
 //! This module holds only the settings and their limits. The arithmetic is in [`crate::model::state`] and in the node.
 
+pub(super) mod agency_weight;
 pub(crate) mod calibration;
 pub(crate) mod centring_rounds;
 pub(super) mod personal;
@@ -81,6 +82,11 @@ pub struct TrainingSpec {
     /// adaptive clipping, and is then the default if all agencies support manifest version 15.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weighting: Option<Weighting>,
+    /// For a language model: an agency that declares more records than this counts only as much as one with this many. It
+    /// still trains on all of them, and scales its sum of gradients down before it adds the usual noise. The tuning recipe
+    /// sets a default for documents, which a value above every declared count turns off. Needs manifest version 16.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_agency_weight: Option<u64>,
     /// Personalised tensors, which each agency trains locally and never sends. Select them by name, by layer
     /// (`"layers.1"`) or with the wildcard `*` (`"*norm*"`). Typical choices are the last layer (FedPer, Arivazhagan et
     /// al. 2019, "Federated learning with personalization layers") and the normalisation layers (FedBN, Li et al. 2021,

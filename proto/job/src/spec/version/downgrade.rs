@@ -72,7 +72,12 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         version: Version::SIXTEEN,
         features: sixteen::ALL,
         fall_back: |before, job| {
-            [assume_unchanged_tables(before, job), ignore_text_marks(before, job)].concat()
+            [
+                assume_unchanged_tables(before, job),
+                ignore_text_marks(before, job),
+                weight_all_records(before),
+            ]
+            .concat()
         },
         level: "warning",
         cause: "is older than release 0.7.0",
@@ -153,6 +158,13 @@ fn ignore_text_marks(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
         "the job ignores any weights of messages, and reads the names of special tokens as plain text",
     );
     marks.into_iter().chain(job.unpin_chat_traits()).map(str::to_owned).collect()
+}
+
+fn weight_all_records(before: &JobSpec) -> Vec<String> {
+    let is_lost = before.open.corpus.is_some() && before.allows_version_16();
+    let loss =
+        "the job cannot limit the weight of a large agency, and smaller agencies may gain less";
+    Vec::from_iter(is_lost.then(|| loss.to_owned()))
 }
 
 fn omit_base_details(_: &JobSpec, job: &mut JobSpec) -> Vec<String> {

@@ -53,4 +53,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "a chat template that treats the last exchange differently",
         outdated_message: "the installed version cannot write conversations as the base model's chat template does",
     },
+    Feature {
+        is_used_by: |spec| spec.training.max_agency_weight.is_some(),
+        field: "training.max_agency_weight",
+        name: "a limit on the weight of large agencies",
+        outdated_message: "the installed version cannot limit the weight of a large agency",
+    },
 ];

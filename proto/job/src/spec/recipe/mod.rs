@@ -4,9 +4,12 @@
 //! Only the party that completes a job runs this code. Manifests hold the resulting values, so the recipe may change
 //! without a manifest version.
 
+mod documents;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::documents::{Corpus, weight_agencies};
 use super::derived_defaults::{CLIP_NORM, DefaultSettings, concentrated_mu, round_to_two_digits};
 use super::{JobSpec, ModelSpec, OptimiserKind, SpecError, require};
 use crate::family::LoraSpec;
@@ -138,7 +141,8 @@ pub fn local_learning_rate(model: &ModelSpec) -> f32 {
 pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> DefaultSettings {
     let records = (records as f64).max(1.0);
     let is_private = job.privacy.mode.is_private();
-    let signal = (records * mu(job) / REFERENCE_SIGNAL).min(1.0);
+    let weight = job.open.corpus.map_or(1.0, |corpus| corpus.balanced_weight);
+    let signal = (weight * records * mu(job) / REFERENCE_SIGNAL).min(1.0);
     let (rounds, sampling_rate) = schedule(job, passes, records, signal);
     let is_adam = job.open.lacks_optimiser() || job.training.has_second_moment();
     let momentum = if is_private { 0.5 } else { 0.9 };
@@ -146,6 +150,7 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
     let rate = if is_private {
         // The noise in the adapters grows with the rate times the square root of the rounds, and a weak signal repays less.
         let share = (signal * PRIVATE_ROUNDS / rounds.max(MIN_ROUNDS)).sqrt().min(1.5);
+        let share = share * job.open.corpus.map_or(1.0, Corpus::rate_share);
         let adam = PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor();
         // Adam divides each entry by about the noise of a round's mean gradient, and its momentum does not lengthen a step.
         let noise = TYPICAL_NOISE * job.open.explicit_clip_norm(job).unwrap_or(clip_norm);
@@ -176,12 +181,16 @@ fn schedule(job: &JobSpec, passes: Passes, records: f64, signal: f64) -> (f64, f
     let is_private = job.privacy.mode.is_private();
     let count = match passes {
         Passes::Count(count) => count,
-        Passes::Derived(_) if is_private => private_passes(records, mu(job)),
+        Passes::Derived(_) if is_private => {
+            let passes = private_passes(records, mu(job));
+            job.open.corpus.map_or(passes, |corpus| corpus.shorten_passes(passes))
+        }
         // A small table gets more passes, so that its rounds have as many texts as a large one's.
         Passes::Derived(_) => (MIN_ROUNDS * NOISELESS_BATCH / records).clamp(2.0, MIN_ROUNDS),
     };
     let usual_rounds = if is_private {
-        PRIVATE_ROUNDS * signal.sqrt()
+        let most = if job.open.corpus.is_some() { documents::ROUNDS } else { PRIVATE_ROUNDS };
+        most * signal.sqrt()
     } else {
         (count * records / NOISELESS_BATCH).min(MAX_NOISELESS_ROUNDS)
     };
@@ -253,12 +262,13 @@ mod tests {
     use super::*;
     use crate::Plan;
 
-    const JOB: &str = include_str!("../family/transformers/llama-8b.toml");
+    const JOB: &str = include_str!("../../family/transformers/llama-8b.toml");
     const DECLARED: [u64; 3] = [3000, 3000, 4000];
 
     /// A private job with `passes`, and with these keys in `[training]` and `[privacy]`.
     fn parse(passes: &str, training: &str, privacy: &str) -> Result<JobSpec, SpecError> {
-        let mut job: toml::Table = JOB.replace("rank = 8", "rank = 1").parse().unwrap();
+        let short_texts = JOB.replace("context = 2048", "context = 256");
+        let mut job: toml::Table = short_texts.replace("rank = 8", "rank = 1").parse().unwrap();
         let privacy = format!("mode = 'record'\nepsilon = 8.0\ndelta = 1e-6\n{privacy}");
         let given = format!("{passes}\n[training]\n{training}\n[privacy]\n{privacy}");
         job.extend(given.parse::<toml::Table>().unwrap());

@@ -1,0 +1,140 @@
+//! How the recipe differs for a private job on long plain texts. The constants were chosen by the median agency's perplexity.
+//!
+//! It uses only the job's settings and the declared counts, which are public.
+
+use crate::data::text_length::{TextKind, windows_per_unit};
+use crate::spec::JobSpec;
+
+/// The learning rate as a share of that for short texts. A base already predicts prose well, so large steps do more harm than good.
+const RATE_SHARE: f64 = 0.3;
+
+/// The rounds at full signal. With few passes, fewer and larger rounds leave less noise.
+pub(super) const ROUNDS: f64 = 80.0;
+
+/// Longer texts do not lower the passes below this number, under which the noise grows steeply.
+const MIN_PASSES: f64 = 4.0;
+
+/// An agency counts at most as much as this many agencies of median size.
+const MAX_WEIGHT_IN_MEDIANS: u64 = 2;
+
+/// The lowest default of `training.max_agency_weight`. A majority of tiny agencies would otherwise leave no signal.
+const MIN_WEIGHT_LIMIT: u64 = 256;
+
+/// What is publicly known about a job's documents.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::spec) struct Corpus {
+    /// The tokens that a round may read of one text, as a multiple of the context of short texts.
+    length: f64,
+    /// The mean weight of a record under the default limit, or under the job's if that is lower.
+    pub(super) balanced_weight: f64,
+    /// The mean weight of a record in this job.
+    actual_weight: f64,
+}
+
+impl Corpus {
+    /// Returns `None` unless the job trains on long plain texts with noise. Call it before `data.max_windows_per_text` gets
+    /// its default, which is large for a small table of short texts too.
+    pub(in crate::spec) fn from_job(job: &JobSpec) -> Option<Self> {
+        let data = &job.data;
+        let texts_per_unit = windows_per_unit(1, data.person_column.is_some());
+        let windows = data.max_windows_per_text.unwrap_or(1).div_ceil(texts_per_unit);
+        let tokens = f64::from(windows) * f64::from(data.text.as_ref()?.context);
+        let length = tokens / f64::from(TextKind::Document.short_context());
+        let trains_with_noise = job.privacy.mode.is_private() && !job.only_evaluates();
+        (trains_with_noise && data.has_documents() && length > 1.0).then_some(Self {
+            length,
+            balanced_weight: 1.0,
+            actual_weight: 1.0,
+        })
+    }
+
+    /// Lowers the passes that short texts would get. More windows strengthen a text's gradient, as more passes weaken the
+    /// noise, and the work is their product.
+    pub(super) fn shorten_passes(self, passes: f64) -> f64 {
+        (passes / self.length.sqrt()).round().max(MIN_PASSES).min(passes)
+    }
+
+    /// Returns the learning rate as a share of that for short texts. It is lower if large agencies keep more than the default
+    /// weight, because their steps then cost the others more.
+    pub(super) fn rate_share(self) -> f64 {
+        RATE_SHARE * self.balanced_weight / self.actual_weight
+    }
+}
+
+/// Sets the default of `training.max_agency_weight` if an agency exceeds it, and records the weights for the other defaults.
+pub(in crate::spec) fn weight_agencies(job: &mut JobSpec, declared: &[u64]) {
+    let mut counts = declared.to_vec();
+    counts.sort_unstable();
+    let (Some(corpus), Some(median)) = (job.open.corpus, counts.get(counts.len() / 2)) else {
+        return;
+    };
+    let default = median.saturating_mul(MAX_WEIGHT_IN_MEDIANS).max(MIN_WEIGHT_LIMIT);
+    if job.allows_version_16() && counts.iter().any(|count| *count > default) {
+        job.training.max_agency_weight.get_or_insert(default);
+    }
+    let limit = job.training.max_agency_weight.unwrap_or(u64::MAX);
+    let total =
+        |limit: u64| counts.iter().map(|count| limit.min(*count) as f64).sum::<f64>().max(1.0);
+    job.open.corpus = Some(Corpus {
+        balanced_weight: total(limit.min(default)) / total(u64::MAX),
+        actual_weight: total(limit) / total(u64::MAX),
+        ..corpus
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Version;
+
+    const UNEQUAL: [u64; 9] = [2330, 963, 844, 239, 134, 92, 80, 52, 39];
+
+    /// A private job on a base as wide as the reference, with these keys in `[data]` and `[training]`.
+    fn parse(context: u32, data: &str, training: &str) -> JobSpec {
+        let job = include_str!("../../family/transformers/llama-8b.toml")
+            .replace("[data.text]", &format!("passes = 'auto'\n[data]\n{data}\n[data.text]"))
+            .replace("context = 2048", &format!("context = {context}"))
+            .replace("rounds = 10\nlearning_rate = 0.001", training)
+            .replace("mode = \"none\"", "mode = 'record'\nepsilon = 8.0\ndelta = 1e-6")
+            .replace("rank = 8", "rank = 1")
+            .replace("width = 4096", "width = 128");
+        // An aggregator receives the job without its open settings.
+        JobSpec::from_toml(&JobSpec::from_toml(&job).unwrap().to_toml().unwrap()).unwrap()
+    }
+
+    /// Returns the passes, the rounds, the learning rate and the limit on weights.
+    fn resolve(job: &JobSpec, declared: &[u64]) -> (f64, u32, f32, Option<u64>) {
+        let JobSpec { training, privacy, .. } = job.with_resolved_defaults(declared);
+        let passes = (f64::from(training.rounds) * privacy.sampling_rate).round();
+        (passes, training.rounds, training.learning_rate, training.max_agency_weight)
+    }
+
+    #[test]
+    fn documents_get_fewer_passes_smaller_steps_and_limited_weights() {
+        for (context, windows) in [(512, 8), (256, 16)] {
+            let job = parse(context, &format!("max_windows_per_text = {windows}"), "");
+            assert_eq!(resolve(&job, &UNEQUAL), (4.0, 31, 0.000_93, Some(268)));
+        }
+        let job = parse(512, "max_windows_per_text = 2", "");
+        assert_eq!(resolve(&job, &[4000; 3]), (8.0, 80, 0.0015, None));
+        assert_eq!(resolve(&job, &[5, 5, 4000]).3, Some(256));
+    }
+
+    #[test]
+    fn short_texts_keep_their_recipe_even_with_many_default_windows() {
+        let job = parse(256, "", "");
+        assert_eq!(resolve(&job, &UNEQUAL), (16.0, 89, 0.0033, None));
+        assert_eq!(resolve(&job, &[10, 10, 380]), (16.0, 26, 0.0018, None));
+    }
+
+    #[test]
+    fn a_job_without_the_limit_takes_smaller_steps() {
+        let windows = "max_windows_per_text = 8";
+        let unlimited = parse(512, windows, "max_agency_weight = 9999");
+        assert_eq!(resolve(&unlimited, &UNEQUAL), (4.0, 31, 0.000_28, Some(9999)));
+        assert_eq!(Version::minimum_for(&unlimited), Version::SIXTEEN);
+        let mut older = parse(512, windows, "");
+        older.limit_version(Version::OF_RELEASE_0_6);
+        assert_eq!(resolve(&older, &UNEQUAL), (4.0, 31, 0.000_28, None));
+    }
+}
