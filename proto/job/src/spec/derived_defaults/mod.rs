@@ -139,7 +139,9 @@ impl OmittedSettings {
             ..Self::from_model(&job.model, &lacks)
         };
         if recipe::passes(job).is_some() {
-            open.corpus = recipe::Corpus::from_job(job);
+            // Open rounds are still 0 here.
+            let trains = open.rounds || !job.only_evaluates();
+            open.corpus = recipe::Corpus::from_job(job).filter(|_| trains);
             // A server rule replaces the optimiser and its momentum.
             let lacks_all = |keys: &[&str]| keys.iter().all(|key| lacks("training", key));
             open.optimiser = lacks_all(&["optimiser", "optimizer", "server"]);

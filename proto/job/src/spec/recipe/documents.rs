@@ -40,8 +40,7 @@ impl Corpus {
         let windows = data.max_windows_per_text.unwrap_or(1).div_ceil(texts_per_unit);
         let tokens = f64::from(windows) * f64::from(data.text.as_ref()?.context);
         let length = tokens / f64::from(TextKind::Document.short_context());
-        let trains_with_noise = job.privacy.mode.is_private() && !job.only_evaluates();
-        (trains_with_noise && data.has_documents() && length > 1.0).then_some(Self {
+        (job.privacy.mode.is_private() && data.has_documents() && length >= 2.0).then_some(Self {
             length,
             balanced_weight: 1.0,
             actual_weight: 1.0,
@@ -95,7 +94,10 @@ mod tests {
             .replace("[data.text]", &format!("passes = 'auto'\n[data]\n{data}\n[data.text]"))
             .replace("context = 2048", &format!("context = {context}"))
             .replace("rounds = 10\nlearning_rate = 0.001", training)
-            .replace("mode = \"none\"", "mode = 'record'\nepsilon = 8.0\ndelta = 1e-6")
+            .replace(
+                "mode = \"none\"",
+                "mode = 'record'\nepsilon = 8.0\ndelta = 1e-6\n[evaluation]",
+            )
             .replace("rank = 8", "rank = 1")
             .replace("width = 4096", "width = 128");
         // An aggregator receives the job without its open settings.
@@ -113,7 +115,7 @@ mod tests {
     fn documents_get_fewer_passes_smaller_steps_and_limited_weights() {
         for (context, windows) in [(512, 8), (256, 16)] {
             let job = parse(context, &format!("max_windows_per_text = {windows}"), "");
-            assert_eq!(resolve(&job, &UNEQUAL), (4.0, 31, 0.000_93, Some(268)));
+            assert_eq!(resolve(&job, &UNEQUAL), (4.0, 31, 0.000_92, Some(268)));
         }
         let job = parse(512, "max_windows_per_text = 2", "");
         assert_eq!(resolve(&job, &[4000; 3]), (8.0, 80, 0.0015, None));
