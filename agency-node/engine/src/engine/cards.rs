@@ -84,10 +84,12 @@ impl Engine {
         }
         charged.retain(|(kind, _)| !kind.part().is_all());
         // A later stage or an evaluation has its own budget, but would report training records as held out.
+        // Only the charges of a job with a key name a split.
+        charged.extend(earlier.into_iter().filter(|(_, named)| named.contains(':')));
         let is_other = |(_, named): &(Operation, &str)| {
             named.split_once(':').is_some_and(|(own, _)| own != confirmation)
         };
-        if charged.iter().chain(&earlier).any(is_other) {
+        if charged.iter().any(is_other) {
             let problem = "the key was confirmed anew after training began, so other records may be held out: train a new model, or use --from-job without [evaluation]";
             return Err(Refusal::new(RefusalCode::Unsupported, problem).into());
         }
@@ -96,7 +98,7 @@ impl Engine {
             return Ok(());
         }
         Err(Deferral::unreadable(format!(
-            "the job began with another SQL statement for {}, or before the node's database was lost, so other records \
+            "training began with another SQL statement for {}, or before the node's database was lost, so other records \
              may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
             job.spec().dataset
         )))
