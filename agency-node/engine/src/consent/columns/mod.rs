@@ -26,10 +26,25 @@ pub(super) struct ColumnCheck<'a> {
 pub type DerivedColumns = BTreeMap<String, Vec<String>>;
 
 /// Extends a card so that columns derived from hidden columns are hidden too, except for derived columns that have
-/// their own entry on the card.
+/// their own entry on the card. A Parquet list counts as derived from its fields.
 pub fn with_derived_columns(card: CardLookup, derived: Option<&DerivedColumns>) -> CardLookup {
+    let card = card.map(|found| found.map(hide_lists_of_hidden_fields));
     let Some(derived) = derived.filter(|derived| !derived.is_empty()) else { return card };
     card.map(|found| found.map(|card| hide_derived_columns(card, derived)))
+}
+
+/// Releases up to 0.6.0 named the fields in a list `a` as columns, such as `a.list.element.b`.
+fn hide_lists_of_hidden_fields(card: DatasetCard) -> DatasetCard {
+    let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
+    let list_with_field = |(name, _): (&String, _)| {
+        let end = [".list.", ".bag.", ".array."]
+            .into_iter()
+            .filter_map(|level| name.find(level))
+            .min()?;
+        Some((name[..end].to_owned(), vec![name.clone()]))
+    };
+    let lists: DerivedColumns = hidden.filter_map(list_with_field).collect();
+    if lists.is_empty() { card } else { hide_derived_columns(card, &lists) }
 }
 
 fn hide_derived_columns(mut card: DatasetCard, derived: &DerivedColumns) -> DatasetCard {

@@ -166,3 +166,13 @@ fn card_lookup_folds_column_names_like_table_lookup() {
         }
     }
 }
+
+#[test]
+fn a_hidden_field_hides_its_list_and_what_is_derived_from_that() {
+    let mut card = card_for(&jobs()[0]);
+    let hidden = ColumnCard { hidden: true, ..ColumnCard::default() };
+    card.columns.insert("turns.list.element.content".into(), hidden);
+    let derived = DerivedColumns::from([("copy".to_owned(), vec!["turns".to_owned()])]);
+    let card = with_derived_columns(Ok(Some(card)), Some(&derived)).unwrap().unwrap();
+    assert!(card.columns["turns"].hidden && card.columns["copy"].hidden);
+}
