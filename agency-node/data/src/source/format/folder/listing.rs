@@ -52,11 +52,12 @@ impl Entry {
 
     /// Matches the entry. A converted document matches by its original name, and also a pattern for `.txt` files only.
     pub(super) fn matches(&self, pattern: &Pattern) -> Option<Captures> {
-        pattern.captures(if pattern.ending() == Some("txt") {
-            &self.name
-        } else {
-            self.source_name()
-        })
+        let source = self.source_name();
+        if source != self.name && pattern.ending() == Some("txt") {
+            // The document's own extension must not become part of a placeholder.
+            return pattern.captures_of_stem(source).or_else(|| pattern.captures(&self.name));
+        }
+        pattern.captures(source)
     }
 }
 

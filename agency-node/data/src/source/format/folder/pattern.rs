@@ -70,12 +70,12 @@ impl Pattern {
             .filter(|ending| !ending.contains('/'))
     }
 
-    /// Matches a relative path. Earlier wildcards and placeholders take as little as they can.
+    /// Matches a relative path. Placeholders take as little as they can.
     pub(super) fn captures(&self, path: &str) -> Option<Captures> {
         match_tokens(&self.records, path, &mut HashSet::new())
     }
 
-    /// Matches a path whose extension is wrong, so that an unusable file is still counted for its person.
+    /// Matches a path as if it had the pattern's extension.
     pub(super) fn captures_of_stem(&self, path: &str) -> Option<Captures> {
         let extension = self.ending()?.trim_matches(['{', '}']).split(',').next()?;
         self.captures(&format!("{}.{extension}", path.rsplit_once('.')?.0))
@@ -194,6 +194,8 @@ fn match_tokens(
             };
             texts.iter().filter(begins).map(String::len).collect()
         }
+        // In `*_{person}.pdf`, the person follows the last separator.
+        Token::Any if !later.contains(&Token::Any) => (0..=name_length).rev().collect(),
         Token::Any => (0..=name_length).collect(),
         Token::Placeholder(_) => (1..=name_length).collect(),
         Token::Folders => {

@@ -44,6 +44,7 @@ fn placeholders_take_their_text_from_the_path() {
         ("{person}/*.pdf", "7/old/a.pdf", None),
         ("{person}/**/*.{pdf,docx}", "7/old/a.docx", Some("7")),
         ("**/{person}_*.pdf", "2024/7_first_visit.pdf", Some("7")),
+        ("*_{person}.pdf", "first_visit_7.pdf", Some("7")),
         ("{person}_*.pdf", "_a.pdf", None),
         ("*/{label}/*", "train/mild/1", Some("mild")),
     ] {
@@ -83,6 +84,7 @@ fn a_pattern_is_proposed_only_for_a_clear_layout() {
         ),
         ("1.txt 1.ann README.md", Format::Texts, "**/*.txt !*.ann !README.md"),
         ("7/a.pdf.txt 8/b.docx.txt", Format::Texts, "**/*.{docx,pdf}"),
+        ("1.png 1.dcm 1.tif 2.tif", Format::Images, "**/*.{png,jpg,jpeg} !*.dcm"),
         ("train/1 test/2", Format::Texts, "**/*"),
         ("1.jsonl 2.jsonl.gz _SUCCESS", Format::Jsonl, "**/*.{gz,jsonl} !_SUCCESS"),
     ] {
@@ -164,4 +166,12 @@ fn table_files_are_one_table_and_a_later_bad_part_costs_only_itself() {
     write(dir.path(), "2.jsonl", br#"{"text": "b"}"#);
     assert_eq!(cells(&register(dir.path(), Format::Jsonl, "*").unwrap(), "text"), "a b");
     assert!(register(dir.path(), Format::Texts, "*").is_err(), "raw JSON is no document");
+}
+
+#[test]
+fn a_converted_document_has_the_person_of_its_original() {
+    let dir = folder_with("7.docx.txt 7.pdf.txt 7.txt");
+    for pattern in ["{person}.txt", "{person}.{docx,pdf,txt}"] {
+        assert_eq!(cells(&register(dir.path(), Format::Texts, pattern).unwrap(), PERSON), "7 7 7");
+    }
 }

@@ -89,9 +89,10 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
     let kind = choose(&records, |entry| Some(kind_of(entry)))?.ok_or_else(|| {
         ask_for_pattern("the folder seems to hold only documentation and annotations")
     })?;
-    records.retain(|entry| kind_of(entry) == kind);
 
     let extension_of = |entry: &&Entry| extension(Path::new(entry.source_name()));
+    let unaccompanied: BTreeSet<String> = records.iter().map(extension_of).collect();
+    records.retain(|entry| kind_of(entry) == kind);
     let extensions: BTreeSet<String> = records.iter().map(extension_of).collect();
     let listed = Vec::from_iter(extensions.iter().map(String::as_str)).join(",");
     let names = match kind {
@@ -100,7 +101,8 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
         _ if extensions.len() == 1 => format!("*.{listed}"),
         _ => format!("*.{{{listed}}}"),
     };
-    let annotations = annotations.into_iter().filter(|entry| kind_of(entry) != kind);
+    let annotations =
+        annotations.into_iter().filter(|entry| !unaccompanied.contains(&extension_of(entry)));
     let exclusions: BTreeSet<String> = annotations
         .map(|entry| format!(" !*.{}", extension_of(&entry)))
         .chain(documentation.iter().map(|entry| format!(" !{}", file_name(entry.source_name()))))
@@ -110,20 +112,27 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
     text.parse().map_err(|problem: String| ask_for_pattern(&problem))
 }
 
-/// Separates the annotations, such as `1.json` or `1.png.json` beside `1.png`, from the other files.
+/// Separates the annotations and originals, such as `1.tif` or `1.png.json` beside `1.png`, from the other files.
 fn split_annotations<'a>(files: &[&'a Entry]) -> (Vec<&'a Entry>, Vec<&'a Entry>) {
     let stem = |entry: &Entry| Path::new(entry.source_name()).with_extension("");
+    let is_unsupported = |entry: &Entry| {
+        matches!(entry.file_type(), FileType::Picture | FileType::Unknown)
+            && !["", "png", "jpg", "jpeg"].contains(&extension(&entry.path).as_str())
+    };
     let names_of = |types: &[FileType]| -> HashSet<_> {
-        let owners = files.iter().filter(|entry| types.contains(&entry.file_type()));
+        let owners = files
+            .iter()
+            .filter(|entry| types.contains(&entry.file_type()) && !is_unsupported(entry));
         owners.flat_map(|entry| [stem(entry), entry.source_name().into()]).collect()
     };
     let (pictures, texts) =
         (names_of(&[FileType::Picture]), names_of(&[FileType::Text, FileType::Document]));
     files.iter().copied().partition(|entry| {
         let kind = entry.file_type();
+        let may_accompany = |format| kind.may_annotate(format) || is_unsupported(entry);
         kind == FileType::Annotation
-            || (kind.may_annotate(Format::Images) && pictures.contains(&stem(entry)))
-            || (kind.may_annotate(Format::Texts) && texts.contains(&stem(entry)))
+            || (may_accompany(Format::Images) && pictures.contains(&stem(entry)))
+            || (may_accompany(Format::Texts) && texts.contains(&stem(entry)))
     })
 }
 
