@@ -23,7 +23,7 @@ impl Plan {
             || !version.allows_changing_tables()
             || spec.data.key_column.is_some()
             // A later job keeps the split of its model, whatever keys are confirmed.
-|| is_continuation
+            || is_continuation
         {
             return None;
         }
