@@ -33,6 +33,8 @@ pub struct Timeouts {
     pub train: u64,
     /// Time for enough agencies to reconnect.
     pub rejoin: u64,
+    /// The operator's ceiling on the time for which nodes that are still computing can extend a round.
+    pub max_computing: Option<u64>,
 }
 
 /// The resources and settings that a driver provides for a coordinator's lifetime.

@@ -156,6 +156,10 @@ pub struct TimeoutConfig {
     /// Once a quorum has confirmed the new state, the other agencies get as much further
     /// time as the quorum took to confirm, and at least `step_seconds`.
     pub train_seconds: u32,
+    /// A ceiling on the time for which nodes that are still computing can extend a round beyond `train_seconds`, counted from
+    /// the start of their work. Without it, the limit that follows from a large model's plan can be weeks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_computing_seconds: Option<u32>,
     /// How long a job with too few agencies for its next round waits for agencies to reconnect. After that, a training job
     /// is held until they return, and an analysis fails.
     pub rejoin_seconds: u32,
@@ -170,6 +174,7 @@ impl Default for TimeoutConfig {
             gather_seconds: 600,
             step_seconds: 30,
             train_seconds: 900,
+            max_computing_seconds: None,
             rejoin_seconds: 3600,
             drain_seconds: 15,
         }
@@ -237,7 +242,7 @@ impl Config {
             timeouts.train_seconds,
             timeouts.rejoin_seconds,
         ];
-        if timeout_values.contains(&0) {
+        if timeout_values.contains(&0) || timeouts.max_computing_seconds == Some(0) {
             return Err(
                 "timeouts: every timeout except drain_seconds must be at least 1 second".into()
             );
@@ -267,6 +272,7 @@ impl TimeoutConfig {
             step: millis(self.step_seconds),
             train: millis(self.train_seconds),
             rejoin: millis(self.rejoin_seconds),
+            max_computing: self.max_computing_seconds.map(millis),
         }
     }
 }

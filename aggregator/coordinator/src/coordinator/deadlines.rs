@@ -144,8 +144,12 @@ impl Coordinator {
         let is_awaited =
             attempt.round.waiting_for().contains(node) && !attempt.dropped.contains(node);
         if is_awaited && attempt.phase == ServerPhase::Training {
-            let allowed =
-                max_computing_millis(self.job.spec(), self.job.plan(), self.state.completed, train);
+            let allowed = max_computing_millis(
+                self.job.spec(),
+                self.job.plan(),
+                self.state.completed,
+                self.timeouts,
+            );
             let limit = attempt.phase_started.saturating_add(allowed);
             attempt.deadline = attempt.deadline.max(limit.min(now.millis.saturating_add(train)));
         }
@@ -174,14 +178,16 @@ impl Coordinator {
 }
 
 /// Returns how long nodes may compute in a round: a multiple of the plan's bound on its time at the largest agency, or of
-/// the training timeout `train` if that is longer. It depends only on public numbers. The margin is wide, because the bound
+/// the training timeout if that is longer, up to the operator's ceiling. It depends only on public numbers.
+/// The margin is wide, because the bound
 /// assumes a core's speed, and a round that is cut short wastes all its work.
-fn max_computing_millis(spec: &JobSpec, plan: &Plan, round: u32, train: u64) -> u64 {
+fn max_computing_millis(spec: &JobSpec, plan: &Plan, round: u32, timeouts: Timeouts) -> u64 {
     let seconds =
         TuningTime::new(spec, plan).zip(plan.operation(round)).map_or(0.0, |(time, operation)| {
             time.round_seconds(operation, &TableSize::upper_bound(operation.max_records))
         });
-    train.max((1000.0 * seconds) as u64).saturating_mul(MAX_TIMEOUT_FACTOR)
+    let planned = timeouts.train.max((1000.0 * seconds) as u64).saturating_mul(MAX_TIMEOUT_FACTOR);
+    planned.min(timeouts.max_computing.unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -194,17 +200,19 @@ mod tests {
     fn the_limits_of_training_and_evaluation_grow_with_the_largest_agency() {
         let job = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
         let spec = JobSpec::from_toml(&format!("{job}\n[evaluation]\n")).unwrap();
-        let limits = |records: u64, train: u64| {
+        let limits = |records: u64, train: u64, max_computing: Option<u64>| {
+            let timeouts = Timeouts { gather: 1, step: 1, train, rejoin: 1, max_computing };
             let plan = Plan::expected(&spec, &[100, records, 100], false).unwrap();
             let last = plan.rounds - 1;
             assert!(plan.operation(last).unwrap().operation.is_evaluation());
-            [last - 1, last].map(|round| max_computing_millis(&spec, &plan, round, train))
+            [last - 1, last].map(|round| max_computing_millis(&spec, &plan, round, timeouts))
         };
-        let (small, large) = (limits(1000, HOUR / 4), limits(10_000, HOUR / 4));
+        let (small, large) = (limits(1000, HOUR / 4, None), limits(10_000, HOUR / 4, None));
         assert_ne!(small[0], small[1]);
         for (small, large) in small.into_iter().zip(large) {
             assert!(small > 5 * HOUR && large > 5 * small, "{small} {large}");
         }
-        assert_eq!(limits(100, 100_000 * HOUR), [2_000_000 * HOUR; 2]);
+        assert_eq!(limits(100, 100_000 * HOUR, None), [2_000_000 * HOUR; 2]);
+        assert_eq!(limits(1000, HOUR / 4, Some(HOUR)), [HOUR; 2]);
     }
 }

@@ -27,7 +27,8 @@ use tributary_secagg::{
 use tributary_wire::reasons::released::parse_refusal;
 use tributary_wire::session::{HeldState, StateChunk, UsedNumbers};
 
-pub const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 100, train: 500, rejoin: 5000 };
+pub const TIMEOUTS: Timeouts =
+    Timeouts { gather: 1000, step: 100, train: 500, rejoin: 5000, max_computing: None };
 
 const JOB: &str = r#"
 name = "toy"

@@ -142,7 +142,7 @@ mod tests {
     /// A hub over a store in which `nih` is enrolled with a key.
     async fn hub(key: &Identity) -> (tempfile::TempDir, Hub) {
         let (dir, store) = store_with_agency(key).await;
-        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
+        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
         let identity = Arc::new(Identity::generate().unwrap());
         (dir, Hub::new(store, identity, timeouts, Capacity::default()))
     }

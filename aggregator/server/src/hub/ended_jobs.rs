@@ -160,7 +160,7 @@ mod tests {
             store.commit(id, &commit).await.unwrap();
         }
         let identity = Arc::new(Identity::generate().unwrap());
-        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
+        let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1, max_computing: None };
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());
         let hash = |id: &str| JobHash::from_canonical(format!("{{{id}}}").as_bytes()).0;
         for (waiting, ended) in [

@@ -2,7 +2,8 @@
 
 use super::*;
 
-const TIMEOUTS: Timeouts = Timeouts { gather: 1000, step: 1000, train: 1000, rejoin: 1000 };
+const TIMEOUTS: Timeouts =
+    Timeouts { gather: 1000, step: 1000, train: 1000, rejoin: 1000, max_computing: None };
 
 /// A simulated job whose attempts all take the same time. A query has a single attempt.
 #[derive(Debug, Default)]

@@ -297,7 +297,13 @@ impl HubFixture {
 
 /// Creates a hub whose timeouts are all 60 seconds, so that a test triggers one by advancing the time by 61 seconds.
 fn hub(store: Store, identity: &Arc<Identity>) -> Hub {
-    let timeouts = Timeouts { gather: 60_000, step: 60_000, train: 60_000, rejoin: 60_000 };
+    let timeouts = Timeouts {
+        gather: 60_000,
+        step: 60_000,
+        train: 60_000,
+        rejoin: 60_000,
+        max_computing: None,
+    };
     Hub::new(store, identity.clone(), timeouts, Capacity::default())
 }
 

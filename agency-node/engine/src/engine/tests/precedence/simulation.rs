@@ -28,7 +28,7 @@ const RANDOM_EVENTS: usize = 150;
 
 /// All timeouts are effectively infinite, except for `step`, which also sets the pause between attempts.
 const TIMEOUTS: Timeouts =
-    Timeouts { gather: 1 << 40, step: 1000, train: 1 << 40, rejoin: 1 << 40 };
+    Timeouts { gather: 1 << 40, step: 1000, train: 1 << 40, rejoin: 1 << 40, max_computing: None };
 
 /// The outcome of a job.
 #[derive(Debug, Clone, PartialEq)]
