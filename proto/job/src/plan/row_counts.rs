@@ -53,7 +53,8 @@ impl RowCountPlan {
             _ => (WEIGHT * statistics_norm, SIZE_WEIGHT * statistics_norm),
         };
         let mut outcomes = spec.data.counted_outcomes(is_private);
-        if version.counts_unusable_files() && spec.data.may_read_files() {
+        let is_wanted = spec.training.count_unusable_files != Some(false);
+        if is_wanted && version.counts_unusable_files() && spec.data.may_read_files() {
             outcomes.push(RowOutcome::UNUSABLE_FILE);
             outcomes.sort_unstable();
         }

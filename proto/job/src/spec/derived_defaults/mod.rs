@@ -251,6 +251,7 @@ impl JobSpec {
         if self.gets_defaults_of_version_14() {
             fourteen::fill_dependent(self);
             self.fill_recount();
+            sixteen::count_unusable_files(self);
         }
         let chosen = self.describe_defaults(omits_centring);
         (self.open, self.passes) = (OmittedSettings::default(), None);
@@ -381,6 +382,8 @@ impl JobSpec {
         self.training.max_agency_weight =
             self.training.max_agency_weight.or(training.max_agency_weight);
         self.training.recount = self.training.recount.or(training.recount);
+        self.training.count_unusable_files =
+            self.training.count_unusable_files.or(training.count_unusable_files);
         self.data.max_windows_per_text =
             self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);
         if self.open.any() {

@@ -38,6 +38,18 @@ impl JobSpec {
     }
 }
 
+/// Lets a private training job count unusable files. Without noise, earlier versions count them as malformed rows.
+pub(super) fn count_unusable_files(job: &mut JobSpec) {
+    let is_private_training = job.privacy.mode.is_private() && !job.only_evaluates();
+    if job.allows_version_16()
+        && is_private_training
+        && job.counts_rows()
+        && job.data.may_read_files()
+    {
+        job.training.count_unusable_files.get_or_insert(true);
+    }
+}
+
 /// Lets the tables of a private job with training and held-out records change.
 pub(super) fn allow_refreshes(job: &mut JobSpec) {
     job.data.refreshable |= job.allows_version_16() && job.has_two_parts();

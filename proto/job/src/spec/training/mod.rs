@@ -51,6 +51,11 @@ pub struct TrainingSpec {
     /// least 20 rounds and omits a derived setting, and all parties have version 0.7.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recount: Option<bool>,
+    /// Whether the row account of a job on texts or pictures counts the files that agencies cannot use. It is the default
+    /// of a private job that omits a derived setting, if all parties have version 0.7.0, and of any job that needs that
+    /// version anyway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count_unusable_files: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
     /// omits all of `learning_rate`, `final_learning_rate`, `momentum`, `optimiser`, `server` and `local`, then the
     /// optimiser, momentum and final learning rate also get derived defaults.

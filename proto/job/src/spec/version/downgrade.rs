@@ -75,6 +75,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
             [
                 assume_unchanged_tables(before, job),
                 ignore_text_marks(before, job),
+                omit_unusable_files(before),
                 weight_all_records(before),
             ]
             .concat()
@@ -146,6 +147,15 @@ fn assume_unchanged_tables(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
     } else {
         Vec::new()
     }
+}
+
+fn omit_unusable_files(before: &JobSpec) -> Vec<String> {
+    let is_lost = before.data.may_read_files()
+        && before.with_resolved_defaults(&[PLACEHOLDER_RECORDS]).training.count_unusable_files
+            != before.training.count_unusable_files;
+    Vec::from_iter(
+        is_lost.then(|| "the job does not count the files that agencies cannot use".to_owned()),
+    )
 }
 
 fn ignore_text_marks(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {

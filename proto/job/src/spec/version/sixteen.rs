@@ -59,4 +59,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "a limit on the weight of large agencies",
         outdated_message: "the installed version cannot limit the weight of a large agency",
     },
+    Feature {
+        is_used_by: |spec| spec.training.count_unusable_files.is_some(),
+        field: "training.count_unusable_files",
+        name: "a count of unusable files",
+        outdated_message: "the installed version cannot count the unusable files of a folder",
+    },
 ];
