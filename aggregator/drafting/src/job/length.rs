@@ -105,7 +105,7 @@ impl RecordLength {
             "Longer records are cut"
         };
         let text = format!(
-            "No card gives the length of {:?}, so the job assumes up to {} characters in all. {effect}. If the texts are \
+            "No card gives the length of {:?}, so the default assumes up to {} characters in all. {effect}. If the texts are \
              longer, ask for their length in the codebook.",
             self.unknown,
             format_thousands(self.kind.short_characters())

@@ -292,7 +292,7 @@ fn a_draft_adds_up_the_longest_lengths_and_says_what_it_assumes() {
     // The template "{question}" has ten characters.
     for (cards, expected, words) in [
         ([none, one, both], Some(13_010), "13,010 characters, according to the cards"),
-        ([one; 3], Some(10_034), "[\"answer\"], so the job assumes up to 1,024"),
+        ([one; 3], Some(10_034), "[\"answer\"], so the default assumes up to 1,024"),
         ([none; 3], None, "Longer records are cut"),
     ] {
         let (characters, note) = drafted(cards);

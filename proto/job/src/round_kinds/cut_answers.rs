@@ -31,9 +31,7 @@ impl Plan {
 
     /// Returns the warning that most answers were cut.
     pub(super) fn cut_answers_warning(&self, spec: &JobSpec, state: &ModelState) -> Option<String> {
-        let share = self
-            .share_of_cut_answers(spec, state)
-            .filter(|_| self.main().version.totals_cut_answers())?;
+        let share = self.share_of_cut_answers(spec, state)?;
         Some(format!(
             "In all, up to {:.0} % of the answers were cut. The counts by column include only half of each row whose prompt and \
              answer were both cut.",
@@ -43,9 +41,13 @@ impl Plan {
 
     fn share_of_cut_answers(&self, spec: &JobSpec, state: &ModelState) -> Option<f64> {
         let has_answers = spec.data.is_language_model() && !spec.data.has_documents();
-        let (counts, noise) = self
-            .decode_row_counts(state)
-            .filter(|_| has_answers && spec.privacy.mode.is_private())?;
+        if !has_answers
+            || !spec.privacy.mode.is_private()
+            || !self.main().version.totals_cut_answers()
+        {
+            return None;
+        }
+        let (counts, noise) = self.decode_row_counts(state)?;
         cut_share(&self.row_count_plan()?.1.outcomes, &counts, noise)
     }
 }

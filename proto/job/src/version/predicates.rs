@@ -294,7 +294,7 @@ impl Version {
         self.0 >= 2
     }
 
-    /// Whether a result warns that most answers were cut, which its row account can understate by half.
+    /// Whether a job that cuts most answers is held, and its result gives their share, which the row account can understate.
     #[must_use]
     pub fn totals_cut_answers(self) -> bool {
         self.0 >= 16

@@ -435,6 +435,14 @@ fn context_and_windows_follow_from_the_length_and_the_base() {
             "{lines}{job}"
         );
     }
+    let version = Some(tributary_job::Version::OF_RELEASE_0_6);
+    let older = [tributary_job::spec::Party { name: "a", version, can_be_awaited: true }];
+    for (job, windows) in [(&documents, Some(8)), (&persons, None)] {
+        let mut job = resolve(job, "characters = 15000").unwrap();
+        let warnings = job.downgrade(&older, |names| names.concat()).concat();
+        assert_eq!(job.data.max_windows_per_text, windows);
+        assert_eq!(warnings.contains("instead of 32"), windows.is_none(), "{warnings}");
+    }
     assert!(resolve(&documents, "characters = 0").unwrap_err().contains("data.text.characters"));
     assert!(
         resolve(&documents, "characters = 9\ncontext = 0")

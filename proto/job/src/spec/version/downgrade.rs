@@ -75,6 +75,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
             [
                 assume_unchanged_tables(before, job),
                 ignore_text_marks(before, job),
+                lift_limit_of_persons(job),
                 omit_unusable_files(before),
                 weight_all_records(before),
             ]
@@ -175,6 +176,13 @@ fn weight_all_records(before: &JobSpec) -> Vec<String> {
     let loss =
         "the job cannot limit the weight of a large agency, and smaller agencies may gain less";
     Vec::from_iter(is_lost.then(|| loss.to_owned()))
+}
+
+fn lift_limit_of_persons(job: &mut JobSpec) -> Vec<String> {
+    let limit = job.data.max_windows_per_text.take_if(|_| job.data.person_column.is_some());
+    Vec::from_iter(limit.map(|windows| {
+        format!("a round uses up to {} windows of a person instead of {windows}, and may take far longer", job.data.windows_per_text())
+    }))
 }
 
 fn omit_base_details(_: &JobSpec, job: &mut JobSpec) -> Vec<String> {

@@ -35,8 +35,7 @@ pub(super) static ALL: &[Feature] = &[
         },
         field: "data.max_windows_per_text",
         name: "a limit on the windows of a person",
-        outdated_message: "the installed version cannot limit the windows of a person that a round uses; delete \
-            data.text.characters and data.max_windows_per_text to continue without an update",
+        outdated_message: "the installed version cannot limit the windows of a person that a round uses",
     },
     Feature {
         is_used_by: |spec| spec.data.text_marks.is_some(),
