@@ -449,6 +449,7 @@ mod tests {
             tail_rounds: None,
             centring_rounds: None,
             recount: None,
+            count_unusable_files: None,
         };
         let mut s = state();
         let before = s.parameters[0];
@@ -484,6 +485,7 @@ mod tests {
             tail_rounds: None,
             centring_rounds: None,
             recount: None,
+            count_unusable_files: None,
         };
         let mut s = state();
         let d = s.parameters.len();
@@ -520,6 +522,7 @@ mod tests {
             tail_rounds: None,
             centring_rounds: None,
             recount: None,
+            count_unusable_files: None,
         };
         let mut s = state().with_optimiser(OptimiserKind::Adam);
         let d = s.parameters.len();
