@@ -18,7 +18,7 @@ fn a_job_that_cuts_its_answers_pays_only_for_the_count_until_it_is_resumed() {
         (federation.root(), &federation.aggregator, &federation.nodes[0]);
     // The prompts are cut too, so the account attributes only half of each row to its answer.
     let submit_until_held = || {
-        let options = "--base base --context 48 --epsilon 3 --set training.rounds=2 --set privacy.sampling_rate=0.1";
+        let options = "--base base --context 48 --epsilon 2 --set training.rounds=2 --set privacy.sampling_rate=0.1";
         let job = submit(root, options).last_line();
         aggregator.wait_until(&job, "held", SHORT_TIMEOUT, |status| {
             status["summary"]["waits"][0]["cause"] == "cut-answers"
