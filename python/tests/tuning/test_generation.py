@@ -7,6 +7,7 @@ import tempfile
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import torch
 import transformers
@@ -16,9 +17,11 @@ from tributary._progress import without_progress
 from tributary.transformers_trainer.generation import generate
 from tributary.transformers_trainer.isolation import IsolatedTask
 from tributary.transformers_trainer.language import LanguageTask
+from tributary.transformers_trainer.protocol import Refusal
+from tributary.transformers_trainer.server import Server
 
 from .test_merged import ANSWERS, FAMILIES, publish
-from .test_transformers_trainer import SMALL, adapted
+from .test_transformers_trainer import SMALL, adapted, small_task
 
 DECODER = {**SMALL, "num_key_value_heads": 2, "head_dim": 8, "initializer_range": 0.3}
 MODELS: dict[str, dict[str, Any]] = {
@@ -61,6 +64,15 @@ class Cache(unittest.TestCase):
         for name in MODELS:
             with self.subTest(name), torch.no_grad():
                 self.check(name)
+
+
+class Guards(unittest.TestCase):
+    def test_a_model_that_skips_the_self_test_computes_no_records(self) -> None:
+        model = small_task().task.model
+        with mock.patch.object(Server, "_load", return_value=IsolatedTask(LanguageTask(model, 1, 50))):
+            for method in ("Sum", {"Clipped": {"clip_norm": 1}}, "WindowLosses"):
+                with self.assertRaisesRegex(Refusal, "can only generate"):
+                    Server(model.device)._answer(mock.Mock(header={"threads": 1, "method": method}))
 
 
 class LongPrompts(unittest.TestCase):

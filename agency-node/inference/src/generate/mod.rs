@@ -22,10 +22,6 @@ pub use self::prompt::Prompt;
 use crate::error::InferenceError;
 use crate::host::Host;
 
-/// The training context that a trainer is told for generation, which does not depend on it. A trainer tests and reserves
-/// memory for gradients of that length.
-const TRAINER_CONTEXT: u32 = 8;
-
 /// The prompt and sampling options.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Request {
@@ -93,7 +89,7 @@ pub fn run(
         PromptEncoder::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let is_pretrained = model.model.tunes_language_model();
     let prompt = options.prompt.encode(&prompt_encoder, (text, is_pretrained))?;
-    let mut trainer = host.create_trainer(&with_short_windows(&model), &assets)?;
+    let mut trainer = host.create_trainer(&for_generation_only(&model), &assets)?;
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| make_error(e.to_string()))?;
     let stop_tokens = match assets.folder().filter(|_| is_pretrained) {
         Some(base) => merged::stop_tokens(&model, base).map_err(|e| make_error(e.to_string()))?,
@@ -134,12 +130,14 @@ pub fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) ->
     choose_token(logits, temperature, draw_uniform(rng))
 }
 
-fn with_short_windows(model: &ModelDescription) -> ModelDescription {
-    let mut short = model.clone();
-    if let Some(text) = short.data.text.as_mut().filter(|_| model.model.tunes_language_model()) {
-        text.context = text.context.min(TRAINER_CONTEXT);
+/// Returns a tuned model with the training context 0, which no job can have. Its trainer then reserves no memory for
+/// gradients, and does not test them.
+fn for_generation_only(model: &ModelDescription) -> ModelDescription {
+    let mut opened = model.clone();
+    if let Some(text) = opened.data.text.as_mut().filter(|_| model.model.tunes_language_model()) {
+        text.context = 0;
     }
-    short
+    opened
 }
 
 /// Removes what an untrusted model could use to control a terminal. Line feeds and tabs belong to the text, and so do the

@@ -106,6 +106,8 @@ class Server:
             return {"Cache": cache.status() if cache else None}, b""
         if method == "Usage":
             return {"Usage": self._device.peak_memory()}, b""
+        if _only_generates(isolated) and method != "Generate":
+            raise Refusal("a model without a training context can only generate text")
         if cache:
             cache.is_writable = call.header["writes_cache"]
         if isinstance(task, ClassificationTask):
@@ -138,12 +140,18 @@ class Server:
             isolated = IsolatedTask(ClassificationTask(model, request, inputs))
         else:
             isolated = IsolatedTask(LanguageTask(model, inputs, outputs, request.get("tokenization")))
-        isolated.select_kernels()
-        isolated.check_independence(call.report_progress)
-        if request.get("may_batch") and not request["checkpointing"]:
-            isolated = with_batches(isolated)
+        if not _only_generates(isolated):
+            isolated.select_kernels()
+            isolated.check_independence(call.report_progress)
+            if request.get("may_batch") and not request["checkpointing"]:
+                isolated = with_batches(isolated)
         self._network, self._isolated = network, isolated
         return isolated
+
+
+def _only_generates(isolated: IsolatedTask) -> bool:
+    """Whether a model was opened without a training context. It computes no records, and so needs no self-test."""
+    return isinstance(isolated.task, LanguageTask) and isolated.task.context == 0
 
 
 def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
