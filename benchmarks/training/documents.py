@@ -96,7 +96,7 @@ class Comparison:
 
     def _train_once(self, name: str, train: Callable[[Path], None]) -> Path:
         """Returns a model's folder. An interrupted training begins again."""
-        out = self.folder / name
+        out: Path = self.folder / name
 
         def train_anew() -> None:
             shutil.rmtree(out, ignore_errors=True)
