@@ -120,6 +120,8 @@ fn read_model(
     }
     let limit = lead.map_or(data.max_records_per_person, |lead| lead.data.max_records_per_person);
     data.max_records_per_person = limit.filter(|_| data.person_column.is_some());
+    // The jobs may have different manifest versions, of which only some would apply a limit.
+    data.max_windows_per_text = None;
     data.groups.clear();
     Ok(data)
 }

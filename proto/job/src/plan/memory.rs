@@ -35,8 +35,11 @@ const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 /// writing, and the step correction in f64.
 const MEMORY_PER_SCAFFOLD_PARAMETER: u64 = 40;
 
-/// Bytes per token of a window. Unlike [`BYTES_PER_CELL`] it has no margin, because it applies to a count or an upper bound.
+/// Bytes per token of a window. Unlike [`BYTES_PER_CELL`] it has no margin, because it applies to a count or to the limit on windows.
 const BYTES_PER_TOKEN: u64 = 4;
+
+/// The most windows that are assumed of an average text. A higher limit on windows usually serves a few long texts.
+const MAX_ASSUMED_WINDOWS: u64 = 8;
 
 /// The transformers trainer is preferred for base models with at least this many parameters. That trainer needs less
 /// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
@@ -92,7 +95,8 @@ impl Plan {
             && main.unit == Unit::Record
             && spec.data.max_windows_per_text.is_some();
         if counts_windows {
-            table.rows().max(main.drawable_rows(spec, table))
+            let assumed = table.declared().saturating_mul(MAX_ASSUMED_WINDOWS);
+            table.rows().max(main.drawable_rows(spec, table).min(assumed))
         } else {
             table.rows()
         }

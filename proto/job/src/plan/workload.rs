@@ -414,7 +414,7 @@ mod tests {
     #[test]
     fn memory_counts_the_windows_of_texts_without_changing_a_released_limit() {
         let added_windows = |version, table: &TableSize| {
-            let (spec, plan) = evaluated(false, Some(8), version);
+            let (spec, plan) = evaluated(false, Some(256), version);
             let bytes = |table: &TableSize| {
                 plan.memory_bytes(&spec, table, &spec.model.family().memory(&spec.data))
             };
@@ -465,6 +465,7 @@ mod tests {
             [5, 100, 700, 1 << 20].map(|texts| limit(&draft, texts)),
             [256, 13, 1, 1].map(Some)
         );
+        draft.limit_version(Version::OF_RELEASE_0_6);
         assert_eq!(
             Version::minimum_for(&draft.with_resolved_defaults(&[700; 3])),
             Version::FIFTEEN
