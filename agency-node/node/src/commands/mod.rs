@@ -112,7 +112,7 @@ enum Command {
     Fingerprint(ListingArgs),
     /// Register and list the datasets that jobs may ask for.
     #[command(subcommand)]
-    Dataset(dataset::Dataset),
+    Dataset(Box<dataset::Dataset>),
     /// Inspect the jobs in progress, or end one at this node. Jobs that await approval are listed by `study list`.
     #[command(subcommand)]
     Job(job::Job),
