@@ -193,7 +193,7 @@ mod tests {
         let facts =
             TextReader::new(&context, &job).unwrap().read(&context.records("d").unwrap()).unwrap();
         let [shown, hidden] = [true, false].map(|shows| facts.record_section(shows).to_string());
-        assert!(shown.contains("⟦ <b>gull") && shown.contains("tokens fit"), "{shown}");
+        assert!(shown.contains("⟦A <b>gull") && shown.contains("tokens fit"), "{shown}");
         assert!(!hidden.contains("gull") && hidden.contains("tokens fit"), "{hidden}");
         assert!(!serde_json::to_string(&context.brief(&job)).unwrap().contains("gull"));
         context.policy.max_memory_mib = 1;
@@ -208,7 +208,8 @@ mod tests {
     #[test]
     fn the_time_follows_the_texts_and_the_measured_speed() {
         let job = include_str!("../../../../../proto/job/src/family/transformers/llama-8b.toml");
-        let spec = JobSpec::from_toml(job).unwrap();
+        let job = job.replace("[privacy]", "[privacy]\nsampling_rate = 1.0");
+        let spec = JobSpec::from_toml(&job).unwrap();
         let plan = Plan::expected(&spec, &[1000; 3], false).unwrap();
         let round = |windows: usize, relative_time| {
             let size = TableSize::measured(1000, std::iter::repeat_n(windows, 1000), None);
