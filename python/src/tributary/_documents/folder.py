@@ -52,7 +52,7 @@ def convert_folder(request: Request) -> str:
         try:
             counts[_update(source, name, output, converter, request)] += 1
         except Refused as refusal:
-            refused.append(Entry(name, problem=str(refusal)))
+            refused.append(Entry(name, problem=str(refusal), is_folder=os.path.isdir(source / name)))
             counts["removed"] += output.remove(text_name(name))
         if time.monotonic() > last_note + PROGRESS_SECONDS:
             print(f"note: {done} of {len(names)} files are done", file=sys.stderr)
@@ -91,7 +91,6 @@ def _update(source: Path, name: str, output: Output, converter: bytes, request: 
     try:
         mode = (source / name).lstat().st_mode
         if (source / name).is_dir():
-            # The programs recognise the first three words.
             raise Refused("is a folder that cannot be listed, or a link to a folder: put a readable folder in its place")
         if not stat.S_ISREG(mode):
             raise Refused("is a link or a special file: put the document itself in the folder")

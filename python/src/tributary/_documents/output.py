@@ -36,6 +36,8 @@ class Entry:
     text_sha256: str = ""
     #: The hash of the converter and the document.
     input_sha256: str = ""
+    #: Whether a refused entry is a folder, and so stands for an unknown number of documents.
+    is_folder: bool = False
 
 
 def hash_file(path: Path, prefix: bytes = b"") -> str:

@@ -157,7 +157,11 @@ fn list_refused(root: &Path) -> Vec<Entry> {
         let (file, problem) = (line.get("file")?.as_str()?, line.get("problem")?.as_str()?);
         let text = format!("{file}.txt");
         let name = if source_name(&text) == file { text.as_str() } else { file };
-        let cause = if problem.starts_with("is a folder") { CLOSED_FOLDER } else { REFUSED };
+        let cause = if line.get("is_folder") == Some(&serde_json::Value::Bool(true)) {
+            CLOSED_FOLDER
+        } else {
+            REFUSED
+        };
         (!problem.is_empty()).then(|| Entry::new(name.into(), Some(cause)))
     };
     String::from_utf8_lossy(&log).lines().filter_map(parse).collect()
