@@ -195,8 +195,8 @@ fn adapted_model_carries_the_strength_that_suits_the_agency() {
     let agency = Agency::new();
     agency.adapt("shared own.csv --learning-rate 0.02 --passes 6 --no-alone --out narrow");
     agency.write_table("other.csv", 0..40, "QZ#XJ%KW&V");
-    // At this rate no step helps, so only the strength changes the model.
-    let scale = |more: &str| agency.adapt(&format!("{more} --learning-rate 1e6 --passes 0.1"));
+    // At this rate a step has no effect, so only the strength changes the model.
+    let scale = |more: &str| agency.adapt(&format!("{more} --learning-rate 1e-30 --passes 0.1"));
     let score = |card: &Value, at: usize| {
         card["strength"]["candidates"][at]["validation_perplexity"].as_f64().unwrap()
     };
