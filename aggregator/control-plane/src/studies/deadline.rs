@@ -61,6 +61,6 @@ mod tests {
         let large = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
         assert!(warning(small, 3).unwrap().contains("may run until 1970-01-03"));
         assert_eq!((warning(small, 86_400), warning(small, 0)), (None, None));
-        assert!(warning(large, 86_400).is_some());
+        assert!(warning(&large.replace("rounds = 10", "rounds = 100"), 86_400).is_some());
     }
 }
