@@ -195,7 +195,7 @@ fn match_tokens(
             texts.iter().filter(begins).map(String::len).collect()
         }
         // In `*_{person}.pdf`, the person follows the last separator.
-        Token::Any if !later.contains(&Token::Any) => (0..=name_length).rev().collect(),
+        Token::Any if !has_wildcard_in_stem(later) => (0..=name_length).rev().collect(),
         Token::Any => (0..=name_length).collect(),
         Token::Placeholder(_) => (1..=name_length).collect(),
         Token::Folders => {
@@ -210,4 +210,13 @@ fn match_tokens(
         }
         Some(captures)
     })
+}
+
+/// Whether the tokens have a `*` before the next folder or extension.
+fn has_wildcard_in_stem(tokens: &[Token]) -> bool {
+    let is_in_stem = |token: &&Token| match token {
+        Token::OneOf(texts) => !texts.iter().any(|text| text.contains(['/', '.'])),
+        _ => true,
+    };
+    tokens.iter().take_while(is_in_stem).any(|token| *token == Token::Any)
 }

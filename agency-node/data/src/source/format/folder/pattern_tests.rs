@@ -45,6 +45,8 @@ fn placeholders_take_their_text_from_the_path() {
         ("{person}/**/*.{pdf,docx}", "7/old/a.docx", Some("7")),
         ("**/{person}_*.pdf", "2024/7_first_visit.pdf", Some("7")),
         ("*_{person}.pdf", "first_visit_7.pdf", Some("7")),
+        ("*_{person}.*", "first_visit_7.pdf", Some("7")),
+        ("*_{person}/*.pdf", "day_clinic_7/a.pdf", Some("7")),
         ("{person}_*.pdf", "_a.pdf", None),
         ("*/{label}/*", "train/mild/1", Some("mild")),
     ] {
@@ -84,16 +86,20 @@ fn a_pattern_is_proposed_only_for_a_clear_layout() {
         ),
         ("1.txt 1.ann README.md", Format::Texts, "**/*.txt !*.ann !README.md"),
         ("7/a.pdf.txt 8/b.docx.txt", Format::Texts, "**/*.{docx,pdf}"),
-        ("1.png 1.dcm 1.tif 2.tif", Format::Images, "**/*.{png,jpg,jpeg} !*.dcm"),
+        ("1.png 1.dcm 1.tif", Format::Images, "**/*.{png,jpg,jpeg} !*.dcm !*.tif"),
         ("train/1 test/2", Format::Texts, "**/*"),
         ("1.jsonl 2.jsonl.gz _SUCCESS", Format::Jsonl, "**/*.{gz,jsonl} !_SUCCESS"),
     ] {
         let found = propose(names).unwrap();
         assert_eq!((found.format, found.pattern.unwrap().to_string().as_str()), (format, pattern));
     }
-    for unclear in
-        ["1.txt 2.txt 3.png", "train/1.png test/2.png", "train/a/1.png b/2.png", "README"]
-    {
+    for unclear in [
+        "1.txt 2.txt 3.png",
+        "train/1.png test/2.png",
+        "train/a/1.png b/2.png",
+        "1.png 1.tif 2.tif",
+        "README",
+    ] {
         assert!(propose(unclear).unwrap_err().to_string().contains("--pattern"), "{unclear}");
     }
 }

@@ -101,6 +101,15 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
         _ if extensions.len() == 1 => format!("*.{listed}"),
         _ => format!("*.{{{listed}}}"),
     };
+    // Unless the pattern excludes it, a companion counts as a second, unusable record.
+    let stays_a_row = |entry: &&&Entry| {
+        !entry.file_type().may_annotate(kind.format())
+            && unaccompanied.contains(&extension_of(entry))
+    };
+    if let Some(entry) = annotations.iter().find(stays_a_row) {
+        let name = entry.source_name();
+        return Err(ask_for_pattern(&format!("only some files like {name:?} accompany a record")));
+    }
     let annotations =
         annotations.into_iter().filter(|entry| !unaccompanied.contains(&extension_of(entry)));
     let exclusions: BTreeSet<String> = annotations
