@@ -106,7 +106,8 @@ impl Records {
         if !self.path.is_dir() || source::parquet_parts(&self.path).is_empty() {
             return None;
         }
-        let stored = options.folder_columns.clone().unwrap_or_default();
+        let mut stored = options.folder_columns.clone().unwrap_or_default();
+        stored.retain(|name| source::list_of_field(name).is_none());
         let strict = ReadOptions { is_registered: false, folder_columns: None, ..options };
         let problem = source::open(&self.path, strict).and_then(|mut table| table.select(&stored));
         // If the mapping declares the folder's columns, it may name columns that most files lack.

@@ -57,7 +57,7 @@ pub use format::folder::{
 use format::folder::{Parts, locate_line};
 pub use format::json::JsonLines;
 pub use format::parquet::{
-    EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, parquet_parts,
+    EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, list_of_field, parquet_parts,
 };
 
 /// The file format of a table.

@@ -33,15 +33,10 @@ pub fn with_derived_columns(card: CardLookup, derived: Option<&DerivedColumns>) 
     card.map(|found| found.map(|card| hide_derived_columns(card, derived)))
 }
 
-/// Releases up to 0.6.0 named the fields in a list `a` as columns, such as `a.list.element.b`.
 fn hide_lists_of_hidden_fields(card: DatasetCard) -> DatasetCard {
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let list_with_field = |(name, _): (&String, _)| {
-        let end = [".list.", ".bag.", ".array."]
-            .into_iter()
-            .filter_map(|level| name.find(level))
-            .min()?;
-        Some((name[..end].to_owned(), vec![name.clone()]))
+        Some((tributary_data::source::list_of_field(name)?.to_owned(), vec![name.clone()]))
     };
     let lists: DerivedColumns = hidden.filter_map(list_with_field).collect();
     if lists.is_empty() { card } else { hide_derived_columns(card, &lists) }

@@ -69,11 +69,16 @@ pub(super) fn list_by(
 ) -> Result<Vec<Entry>, DataError> {
     let mut entries = list(root)?;
     entries.retain(|entry| !pattern.is_some_and(|pattern| pattern.excludes(entry.source_name())));
+    // Scenarios of earlier releases get this pattern, and may have files such as XML as their documents.
+    let takes_every_file = pattern.is_some_and(|pattern| pattern.to_string() == "**/*");
     for entry in &mut entries {
         // Raw JSON or a note is a record only if the pattern names its extension. Without a pattern, as in earlier
         // releases, any file can be a text.
         let is_foreign = match (format, pattern.map(Pattern::ending)) {
             (Format::Texts, None) | (_, Some(Some(_))) => false,
+            (Format::Texts, _) if takes_every_file => {
+                matches!(entry.file_type(), FileType::Table(_))
+            }
             (Format::Texts | Format::Images, _) => entry.file_type().may_annotate(format),
             _ => ![FileType::Table(format), FileType::Unknown].contains(&entry.file_type()),
         };

@@ -87,6 +87,8 @@ fn a_pattern_is_proposed_only_for_a_clear_layout() {
         ("1.txt 1.ann README.md", Format::Texts, "**/*.txt !*.ann !README.md"),
         ("7/a.pdf.txt 8/b.docx.txt", Format::Texts, "**/*.{docx,pdf}"),
         ("1.png 1.dcm 1.tif", Format::Images, "**/*.{png,jpg,jpeg} !*.dcm !*.tif"),
+        ("bus/1.png train/2.png", Format::Images, "{label}/**/*.{png,jpg,jpeg}"),
+        ("1.xml 2.xml", Format::Texts, "**/*.xml"),
         ("train/1 test/2", Format::Texts, "**/*"),
         ("1.jsonl 2.jsonl.gz _SUCCESS", Format::Jsonl, "**/*.{gz,jsonl} !_SUCCESS"),
     ] {

@@ -81,14 +81,16 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
     let files = entries.iter().filter(|entry| entry.problem != Some(CLOSED_FOLDER));
     let (documentation, files): (Vec<&Entry>, Vec<&Entry>) =
         files.partition(|entry| is_documentation(entry.source_name()));
-    let (annotations, mut records) = split_annotations(&files);
+    let (mut annotations, mut records) = split_annotations(&files);
+    if records.is_empty() {
+        records = std::mem::take(&mut annotations);
+    }
     let kind_of = |entry: &Entry| match entry.file_type() {
         FileType::Document => FileType::Text,
         other => other,
     };
-    let kind = choose(&records, |entry| Some(kind_of(entry)))?.ok_or_else(|| {
-        ask_for_pattern("the folder seems to hold only documentation and annotations")
-    })?;
+    let kind = choose(&records, |entry| Some(kind_of(entry)))?
+        .ok_or_else(|| ask_for_pattern("the folder seems to hold only documentation"))?;
 
     let extension_of = |entry: &&Entry| extension(Path::new(entry.source_name()));
     let unaccompanied: BTreeSet<String> = records.iter().map(extension_of).collect();
@@ -147,11 +149,17 @@ fn split_annotations<'a>(files: &[&'a Entry]) -> (Vec<&'a Entry>, Vec<&'a Entry>
 
 /// Returns the part of the pattern before the files' names.
 fn propose_folders(records: &[&Entry], kind: FileType) -> Result<&'static str, DataError> {
+    let has_other_split = records.iter().any(|entry| {
+        let (top, _) = entry.name.split_once('/').unwrap_or_default();
+        SPLITS[2..].iter().any(|name| top.eq_ignore_ascii_case(name))
+    });
     let is_in_split = |entry: &Entry| {
         let (top, below) = entry.name.split_once('/').unwrap_or_default();
         match SPLITS.iter().position(|name| top.eq_ignore_ascii_case(name)) {
-            // Texts need no classes.
-            Some(0 | 1) => Some(kind == FileType::Picture || below.contains('/')),
+            // Texts need no classes, and `train` alone may be a class of pictures.
+            Some(0 | 1) => {
+                Some((kind == FileType::Picture && has_other_split) || below.contains('/'))
+            }
             Some(_) => None,
             None => Some(false),
         }

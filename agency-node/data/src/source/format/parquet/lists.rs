@@ -14,6 +14,12 @@ use crate::source::Zone;
 use crate::source::array::transpose;
 use crate::source::row::{Number, Row};
 
+/// Returns the list `a` for a name such as `a.list.element.b`, under which releases up to 0.6.0 stored a field of that list.
+pub fn list_of_field(name: &str) -> Option<&str> {
+    let levels = [".list.", ".bag.", ".array."];
+    name.get(..levels.into_iter().filter_map(|level| name.find(level)).min()?)
+}
+
 /// The state of a list column, which is decoded one row at a time.
 pub(super) struct ListReader {
     /// The repetition level of each element: the depth of the outermost list in which it starts a new item.

@@ -25,6 +25,7 @@ use ::parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 
 pub use self::card::{EMBEDDED_CARD_KEY, embedded_card};
 use self::chunk::Chunk;
+pub use self::lists::list_of_field;
 use self::lists::{ListReader, column_name, first_leaves};
 use self::objects::{Field, put_objects};
 pub use self::parts::{ParquetFolder, parquet_parts};
