@@ -52,6 +52,10 @@ pub struct Folder {
     next: usize,
 }
 
+/// Earlier releases registered JSON files as texts, which would teach a model the fields that the card omits.
+const RAW_JSON: &str =
+    "holds JSON records: register the folder under another name, with --shares-budget-with";
+
 /// The type of the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content {
@@ -102,6 +106,12 @@ impl Folder {
             entry.problem.is_none() || !entry.file_type().may_annotate(options.format)
         });
         entries.retain(|entry| !options.omitted_files.contains(&entry.number));
+        if pattern.is_none() && content == Content::Texts {
+            let json = file_type::FileType::Table(Format::Jsonl);
+            for entry in entries.iter_mut().filter(|entry| entry.file_type() == json) {
+                entry.problem.get_or_insert(RAW_JSON);
+            }
+        }
         let mut placeholders = vec![LABEL, PERSON];
         placeholders.retain(|column| pattern.is_some_and(|pattern| pattern.has(column)));
         Ok(Self {

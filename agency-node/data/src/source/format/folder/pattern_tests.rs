@@ -183,3 +183,10 @@ fn a_converted_document_has_the_person_of_its_original() {
         assert_eq!(cells(&register(dir.path(), Format::Texts, pattern).unwrap(), PERSON), "7 7 7");
     }
 }
+
+#[test]
+fn json_is_no_text_in_a_folder_that_was_registered_without_a_pattern() {
+    let dir = folder_with("1.jsonl 2.txt 3.xml");
+    let records = Records::new(dir.path().to_owned(), Source::Format(Format::Texts), None).unwrap();
+    assert_eq!(cells(&records, "text"), "! text text");
+}
