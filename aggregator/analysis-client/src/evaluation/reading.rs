@@ -71,6 +71,8 @@ pub(super) fn read_alike(
     let honours_marks = trained.any(|own| own.data.honours_text_marks());
     for data in &mut readings {
         data.text_marks = (honours_marks && data.may_have_text_marks()).then_some(true);
+        // The jobs may have different manifest versions, of which only some would apply a limit.
+        data.max_windows_per_text.take_if(|_| models.len() > 1);
     }
     Ok(readings)
 }
@@ -120,8 +122,6 @@ fn read_model(
     }
     let limit = lead.map_or(data.max_records_per_person, |lead| lead.data.max_records_per_person);
     data.max_records_per_person = limit.filter(|_| data.person_column.is_some());
-    // The jobs may have different manifest versions, of which only some would apply a limit.
-    data.max_windows_per_text = None;
     data.groups.clear();
     Ok(data)
 }
