@@ -172,7 +172,8 @@ fn a_base_and_its_stages_are_scored_on_the_same_records() {
         fs::write(folder.join(format!("tables/{agency}/u.jsonl")), "{\"text\": \"one\"}\n")
             .unwrap();
     }
-    let [_, messages] = tributary(folder, "evaluate --data tables --model small --plan", true);
+    let [_, messages] = tributary(folder, "evaluate --data tables --model small --plan", false);
+    assert!(messages.contains("--pattern"), "{messages}");
     assert!(messages.contains("looks like an agency's table"), "{messages}");
 }
 

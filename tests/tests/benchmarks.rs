@@ -321,6 +321,8 @@ fn a_shared_model_of_documents_is_scored_at_every_site() {
     let line = r#"training/documents.py corpus.csv --tune {"rounds":2} --local --local-passes 1 --out out"#;
     scripts.run(line, "Without template paragraphs: 30 test pages with 120 words");
 
+    scripts.run("training/generation.py out/shared --trainer transformers --turns 1", "seconds");
+
     // A repeated command trains nothing.
     fs::remove_dir_all(scripts.path("out/shared")).unwrap();
     scripts.run(line, "adapted ÷ s1 alone");
