@@ -26,12 +26,16 @@ impl JobStatus {
         };
         let held_since = self.held_since.clone().filter(|_| !self.held);
         let is_overdue = self.round > 0 || held_since.is_some();
-        let stands_still = waits.iter().any(|wait| match wait.cause.responsible() {
+        let needs_action = waits.iter().any(|wait| match wait.cause.responsible() {
             Some(Responsible::Steward | Responsible::NodeOperator) => is_overdue,
-            Some(Responsible::AggregatorOperator | Responsible::HeldJobSubmitter) => true,
-            Some(Responsible::Submitter) => wait.cause != Cause::Held,
+            Some(
+                Responsible::AggregatorOperator
+                | Responsible::HeldJobSubmitter
+                | Responsible::Submitter,
+            ) => true,
             None => false,
         });
+        let stands_still = needs_action && waits.iter().all(|wait| wait.cause != Cause::Held);
         let is_advancing = self.state == JobState::Training
             && waits.iter().all(|wait| matches!(wait.cause, Cause::Turn | Cause::NextAttempt));
         let rounds_left = u64::from(self.rounds.saturating_sub(self.round));
