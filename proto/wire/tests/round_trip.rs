@@ -390,7 +390,7 @@ fn control_requests_round_trip_and_enforce_their_limits() {
         assert_eq!(control::ArrangeJob::try_from(wire), Ok(arrange));
     }
     // Invalid requests: the unspecified enum value, an unknown enum value, and no job name.
-    for (job, arrangement) in [("toy-1", 0), ("toy-1", 5), ("", 1)] {
+    for (job, arrangement) in [("toy-1", 0), ("toy-1", 99), ("", 1)] {
         let invalid = v1::ArrangeJobRequest { job: job.into(), arrangement };
         assert!(control::ArrangeJob::try_from(invalid).is_err(), "{job} {arrangement}");
     }

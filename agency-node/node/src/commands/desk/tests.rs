@@ -360,7 +360,7 @@ async fn form_and_command_produce_the_same_study_approval() {
     assert_eq!(decided.filter(|line| line.contains(&operator)).count(), 2, "{audit_log:?}");
 
     let revoke = [("what", "revoke"), ("reason", "another purpose")];
-    assert!(site.form(&address, &revoke).await.contains("before they spend more budget"));
+    assert!(site.form(&address, &revoke).await.contains("before it spends more budget"));
     let audit_log = site.get("/record").await;
     assert!(
         audit_log.contains("jane at the desk of ") && audit_log.contains("revoked the approval")
