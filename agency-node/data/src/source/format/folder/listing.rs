@@ -1,5 +1,6 @@
 //! Lists every visible entry of a folder, and judges each by its own path and type. No record is opened here.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -89,7 +90,22 @@ pub(super) fn list_by(
         entry.captures =
             captures.or_else(|| pattern?.captures_of_stem(entry.source_name())).unwrap_or_default();
     }
+    mark_compressed_copies(&mut entries, format);
     Ok(entries)
+}
+
+/// Marks a table's part such as `a.csv.gz` if `a.csv` is read too.
+fn mark_compressed_copies(entries: &mut [Entry], format: Format) {
+    let is_part =
+        |entry: &Entry| entry.problem.is_none() && entry.file_type() == FileType::Table(format);
+    let parts: HashSet<PathBuf> =
+        entries.iter().filter(|entry| is_part(entry)).map(|entry| entry.path.clone()).collect();
+    for entry in entries {
+        if is_part(entry) && parts.contains(&entry.path.with_extension("")) {
+            entry.problem =
+                Some("is named like a compressed copy of another part: remove or rename it");
+        }
+    }
 }
 
 /// Returns all entries in path order, with the documents that a conversion into this folder has refused.

@@ -190,3 +190,18 @@ fn json_is_no_text_in_a_folder_that_was_registered_without_a_pattern() {
     let records = Records::new(dir.path().to_owned(), Source::Format(Format::Texts), None).unwrap();
     assert_eq!(cells(&records, "text"), "! text text");
 }
+
+#[test]
+fn a_part_beside_its_compressed_copy_is_read_once() {
+    use std::io::Write;
+
+    let (dir, table) = (folder_with(""), b"x,y\n1,a\n2,b\n");
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(table).unwrap();
+    write(dir.path(), "a.csv.gz", &encoder.finish().unwrap());
+    let records = register(dir.path(), Format::Csv, "*.{csv,gz}").unwrap();
+    assert_eq!(cells(&records, "x"), "1 2");
+    write(dir.path(), "a.csv", table);
+    assert_eq!(cells(&records, "x"), "1 2");
+    assert_eq!(records.inventory().unwrap().unusable[&2].0, "a.csv.gz");
+}
