@@ -56,7 +56,7 @@ impl TuningPlan {
         let footprint = |precision| Footprint::new((&spec.model, &spec.data), precision, None);
         let full = footprint(Precision::Full)?;
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
-        let records = declared.iter().map(|count| *count as f64).sum::<f64>().max(1.0);
+        let records = spec.training.weighted_records(declared).max(1.0);
         let (rounds, sampling_rate) = (plan.schedule.training, plan.batch / records);
         let node_seconds = |table: &TableSize| time.round_seconds(plan.main(), table);
         let slowest = tables.iter().map(node_seconds).reduce(f64::max);

@@ -43,8 +43,12 @@ pub(super) fn sum(
     // rounds compute gradients for the padding. Here a sampled row needs only a prediction, which is faster, so padding
     // with gradients would make the duration depend on the sample size. This round is therefore padded with
     // predictions.
-    let padding_by_stratum =
-        missing_rows((spec, operation), (data, input.cached_rows), sampled_rows);
+    let padding_by_stratum = missing_rows(
+        (spec, operation),
+        input.declared_records(),
+        (data, input.cached_rows),
+        sampled_rows,
+    );
     let [cached, uncached] =
         [&padding_by_stratum[0], &padding_by_stratum[1]].map(|(_, count)| *count);
     // Randomly chosen padding rows take as long as sampled rows of the same stratum (cached or uncached).

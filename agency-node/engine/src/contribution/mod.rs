@@ -255,6 +255,12 @@ impl<'a> RoundInput<'a> {
         self.job.ok_or(ContributionError::MissingJob)
     }
 
+    /// Returns the records that this agency has declared for the job, or 0 without a job.
+    fn declared_records(&self) -> u64 {
+        let entry = self.job.and_then(|(job, index)| job.manifest().roster.get(index));
+        entry.map_or(0, |entry| entry.declared_records)
+    }
+
     /// Draws a Poisson sample of the privacy units for this attempt.
     fn sample(&mut self) -> Result<Vec<u32>, ContributionError> {
         let rate = self.operation.sampling_rate();

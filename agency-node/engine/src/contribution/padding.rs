@@ -39,26 +39,28 @@ impl ComputedRows {
     }
 }
 
-/// Returns the number of rows to which a training round on this table is padded.
+/// Returns the number of rows to which a training round is padded on this table, for which the agency has `declared` records.
 pub(crate) fn padded_training_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
+    declared: u64,
     data: &Dataset,
 ) -> usize {
-    operation.padded_rows(spec, drawable_rows((spec, operation), data, &(0..data.len())))
+    operation.padded_rows(spec, declared, drawable_rows((spec, operation), data, &(0..data.len())))
 }
 
 /// Returns each stratum's row range and the number of padding rows that it needs in addition to `computed`. The counts
 /// are 0 if the round's duration reveals nothing about a sample.
 pub(crate) fn missing_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
+    declared: u64,
     (data, cached_rows): (&Dataset, usize),
     computed: ComputedRows,
 ) -> [(Range<usize>, usize); 2] {
     let split = cached_rows.min(data.len());
     let strata = [0..split, split..data.len()];
     let drawable = |rows: &Range<usize>| drawable_rows((spec, operation), data, rows);
-    let total = padded_training_rows((spec, operation), data);
-    let bound = |stratum| operation.max_sampled_rows(spec, drawable(stratum)).min(total);
+    let total = padded_training_rows((spec, operation), declared, data);
+    let bound = |stratum| operation.max_sampled_rows(spec, declared, drawable(stratum)).min(total);
     // The total is rounded up to whole microbatches. The rows that this rounding adds come from the cached stratum,
     // which is faster to compute.
     let uncached = if split == 0 { total } else { bound(&strata[1]) };
@@ -114,7 +116,8 @@ mod tests {
     /// Returns the rows to which a job pads an empty sample from a table, and checks that the estimate agrees.
     fn padding_of(spec: &JobSpec, data: &Dataset) -> usize {
         let plan = Plan::expected(spec, &[10_000; 3], false).unwrap();
-        let rows = missing_rows((spec, plan.main()), (data, 0), ComputedRows::default())[1].1;
+        let rows =
+            missing_rows((spec, plan.main()), 10_000, (data, 0), ComputedRows::default())[1].1;
         assert_eq!(
             rows as u64,
             plan.main().computed_rows(spec, &data.table_size(&spec.data, 10_000))
@@ -152,6 +155,14 @@ mod tests {
         assert_eq!(padding_rows(PLAIN, Some(4), &sentences), 199);
         assert_eq!(padding_rows(PLAIN, None, &sentences), 895);
         assert_eq!(padding_rows(PLAIN, Some(4), &[6; 10_000]), 4 * 100 + 198);
+    }
+
+    #[test]
+    fn an_agency_above_the_limit_on_weight_is_padded_for_its_smaller_sample() {
+        let mut spec = job(PLAIN, Some(1));
+        spec.training.max_agency_weight = Some(2500);
+        // The bound is the mean sample size of 25 plus five standard deviations of 4.99.
+        assert_eq!(padding_of(&spec, &read_texts(&[1; 10_000], Some(1))), 49);
     }
 
     #[test]

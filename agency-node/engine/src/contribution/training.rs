@@ -5,7 +5,7 @@ use rand_core::RngCore as _;
 use tributary_dp::sum::{Accumulator, Bound, BoundedSum};
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
-use tributary_job::{Job, Measurement, OperationPlan, Plan};
+use tributary_job::{Measurement, OperationPlan, Plan};
 use tributary_training::TrainerError;
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 
@@ -30,6 +30,7 @@ impl Contribution for Training {
         let mut result = match &operation.local {
             Some(local) => local_update(input, local, &sample),
             None => {
+                let sample = thin_sample(input, &sample)?;
                 let mut chunks = draw_chunks(data, persons, &sample, input.rng);
                 if let Some(repair) = job.and_then(|(job, _)| Repair::from_spec(job.spec())) {
                     let mut keeps = |row| repair.keeps(data, row, input.rng);
@@ -47,9 +48,6 @@ impl Contribution for Training {
                     // Embeddings stay in the trainer, which sums them as the gradients of a model of zeros.
                     Some((_, Measurement::Embeddings(_))) | None => {
                         let mut sum = sum_chunks(operation, data, input.trainer, state, chunks)?;
-                        if let Some(weight) = job.and_then(gradient_weight) {
-                            sum.sum = sum.sum.scaled(weight);
-                        }
                         if job.is_some_and(|(job, _)| job.plan().measures_tails()) {
                             sum.sum = sum.sum.padded_to(TAIL_LEN);
                         }
@@ -84,11 +82,15 @@ impl Contribution for Training {
     }
 }
 
-/// Returns the public weight of the agency at this roster index, if it is below 1. Multiplying by it rounds each entry once
-/// more, which adds less than 2e-8 clip norms to the sensitivity of the largest table, within the margin of `FLOAT_ERROR`.
-fn gradient_weight((job, index): (&Job, usize)) -> Option<f64> {
-    let records = job.manifest().roster.get(index)?.declared_records;
-    Some(job.spec().training.gradient_weight(records)).filter(|weight| *weight < 1.0)
+/// Keeps each sampled unit independently, with the agency's public weight as its probability.
+///
+/// The draws depend on no record. Given their outcome, a sampled unit adds its clipped gradient or zero, which are both
+/// within the sensitivity, so the accounting holds unchanged. A weight of 1 consumes no randomness.
+fn thin_sample(input: &mut RoundInput<'_>, sample: &[u32]) -> Result<Vec<u32>, ContributionError> {
+    let declared = input.declared_records();
+    let weight = input.job.map_or(1.0, |(job, _)| job.spec().training.gradient_weight(declared));
+    let kept = tributary_dp::poisson_sample(sample.len(), weight, input.rng)?;
+    Ok(kept.into_iter().map(|index| sample[index as usize]).collect())
 }
 
 fn count_units(sample: &[u32]) -> BoundedSum {
@@ -171,7 +173,7 @@ mod tests {
         assert!(training.sampling_rate() < 1.0);
         let mut rng = SecretRng::danger_deterministic([3; 32]);
         for declared_records in [100, 3000, 40_000] {
-            let padded_rows = training.padded_rows(spec, declared_records);
+            let padded_rows = training.padded_rows(spec, declared_records as u64, declared_records);
             let mean = training.sampling_rate() * declared_records as f64;
             // The padding must not be excessive. This loose limit allows for the variation of the sample size and for
             // rounding up to whole microbatches.
@@ -186,6 +188,6 @@ mod tests {
             }
         }
         let noise_free = Federation::new(&job_without_noise());
-        assert_eq!(noise_free.job.plan().main().padded_rows(noise_free.job.spec(), 3000), 0);
+        assert_eq!(noise_free.job.plan().main().padded_rows(noise_free.job.spec(), 3000, 3000), 0);
     }
 }

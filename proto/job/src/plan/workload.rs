@@ -69,12 +69,18 @@ impl OperationPlan {
         }
     }
 
+    /// Returns the probability that a training round computes a privacy unit of an agency with `declared` records.
+    fn gradient_rate(&self, spec: &JobSpec, declared: u64) -> f64 {
+        self.sampling_rate() * spec.training.gradient_weight(declared)
+    }
+
     /// Returns the number of rows to which a training round's computation is padded, so that its duration hides the sample
-    /// size. The sample is drawn from `rows` rows. Returns 0 if the duration reveals nothing about a sample.
+    /// size. An agency with `declared` records draws the sample from `rows` rows. Returns 0 if the duration
+    /// reveals nothing about a sample.
     #[must_use]
-    pub fn padded_rows(&self, spec: &JobSpec, rows: usize) -> usize {
+    pub fn padded_rows(&self, spec: &JobSpec, declared: u64, rows: usize) -> usize {
         // A job with a `[repair]` section drops records at random, so it uses a sample even at a sampling rate of 1.
-        let uses_all_records = self.sampling_rate() >= 1.0 && spec.repair.is_none();
+        let uses_all_records = self.gradient_rate(spec, declared) >= 1.0 && spec.repair.is_none();
         let sums_sample = self.operation.is_training() && self.local.is_none() && !uses_all_records;
         if self.release().is_none() || !sums_sample {
             return 0;
@@ -82,15 +88,15 @@ impl OperationPlan {
         // A pretrained language model processes one record at a time, at high cost, so the number of rows to which the
         // sample is padded is not rounded up to whole microbatches.
         let row_multiple = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
-        self.max_sampled_rows(spec, rows).next_multiple_of(row_multiple)
+        self.max_sampled_rows(spec, declared, rows).next_multiple_of(row_multiple)
     }
 
     /// Returns a high-probability upper bound on the size of a sample from `rows` rows. The size is a sum of independent
     /// draws of at most r rows each, with a variance of at most `q (1 - q) N r`, where q is the sampling rate and N is
     /// `rows`. Models whose rows are cheap omit the factor `1 - q`, which gives them a wider margin.
     #[must_use]
-    pub fn max_sampled_rows(&self, spec: &JobSpec, rows: usize) -> usize {
-        let rate = self.sampling_rate();
+    pub fn max_sampled_rows(&self, spec: &JobSpec, declared: u64, rows: usize) -> usize {
+        let rate = self.gradient_rate(spec, declared);
         let mean = rate * rows as f64;
         let unsampled = if spec.model.tunes_language_model() { 1.0 - rate } else { 1.0 };
         padding_bound(mean, mean * unsampled * f64::from(self.rows_per_unit(spec))).min(rows)
@@ -144,9 +150,9 @@ impl OperationPlan {
             _ if !self.operation.is_training() => 0,
             (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
             (Some(local), None) => u64::from(local.epochs).saturating_mul(rows),
-            (None, _) => expected(self.sampling_rate()),
+            (None, _) => expected(self.gradient_rate(spec, table.declared)),
         };
-        sampled.max(self.padded_rows(spec, rows as usize) as u64)
+        sampled.max(self.padded_rows(spec, table.declared, rows as usize) as u64)
     }
 
     /// Returns the rows that a round would use if it took every privacy unit.
@@ -284,12 +290,11 @@ impl<'a> TuningTime<'a> {
     #[must_use]
     pub fn simulated_seconds(&self, tables: &[TableSize]) -> f64 {
         let main = self.plan.main();
-        let seconds = tables
-            .iter()
-            .map(|table| main.drawable_rows(self.spec, table) as f64 * self.seconds_per_row(table));
-        let passes =
-            main.sampling_rate() * (1.0 - main.holdout) * f64::from(self.plan.schedule.training);
-        passes * seconds.sum::<f64>()
+        let seconds = tables.iter().map(|table| {
+            let rows = main.drawable_rows(self.spec, table) as f64;
+            main.gradient_rate(self.spec, table.declared) * rows * self.seconds_per_row(table)
+        });
+        (1.0 - main.holdout) * f64::from(self.plan.schedule.training) * seconds.sum::<f64>()
     }
 
     /// Returns the table of an agency whose declared records are all short texts.

@@ -86,7 +86,12 @@ impl Plan {
         let max_records = declared.iter().copied().max().unwrap_or(1).max(1);
         let batch = match spec.training.local {
             Some(_) => declared.iter().map(|n| spec.training.update_weight(*n, max_records)).sum(),
-            None => spec.privacy.sampling_rate * total as f64 * training_share * repair_share,
+            None => {
+                spec.privacy.sampling_rate
+                    * spec.training.weighted_records(declared)
+                    * training_share
+                    * repair_share
+            }
         };
         // Each attempt advances a node's key chains by one step, and a key epoch allows only `MAX_STEPS_AHEAD` steps.
         let schedule = Schedule::from_spec(spec, is_continuation);

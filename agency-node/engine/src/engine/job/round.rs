@@ -454,16 +454,21 @@ impl ActiveJob {
                 // The padding below is based on the table's actual row count, because the declared record count is in
                 // privacy units, each of which may have many rows.
                 let spec = self.job.spec();
+                let entry = self.job.manifest().roster.get(usize::from(self.own_index.0));
+                let declared = entry.map_or(0, |entry| entry.declared_records);
                 // If the round is padded to constant time, add up to `padded_rows` rows to the trainer's cache.
                 // `cached_rows` counts the leading rows that are cached, or all rows if the round is not padded or
                 // there is no cache.
-                let cached_rows =
-                    match contribution::padding::padded_training_rows((spec, operation), data) {
-                        padded_rows @ 1.. if setup.constant_time => cache
-                            .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
-                            .map_err(training_failed)?,
-                        _ => data.len(),
-                    };
+                let cached_rows = match contribution::padding::padded_training_rows(
+                    (spec, operation),
+                    declared,
+                    data,
+                ) {
+                    padded_rows @ 1.. if setup.constant_time => cache
+                        .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
+                        .map_err(training_failed)?,
+                    _ => data.len(),
+                };
                 let training_rounds_before =
                     self.job.plan().schedule.training_rounds_in(running.round);
                 let job = Some((&self.job, usize::from(self.own_index.0)));
@@ -478,9 +483,7 @@ impl ActiveJob {
                 )
                 .map_err(training_failed)?;
                 if setup.constant_time {
-                    let entry = self.job.manifest().roster.get(usize::from(self.own_index.0));
-                    let (declared, scored) =
-                        (entry.map_or(0, |entry| entry.declared_records), vector.rows.cached);
+                    let scored = vector.rows.cached;
                     let padded = operation.padded_held_out_rows(spec, declared, scored);
                     let model = (&self.state, self.client_state.as_ref().map(ClientState::value));
                     constant_time::score_padding(
@@ -493,9 +496,12 @@ impl ActiveJob {
                     )
                     .map_err(training_failed)?;
                     let table = (data.as_ref(), cached_rows);
-                    for padding_rows in
-                        contribution::padding::missing_rows((spec, operation), table, vector.rows)
-                    {
+                    for padding_rows in contribution::padding::missing_rows(
+                        (spec, operation),
+                        declared,
+                        table,
+                        vector.rows,
+                    ) {
                         let trainer = trainer.as_mut();
                         constant_time::compute_padding(
                             padding_rows,

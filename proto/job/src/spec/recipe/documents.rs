@@ -28,7 +28,7 @@ pub(in crate::spec) struct Corpus {
     /// The mean weight of a record under the default limit, or under the job's if that is lower.
     pub(super) balanced_weight: f64,
     /// The mean weight of a record in this job.
-    actual_weight: f64,
+    pub(super) actual_weight: f64,
 }
 
 impl Corpus {

@@ -154,7 +154,8 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
         let adam = PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor();
         // Adam divides each entry by about the noise of a round's mean gradient, and its momentum does not lengthen a step.
         let noise = TYPICAL_NOISE * job.open.explicit_clip_norm(job).unwrap_or(clip_norm);
-        let sgd = adam * (1.0 - f64::from(momentum)) * sampling_rate * records / noise;
+        let weighted = records * job.open.corpus.map_or(1.0, |corpus| corpus.actual_weight);
+        let sgd = adam * (1.0 - f64::from(momentum)) * sampling_rate * weighted / noise;
         if is_adam { adam } else { sgd }
     } else if is_adam {
         f64::from(local_learning_rate(&job.model))

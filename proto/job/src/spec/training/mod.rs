@@ -88,7 +88,7 @@ pub struct TrainingSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weighting: Option<Weighting>,
     /// For a language model: an agency that declares more records than this counts only as much as one with this many. It
-    /// still trains on all of them, and scales its sum of gradients down before it adds the usual noise. The tuning recipe
+    /// draws a correspondingly smaller sample from all of them in each round, and adds the usual noise. The tuning recipe
     /// sets a default for documents, which a value above every declared count turns off. Needs manifest version 16.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_agency_weight: Option<u64>,
