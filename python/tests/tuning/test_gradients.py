@@ -104,6 +104,12 @@ class Batches(unittest.TestCase):
             self.assertEqual(clipping.clipped_sum(batched, [[(each, 0.0)] for each in rows], 1.0).non_finite, 0)
             self.assertEqual([tokens for _, tokens, _ in batched.losses(rows)], list(range(1, 19)))
 
+    def test_a_record_that_shares_no_batch_has_the_same_gradient_without_its_logits(self):
+        single, units = checked(small_task()), [[(row(49, 5), 0.0)]]
+        batched, expected = with_batches(single), clipping.clipped_sum(single, units, 1e6).total
+        with mock.patch.object(batched.task, "predictions", side_effect=AssertionError):
+            self.assertLess(relative_error(clipping.clipped_sum(batched, units, 1e6).total, expected), 1e-5)
+
     def test_losses_keep_the_order_of_their_rows(self):
         single = checked(small_task())
         batched = with_batches(single)

@@ -57,7 +57,7 @@ def with_batches(isolated: IsolatedTask) -> IsolatedTask:
 
 
 class BatchedTask(IsolatedTask):
-    """Computes a record alone if it is long or invalid, or if its batch fails."""
+    """A long record is a batch of its own. One that is invalid, or whose batch fails, is computed as at a node."""
 
     task: LanguageTask
 
@@ -119,7 +119,7 @@ class BatchedTask(IsolatedTask):
         for batch in self._batches(rows):
             texts = [self._read(row) for row in batch]
             valid = [text for text in texts if text is not None]
-            results = self.compute(together, valid) if len(valid) > 1 else None
+            results = self.compute(together, valid) if valid else None
             remaining = iter(results or ())
             for row, text in zip(batch, texts):
                 yield self.compute(alone, row) if results is None or text is None else next(remaining)
@@ -162,16 +162,16 @@ class BatchedTask(IsolatedTask):
 
     def _gradients(self, texts: Sequence[Text]) -> Sequence[torch.Tensor] | None:
         """Each text's flat gradient; ``None`` if one is not finite, which its padding may have caused."""
+        if len(texts) == 1:
+            # Recording a long text's layers could exceed `MAX_VALUES`.
+            states, targets, _ = self._states(texts)
+            return [self.task.model.gradient(states, self._by_states(states, targets))]
         with _recording(self._layers) as calls:
             states, targets, _ = self._states(texts)
         # This fails for a model that applies a layer twice, or not at all.
         inputs, outputs = zip(*(call for (call,) in calls))
         with torch.no_grad():
-            # The derivative by a state h is softmax(h W') W - W[target]. The first term is attention with W as keys
-            # and values, whose fused kernel never stores the logits.
-            weight = self._head.weight[None, None]
-            expected = scaled_dot_product_attention(states[None, None], weight, weight, scale=1.0)[0, 0]
-            by_states = (expected - self._head.weight[targets]) / self.task.context
+            by_states = self._by_states(states, targets)
             parts = []
             for read, by_output in zip(inputs, torch.autograd.grad(states, outputs, by_states)):
                 # Some models join the axes of records and positions.
@@ -179,6 +179,13 @@ class BatchedTask(IsolatedTask):
                 parts.append((left.mT @ right).flatten(1))
             gradients = torch.cat(parts, dim=1)
         return gradients.unbind() if bool(gradients.sum().isfinite()) else None
+
+    def _by_states(self, states: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
+        """The loss's derivative by each input h of the head W, which is softmax(h W') W - W[target]."""
+        # The first term is attention with W as keys and values, whose fused kernel never stores the logits.
+        weight = self._head.weight[None, None]
+        expected = scaled_dot_product_attention(states.detach()[None, None], weight, weight, scale=1.0)[0, 0]
+        return (expected - self._head.weight[targets]) / self.task.context
 
     def _losses(self, texts: Sequence[Text]) -> list[Losses] | None:
         states, targets, owners = self._states(texts)

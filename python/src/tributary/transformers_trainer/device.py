@@ -76,6 +76,8 @@ def open_device(compute: Mapping[str, Any], gpu: int) -> Device:
             'or choose "auto"'
         )
     device = Device(f"cuda:{gpu}" if gpus else "cpu", compute["precision"], compute["threads"], gpus)
+    # Attention over long texts gives many subnormal probabilities, which are slow. Worker threads inherit this setting.
+    torch.set_flush_denormal(True)
     torch.set_num_threads(device.threads)
     if device.is_gpu:
         _start_gpu(device.name)
