@@ -23,7 +23,7 @@ pub(super) fn sum(
     (chunks, sampled_rows): (&[UnitChunk], ComputedRows),
 ) -> Result<LocalSum, ContributionError> {
     let RoundInput { operation, data, persons, state, .. } = *input;
-    let spec = job.spec();
+    let (spec, declared) = (job.spec(), input.declared_records());
     // A round that samples persons is padded for at most `MAX_RECORDS_PER_PERSON` rows of each, so it uses no more.
     let uses_all_rows = operation.sampling_rate() >= 1.0 && spec.repair.is_none();
     let max_rows = if uses_all_rows { f64::INFINITY } else { f64::from(MAX_RECORDS_PER_PERSON) };
@@ -43,12 +43,8 @@ pub(super) fn sum(
     // rounds compute gradients for the padding. Here a sampled row needs only a prediction, which is faster, so padding
     // with gradients would make the duration depend on the sample size. This round is therefore padded with
     // predictions.
-    let padding_by_stratum = missing_rows(
-        (spec, operation),
-        input.declared_records(),
-        (data, input.cached_rows),
-        sampled_rows,
-    );
+    let padding_by_stratum =
+        missing_rows((spec, operation), declared, (data, input.cached_rows), sampled_rows);
     let [cached, uncached] =
         [&padding_by_stratum[0], &padding_by_stratum[1]].map(|(_, count)| *count);
     // Randomly chosen padding rows take as long as sampled rows of the same stratum (cached or uncached).
