@@ -16,6 +16,7 @@ from huggingface_hub import hf_hub_download
 from tributary.transformers_trainer import (
     architecture,
     attention,
+    batching,
     clipping,
     descriptions,
 )
@@ -114,7 +115,7 @@ class Batches(unittest.TestCase):
         single = checked(small_task())
         batched = with_batches(single)
         rows = [row(7 * number % 50, 1 + number % 3) for number in range(50)]
-        with torch.no_grad():
+        with torch.no_grad(), mock.patch.object(batching, "VOCABULARY_AT_ONCE", 16):
             found, expected = batched.losses(rows), [single.task.losses(each) for each in rows]
         torch.testing.assert_close(torch.tensor(found), torch.tensor(expected))
 

@@ -18,20 +18,16 @@ from torch.nn.utils.rnn import pad_sequence
 
 from .architecture import block_of
 from .isolation import IsolatedTask, Record, Result
-from .language import (
-    POSITIONS_AT_ONCE,
-    LanguageTask,
-    Losses,
-    count_tokens,
-    made_up_tokens,
-    read_tokens,
-)
+from .language import LanguageTask, Losses, count_tokens, made_up_tokens, read_tokens
 
 #: The most tokens in a batch, padding included. Larger batches have more padding.
 MAX_TOKENS = 1024
 
 #: The most numbers that a batch holds as its linear layers' inputs and outputs, and again as its gradients.
 MAX_VALUES = 1 << 25
+
+#: The tokens of the vocabulary whose logits are scored at a time, so that these stay in the processor's cache.
+VOCABULARY_AT_ONCE = 512
 
 #: The relative difference from single records that the self-test attributes to rounding.
 TOLERANCE = 5e-3
@@ -189,12 +185,17 @@ class BatchedTask(IsolatedTask):
 
     def _losses(self, texts: Sequence[Text]) -> list[Losses] | None:
         states, targets, owners = self._states(texts)
-        parts = []
-        for own, wanted in zip(states.split(POSITIONS_AT_ONCE), targets.split(POSITIONS_AT_ONCE)):
-            logits = self._head(own)
-            nats = torch.nn.functional.cross_entropy(logits, wanted, reduction="none")
-            parts.append(torch.stack([nats, torch.ones_like(nats), logits.argmax(dim=1) == wanted], dim=1))
-        totals = torch.zeros(len(texts), 3, dtype=torch.float64).index_add_(0, owners.cpu(), torch.cat(parts).double().cpu())
+        maxima, sums, wanted = [], [], torch.zeros_like(states[:, 0])
+        for index, weight in enumerate(self._head.weight.split(VOCABULARY_AT_ONCE)):
+            logits = states @ weight.T
+            (rows,) = (targets // VOCABULARY_AT_ONCE == index).nonzero(as_tuple=True)
+            wanted[rows] = logits[rows, targets[rows] % VOCABULARY_AT_ONCE]
+            maxima.append(logits.amax(dim=1))
+            sums.append(logits.sub_(maxima[-1][:, None]).exp_().sum(dim=1))
+        leads = torch.stack(maxima) - wanted
+        nats = (leads + torch.stack(sums).log()).logsumexp(dim=0)
+        scores = torch.stack([nats, torch.ones_like(nats), leads.amax(dim=0) == 0], dim=1)
+        totals = torch.zeros(len(texts), 3, dtype=torch.float64).index_add_(0, owners.cpu(), scores.double().cpu())
         return [(nats, count, correct) for nats, count, correct in totals.tolist()] if bool(totals.isfinite().all()) else None
 
 
