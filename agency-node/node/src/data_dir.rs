@@ -331,6 +331,7 @@ fn dataset_source(
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.load(spec, &assets);
+        crate::datasets::converted::log_changes(&path);
         format_watch.check(records);
         let (data, skipped) = read.map_err(|error| dataset_problem(&path, error))?;
         if skipped.any() {

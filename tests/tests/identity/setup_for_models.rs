@@ -189,6 +189,34 @@ fn a_folder_of_documents_is_converted_and_its_texts_are_registered() {
 }
 
 #[test]
+fn changed_documents_fail_the_checks_until_they_are_converted() {
+    let Some(python) = tributary_tests::python::interpreter() else { return };
+    let fixture = fixture();
+    let _aggregator = fixture.serve();
+    let run_with_python = |command: &str| {
+        fixture.run(&format!("TRIBUTARY_PYTHON='{}' {command}", python.display())).ok()
+    };
+    fixture.run("echo '<p>Seen' | tee reports/{a,b,c,d}.html").ok();
+    run_with_python(&first_setup("a", "--path reports --preset standard --pattern '*.{html,txt}'"));
+    let check = "tributary node dataset check reports --data-dir a";
+    fixture.run(&format!("touch reports/d.html && {check}")).ok();
+
+    fixture.run("rm reports/{a,b}.html && echo '<p>Read' | tee reports/{c,e,f,g}.html").ok();
+    let counts = "3 new, 1 changed, 2 deleted";
+    fixture.run(check).refused(&[counts]);
+    disable_trainers(&fixture, "a");
+    expect_words("doctor", &doctor(&fixture, "a"), &["[documents:reports]", counts]);
+    let refusal = fixture.run(check).stderr;
+    run_with_python(refusal.rsplit('`').nth(1).unwrap());
+    fixture.run(check).ok();
+
+    let unmounted = fixture.run(&format!("mv reports elsewhere && {check} 2>&1")).ok();
+    expect_words("check", &unmounted, &["may be out of date"]);
+    let withdraw = "tributary node dataset withdraw reports --reason ended --yes --data-dir a";
+    expect_words("withdraw", &fixture.run(withdraw).ok(), &["converted texts remain in"]);
+}
+
+#[test]
 fn a_pattern_names_the_persons_and_refused_documents_fail_the_checks() {
     let Some(python) = tributary_tests::python::interpreter() else { return };
     let fixture = fixture();

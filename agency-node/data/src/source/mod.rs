@@ -51,8 +51,8 @@ pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, Te
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
 pub use format::folder::markup::check_plain;
 pub use format::folder::{
-    Appearance, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON, Pattern, Shape,
-    table_files,
+    Appearance, CONVERSION_LOG, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON,
+    Pattern, Shape, entry_paths, table_files,
 };
 use format::folder::{Parts, locate_line};
 pub use format::json::JsonLines;

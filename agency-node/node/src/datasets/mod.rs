@@ -1,5 +1,6 @@
 //! Registered datasets: reading their records, and detecting changed or duplicate files.
 
+pub(crate) mod converted;
 pub mod declared;
 pub mod duplicates;
 pub(crate) mod format_changes;

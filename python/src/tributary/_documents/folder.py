@@ -9,7 +9,7 @@ import sys
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from .formats import text_name
@@ -49,10 +49,11 @@ def convert_folder(request: Request) -> str:
     counts = Counter(removed=sum(map(output.remove, output.owned.keys() - set(map(text_name, names)))))
     refused, last_note = [], time.monotonic()
     for done, name in enumerate(names, 1):
+        entry = Entry(name, file_hex=os.fsencode(name).hex())
         try:
-            counts[_update(source, name, output, converter, request)] += 1
+            counts[_update(source, entry, output, converter, request)] += 1
         except Refused as refusal:
-            refused.append(Entry(name, problem=str(refusal), is_folder=os.path.isdir(source / name)))
+            refused.append(replace(entry, text="", problem=str(refusal), is_folder=os.path.isdir(source / name)))
             counts["removed"] += output.remove(text_name(name))
         if time.monotonic() > last_note + PROGRESS_SECONDS:
             print(f"note: {done} of {len(names)} files are done", file=sys.stderr)
@@ -86,17 +87,19 @@ def _hash_converter(request: Request) -> bytes:
     return hashlib.sha256(sources + repr(request.versions).encode()).digest()
 
 
-def _update(source: Path, name: str, output: Output, converter: bytes, request: Request) -> str:
-    """Converts a file unless its text is current, and returns how the text has changed."""
+def _update(source: Path, entry: Entry, output: Output, converter: bytes, request: Request) -> str:
+    """Converts a file unless its text is current, fills in its entry, and returns how the text has changed."""
+    name = entry.file
     try:
         mode = (source / name).lstat().st_mode
         if (source / name).is_dir():
             raise Refused("is a folder that cannot be listed, or a link to a folder: put a readable folder in its place")
         if not stat.S_ISREG(mode):
             raise Refused("is a link or a special file: put the document itself in the folder")
-        entry = Entry(name, text=text_name(name), input_sha256=hash_file(source / name, converter))
+        entry.file_sha256 = hash_file(source / name)
     except OSError as error:
         raise Refused(f"cannot be read ({error.strerror}): check its permissions and its disk") from None
+    entry.text, entry.input_sha256 = text_name(name), hashlib.sha256(converter + entry.file_sha256.encode()).hexdigest()
     earlier = output.owned.get(entry.text)
     if earlier and earlier.input_sha256 == entry.input_sha256:
         return "unchanged"

@@ -38,11 +38,14 @@ class Entry:
     input_sha256: str = ""
     #: Whether a refused entry is a folder, and so stands for an unknown number of documents.
     is_folder: bool = False
+    #: The bytes of ``file``, which need not be UTF-8, and the document's hash. A node finds outdated texts by them.
+    file_hex: str = ""
+    file_sha256: str = ""
 
 
-def hash_file(path: Path, prefix: bytes = b"") -> str:
-    """The SHA-256 of ``prefix`` and the file's content."""
-    digest = hashlib.sha256(prefix)
+def hash_file(path: Path) -> str:
+    """The SHA-256 of the file's content."""
+    digest = hashlib.sha256()
     with path.open("rb") as file:
         while block := file.read(1 << 20):
             digest.update(block)

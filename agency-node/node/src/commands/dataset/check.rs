@@ -17,6 +17,7 @@ use crate::budget_ledger::ProtectedUnit;
 use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
+use crate::datasets::converted::Conversion;
 use crate::datasets::{duplicates, format_changes};
 use crate::state::storage::{Change, DatasetRow, Source};
 
@@ -32,6 +33,17 @@ pub(super) struct CheckOptions<'a> {
     pub(super) codes: bool,
     /// The node's store of tokenizers and base models.
     pub(super) assets: Assets,
+}
+
+/// Fails if a dataset consists of converted texts whose documents have changed.
+pub(super) fn check_conversion(row: &DatasetRow) -> anyhow::Result<()> {
+    let Some(conversion) = Conversion::find(Path::new(&row.path)) else { return Ok(()) };
+    match conversion.describe_changes() {
+        Ok(None) => {}
+        Ok(Some(changes)) => bail!("{}: {changes}: run `{}`", row.name, conversion.command()),
+        Err(error) => eprintln!("warning: {error}: run `{}` where they can", conversion.command()),
+    }
+    Ok(())
 }
 
 /// Reads the table as the job specifies and prints a report.

@@ -224,6 +224,7 @@ impl Dataset {
                 let (storage, assets) = (dir.storage().await?, dir.assets());
                 let (name, mapping) = (name.as_str(), mapping.as_deref());
                 let unit = format_detection::protected_unit(&dir, name).await?;
+                check::check_conversion(find_dataset(&storage.datasets().await?, name)?)?;
                 if mapping.is_none() {
                     key::KeyedDataset::load(&dir, name).await?.print_counts(None);
                 }

@@ -2,6 +2,7 @@
 //! aggregator. Nothing is deleted.
 
 use std::io::{BufRead, IsTerminal as _, Write as _};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
 use tributary_job::source::withdrawal_digest;
@@ -12,6 +13,7 @@ use tributary_wire::session::Withdrawal;
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
+use crate::datasets::converted::Conversion;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, Storage, WithdrawnRow};
 
@@ -81,6 +83,12 @@ async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()>
     let (ledger, withdrawn) =
         (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.withdrawn().await?);
     let mut others = storage.datasets().await?;
+    let path = &context::find_dataset(&others, name)?.path;
+    if Conversion::find(Path::new(path)).is_some() {
+        println!(
+            "The converted texts remain in {path}. Unless another dataset reads them, delete them and stop any scheduled conversion"
+        );
+    }
     others.retain(|row| {
         !withdrawn.contains_key(&row.name)
             && ledger.account_name(&row.name) == ledger.account_name(name)

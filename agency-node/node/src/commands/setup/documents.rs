@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use tributary_convert::{Options, documents};
 use tributary_data::source::Pattern;
 use tributary_model_files::provenance::sha256;
-use tributary_process::shell::quoted;
 
 use crate::data_dir::DataDir;
+use crate::datasets::converted::convert_command;
 use crate::state::storage::DatasetRow;
 
 /// Returns the path to register for the canonical `path`: itself, or the up-to-date folder of its documents' texts.
@@ -27,8 +27,7 @@ pub(super) fn readable_path(
     {
         return Ok(path);
     }
-    let command =
-        format!("tributary node dataset convert {} --out {}", quoted(&path), quoted(&texts));
+    let command = convert_command(&path, &texts);
     let python = std::env::var_os("TRIBUTARY_PYTHON").map(PathBuf::from);
     documents::convert_with_card(&Options { file: path, python, ..Options::default() }, &texts)?;
     println!("jobs read these texts; whenever the documents change, run `{command}`");

@@ -12,7 +12,7 @@ use crate::error::DataError;
 use crate::source::Format;
 
 /// The log of `tributary convert`, which names the documents that have no text.
-const CONVERSION_LOG: &str = ".conversion.jsonl";
+pub const CONVERSION_LOG: &str = ".conversion.jsonl";
 
 pub(super) const MISMATCH: &str =
     "does not match the folder's pattern: move it away, or change the pattern";
@@ -60,6 +60,14 @@ impl Entry {
         }
         pattern.captures(source)
     }
+}
+
+/// Returns the relative paths of a folder's visible entries.
+///
+/// # Errors
+/// If the folder cannot be listed.
+pub fn entry_paths(root: &Path) -> Result<Vec<PathBuf>, DataError> {
+    Ok(list(root)?.into_iter().map(|entry| entry.path).collect())
 }
 
 /// Returns the entries that the pattern does not exclude, for a folder of this format.

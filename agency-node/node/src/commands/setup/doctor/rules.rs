@@ -49,6 +49,7 @@ impl NodeDiagnostics<'_> {
                     self.check_values(report, row, &codebook);
                 }
             }
+            super::tables::check_conversion(report, row);
             let suspicious =
                 row.records().map(|records| row_warnings(name, &records, Depth::AllRows));
             for warning in suspicious.unwrap_or_default() {

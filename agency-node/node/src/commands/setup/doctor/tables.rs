@@ -12,6 +12,7 @@ use tributary_profile::conformance;
 use super::{NodeDiagnostics, edit_command};
 use crate::commands::dataset::fit;
 use crate::commands::dataset::identifiers;
+use crate::datasets::converted::Conversion;
 use crate::datasets::header;
 use crate::datasets::records::Kind;
 use crate::datasets::records::postgres::Review;
@@ -128,6 +129,18 @@ impl NodeDiagnostics<'_> {
             finding.with_subject(format!("{name}.{column}"));
         }
     }
+}
+
+/// Reports converted texts whose documents have changed, or cannot be read.
+pub(super) fn check_conversion(report: &mut Report, row: &DatasetRow) {
+    let Some(conversion) = Conversion::find(Path::new(&row.path)) else { return };
+    let (name, fix) = (&row.name, conversion.command());
+    let finding = match conversion.describe_changes() {
+        Ok(None) => return,
+        Ok(Some(changes)) => report.problem("documents", format!("dataset {name}: {changes}"), fix),
+        Err(error) => report.note("documents", format!("dataset {name}: {error}")).with_fix(fix),
+    };
+    finding.with_subject(name);
 }
 
 /// Returns the command that puts a new export in the place of a dataset's file.

@@ -1,0 +1,103 @@
+//! Compares a folder of converted texts with its documents. The result is exact, so it must never affect a job.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use tributary_data::source::{CONVERSION_LOG, entry_paths};
+use tributary_process::shell::quoted;
+
+use super::duplicates::file_hash;
+
+/// What the last conversion into a folder has read.
+pub(crate) struct Conversion {
+    documents: PathBuf,
+    texts: PathBuf,
+    /// Each document's hash by its relative path, both in hexadecimal. The hash is empty if the entry could not be read.
+    hashes: BTreeMap<String, String>,
+}
+
+impl Conversion {
+    /// Reads the log in `texts`, if there is one. The folder's inventory reports a log that cannot be read.
+    pub(crate) fn find(texts: &Path) -> Option<Self> {
+        let log = std::fs::read_to_string(texts.join(CONVERSION_LOG)).ok()?;
+        let header: serde_json::Value = serde_json::from_str(log.lines().next()?).ok()?;
+        let documents = PathBuf::from(header.get("folder")?.as_str()?);
+        let entries = log.lines().filter_map(|line| serde_json::from_str::<LogEntry>(line).ok());
+        let hashes = entries.map(|entry| (entry.file_hex, entry.file_sha256)).collect();
+        Some(Self { documents, texts: texts.to_owned(), hashes })
+    }
+
+    /// Returns the command that repeats the conversion.
+    pub(crate) fn command(&self) -> String {
+        convert_command(&self.documents, &self.texts)
+    }
+
+    /// Reads all documents, and describes how they have changed, if they have. The description names no file.
+    ///
+    /// # Errors
+    /// If documents that cannot be read leave the answer open.
+    pub(crate) fn describe_changes(&self) -> anyhow::Result<Option<String>> {
+        let unknown = || {
+            format!(
+                "the texts may be out of date, because the documents in {} cannot be read",
+                self.documents.display()
+            )
+        };
+        let (mut new, mut changed, mut deleted) = (0_usize, 0_usize, self.hashes.len());
+        let mut failure = None;
+        for path in entry_paths(&self.documents).with_context(unknown)? {
+            let Some(logged) = self.hashes.get(&hex::encode(path.as_os_str().as_encoded_bytes()))
+            else {
+                new += 1;
+                continue;
+            };
+            deleted = deleted.saturating_sub(1);
+            let file = self.documents.join(path);
+            // The conversion follows no link, and opening a named pipe would block.
+            let is_file = file.symlink_metadata().is_ok_and(|meta| meta.is_file());
+            let current = if is_file { file_hash(&file) } else { Ok(String::new()) };
+            match current {
+                Ok(hash) => changed += usize::from(hash != *logged),
+                Err(_) if logged.is_empty() => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+        if new + changed + deleted > 0 {
+            return Ok(Some(format!(
+                "jobs read texts that are out of date (documents since the conversion: {new} new, {changed} changed, \
+                 {deleted} deleted)"
+            )));
+        }
+        match failure {
+            Some(error) => Err(anyhow::Error::new(error).context(unknown())),
+            None => Ok(None),
+        }
+    }
+}
+
+/// Returns the command that converts `documents` into `texts`.
+pub(crate) fn convert_command(documents: &Path, texts: &Path) -> String {
+    format!("tributary node dataset convert {} --out {}", quoted(documents), quoted(texts))
+}
+
+/// Logs a warning if `texts` is out of date. It uses a thread, so that a large or hanging folder holds up no job.
+pub(crate) fn log_changes(texts: &Path) {
+    let Some(conversion) = Conversion::find(texts) else { return };
+    let compare = move || {
+        let changes = conversion.describe_changes().unwrap_or_else(|error| Some(error.to_string()));
+        if let Some(changes) = changes {
+            tracing::warn!("{changes}: run `{}`", conversion.command());
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().spawn(compare) {
+        tracing::warn!(%error, "the texts could not be compared with their documents");
+    }
+}
+
+/// The fields of the converter's `Entry` that identify a document.
+#[derive(serde::Deserialize)]
+struct LogEntry {
+    file_hex: String,
+    file_sha256: String,
+}
