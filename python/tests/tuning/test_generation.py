@@ -14,6 +14,7 @@ import transformers
 import tributary
 from tributary._program import call
 from tributary._progress import without_progress
+from tributary.transformers_trainer.device import Device
 from tributary.transformers_trainer.generation import generate
 from tributary.transformers_trainer.isolation import IsolatedTask
 from tributary.transformers_trainer.language import LanguageTask
@@ -26,6 +27,7 @@ from .test_transformers_trainer import SMALL, adapted, small_task
 DECODER = {**SMALL, "num_key_value_heads": 2, "head_dim": 8, "initializer_range": 0.3}
 MODELS: dict[str, dict[str, Any]] = {
     "gpt_neox": {**SMALL, "initializer_range": 0.3},
+    "gpt2": {"n_embd": 32, "n_layer": 2, "n_head": 4, "initializer_range": 0.3},
     "gemma3_text": {**DECODER, "sliding_window": 8, "tie_word_embeddings": False},
     "lfm2": {**DECODER, "layer_types": ["conv", "full_attention"]},
     "t5": {"d_model": 32, "d_ff": 48, "d_kv": 8, "num_layers": 2, "decoder_start_token_id": 0, "initializer_factor": 3.0},
@@ -64,6 +66,38 @@ class Cache(unittest.TestCase):
         for name in MODELS:
             with self.subTest(name), torch.no_grad():
                 self.check(name)
+
+
+class MergedAdapters(unittest.TestCase):
+    def setUp(self) -> None:
+        torch.manual_seed(1)
+        self.task, self.prompt = small_task().task, torch.arange(9.0)
+        self.on_adapter = mock.Mock(return_value=None)
+        self.task.model.base.model.layers[0].mlp.up_proj.lora_A["default"].register_forward_hook(self.on_adapter)
+
+    def write(self) -> list[float]:
+        return generate(self.task, self.prompt, {"temperature": 0, "draws": [0.0] * 6, "endings": []}, lambda: None).tolist()
+
+    def test_each_call_merges_its_own_parameters_and_leaves_the_base_exact(self) -> None:
+        values, base_text = self.task.model.values, self.write()
+        values.normal_()
+        tuned_text = self.write()
+        self.assertNotEqual(tuned_text, base_text)
+        self.on_adapter.assert_not_called()
+        with mock.patch("tributary.transformers_trainer.generation.MAX_MERGED_WEIGHTS", 100):
+            self.assertEqual(self.write(), tuned_text)
+        self.assertEqual(self.on_adapter.call_count, 6)
+        logits = self.task.next_logits(self.prompt)
+        self.write()
+        self.assertTrue(torch.equal(self.task.next_logits(self.prompt), logits))
+        values.zero_()
+        self.assertEqual(self.write(), base_text)
+
+    def test_a_base_of_lower_precision_keeps_its_adapters_separate(self) -> None:
+        for precision in ("mixed", "4bit"):
+            self.task.model.device = Device("cpu", precision)
+            self.write()
+        self.assertEqual(self.on_adapter.call_count, 12)
 
 
 class Guards(unittest.TestCase):
