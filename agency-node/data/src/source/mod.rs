@@ -49,6 +49,7 @@ use crate::error::{DataError, MappingError};
 pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
+pub(crate) use format::folder::is_stray;
 pub use format::folder::markup::check_plain;
 pub use format::folder::{
     Appearance, CONVERSION_LOG, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON,

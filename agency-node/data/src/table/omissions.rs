@@ -8,7 +8,7 @@ use tributary_job::spec::{DataSpec, RowCause, RowOutcome};
 use tributary_value::matching::is_missing;
 
 use crate::person_key::PersonKey;
-use crate::source::{ArrayProblem, Defect, Row};
+use crate::source::{ArrayProblem, Defect, Row, is_stray};
 use crate::table::bad_rows::RowProblem;
 
 /// The positions in a row of the columns that can cause it to be left out.
@@ -47,6 +47,10 @@ impl Omissions {
             if at.is_some_and(is_absent) { Omission::Missing } else { otherwise }
         };
         let outcome = match problem {
+            // Beside `7.pdf`, the path `7.pdf.bak` or `latest.pdf` would make a second privacy unit of one person.
+            RowProblem::Defect(Defect::File(problem)) if is_stray(problem) => {
+                return self.add(RowOutcome::UNUSABLE_FILE, None, 1);
+            }
             RowProblem::Defect(Defect::File(_)) => RowOutcome::UNUSABLE_FILE,
             RowProblem::Defect(_) | RowProblem::NotUtf8 => {
                 let outcome = RowOutcome::left_out(Omission::Unreadable, RowCause::Table);

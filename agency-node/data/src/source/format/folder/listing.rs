@@ -21,6 +21,13 @@ pub(super) const CLOSED_FOLDER: &str =
 const LINK: &str =
     "is a symbolic link or a special file: put the file itself, or a hard link, in its place";
 const REFUSED: &str = "was refused by the conversion: repeat `tributary convert` to see the remedy";
+const REFUSED_MISMATCH: &str = "was refused by the conversion: repeat `tributary convert` to see the remedy. It does not \
+    match the folder's pattern either";
+
+/// Whether an entry with this problem is no file that the pattern describes, so that its path does not identify a person.
+pub(crate) fn is_stray(problem: &str) -> bool {
+    [MISMATCH, REFUSED_MISMATCH, LINK, CLOSED_FOLDER].contains(&problem)
+}
 
 /// A file, or anything else in a folder that is not a subfolder which can be listed.
 #[derive(Debug)]
@@ -93,7 +100,10 @@ pub(super) fn list_by(
         };
         let captures = pattern.map_or(Some(Vec::new()), |pattern| entry.matches(pattern));
         if is_foreign || captures.is_none() {
-            entry.problem.get_or_insert(MISMATCH);
+            entry.problem = match entry.problem {
+                Some(REFUSED) => Some(REFUSED_MISMATCH),
+                other => other.or(Some(MISMATCH)),
+            };
         }
         entry.captures =
             captures.or_else(|| pattern?.captures_of_stem(entry.source_name())).unwrap_or_default();

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 pub use self::image::{Appearance, Shape};
 pub use self::inventory::Inventory;
 use self::listing::Entry;
+pub(crate) use self::listing::is_stray;
 pub use self::listing::{CONVERSION_LOG, entry_paths};
 use self::parts::LINES_PER_PART;
 pub(crate) use self::parts::Parts;

@@ -127,7 +127,7 @@ fn every_entry_is_used_excluded_or_unusable_and_counts_for_its_own_unit() {
         let spec: DataSpec = toml::from_str(&format!("{person}\n{text}")).unwrap();
         (records.load(&spec, &Assets::none()).unwrap().0, spec)
     };
-    for (person, expected) in [("", [2.0, 5.0]), ("person_column = 'person'", [1.0, 2.0])] {
+    for (person, expected) in [("", [2.0, 5.0]), ("person_column = 'person'", [2.0, 1.0])] {
         let (data, spec) = load(person);
         let others: Vec<u32> = (0..data.units_without_records() as u32).collect();
         let counts =
@@ -204,4 +204,28 @@ fn a_part_beside_its_compressed_copy_is_read_once() {
     write(dir.path(), "a.csv", table);
     assert_eq!(cells(&records, "x"), "1 2");
     assert_eq!(records.inventory().unwrap().unusable[&2].0, "a.csv.gz");
+}
+
+#[test]
+fn links_and_stray_files_add_no_person_to_the_noisy_account() {
+    for (pattern, names, link) in [
+        ("{person}.txt", "7.txt 7.txt.bak", "latest.txt"),
+        ("**/{person}/*.txt", "7/a.txt 7/old/a.tif", "7/old/a.txt"),
+    ] {
+        let dir = folder_with(names);
+        std::os::unix::fs::symlink("elsewhere", dir.path().join(link)).unwrap();
+        write(
+            dir.path(),
+            ".conversion.jsonl",
+            br#"{"file": "7/scans/b.pdf", "problem": "is a scan"}"#,
+        );
+        let records = register(dir.path(), Format::Texts, pattern).unwrap();
+        let text = "text = { column = 'text', context = 8, tokenizer = { kind = 'bytes' } }";
+        let spec: DataSpec =
+            toml::from_str(&format!("person_column = 'person'\nrow_account = true\n{text}"))
+                .unwrap();
+        let (data, _) = records.load(&spec, &Assets::none()).unwrap();
+        assert_eq!(data.units_without_records(), 0, "{pattern}");
+        assert_eq!(records.inventory().unwrap().unusable.len(), 3);
+    }
 }
