@@ -9,7 +9,9 @@ use super::Records;
 use crate::DataError;
 use crate::mapping::{MappedTable, Mapping};
 use crate::source::non_records::{Depth, Examination, examine};
-use crate::source::{PositionEvidence, Positions, ReadOptions, Table};
+use crate::source::{
+    PositionEvidence, Positions, ReadOptions, Table, missing_key_warning, part_encoding_problem,
+};
 
 /// Looks for rows that are not records, among those that the mapping's row filter keeps.
 ///
@@ -63,6 +65,8 @@ impl Records {
             positions,
             uncalculated_problem(&rows.uncalculated),
             rows.merged_cells_warning(),
+            part_encoding_problem(&self.path, &options),
+            missing_key_warning(&self.path, &options),
         ];
         problems.into_iter().flatten().collect()
     }

@@ -31,7 +31,7 @@ pub(crate) mod tests;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub use self::array::ArrayProblem;
 pub use self::batch::Batch;
@@ -49,13 +49,13 @@ use crate::error::{DataError, MappingError};
 pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
-pub(crate) use format::folder::is_stray;
 pub use format::folder::markup::check_plain;
 pub use format::folder::{
     Appearance, CONVERSION_LOG, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON,
-    Pattern, Shape, entry_paths, table_files,
+    Pattern, Shape, entry_paths, missing_key_warning, table_files,
 };
-use format::folder::{Parts, locate_line};
+use format::folder::{LINES_PER_PART, Parts, locate_line, part_files};
+pub(crate) use format::folder::{is_stray, part_encoding_problem};
 pub use format::json::JsonLines;
 pub use format::parquet::{
     EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, list_of_field, parquet_parts,
@@ -150,6 +150,9 @@ pub struct ReadOptions {
     pub csv: CsvDialect,
     /// The character encoding to assume for text that is not UTF-8 and has no byte order mark.
     pub encoding: Option<&'static encoding_rs::Encoding>,
+    /// The table files of a folder to which `encoding` does not apply. A node has none, because one record could decide
+    /// whether a file is valid UTF-8.
+    pub utf8_parts: BTreeSet<PathBuf>,
     /// The time zone to which timestamps with a UTC offset are converted.
     pub zone: Zone,
     /// The shape to which the images of a folder are converted.
@@ -199,6 +202,7 @@ impl ReadOptions {
             part,
             csv,
             encoding: None,
+            utf8_parts: BTreeSet::new(),
             zone,
             shape: None,
             appearance: Appearance::Shown,
@@ -257,6 +261,8 @@ fn open_plain(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>, Data
         (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => {
             if path.is_dir() {
                 Err(DataError::Malformed(FOLDER_ADVICE.to_owned()))
+            } else if options.utf8_parts.contains(path) {
+                text_file::open(path, &ReadOptions { encoding: None, ..options.clone() })
             } else {
                 text_file::open(path, options)
             }

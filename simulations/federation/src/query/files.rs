@@ -44,7 +44,7 @@ fn name(path: &Path) -> String {
 }
 
 impl Tables {
-    /// Finds the table of this name at each agency: a file in its folder, whatever the format.
+    /// Finds the table of this name at each agency: a file or a folder of parts, whatever the format.
     ///
     /// # Errors
     /// If no agency has the table, or an agency has two files for it.

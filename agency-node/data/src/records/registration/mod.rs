@@ -17,6 +17,7 @@ use crate::source::non_records::{Depth, NonRecords};
 use crate::source::survey::{Findings, MAX_KEYS, Setting};
 use crate::source::{
     ColumnType, CsvDialect, Format, PositionEvidence, Positions, Quoting, column_key,
+    missing_key_warning, part_encoding_problem,
 };
 
 /// Where the setting for rows that are not records belongs.
@@ -115,6 +116,9 @@ impl Records {
     fn examine(&self) -> Result<Registration, RegistrationError> {
         let (mut options, mut remarks, mut positions) = (self.survey_options(), Vec::new(), None);
         if self.has_inferred_formats() {
+            if let Some(problem) = part_encoding_problem(&self.path, &options) {
+                return Err(DataError::Unsupported(problem).into());
+            }
             // The survey reports a file that cannot be read.
             if options.part.positions.is_none() && !self.mapping.has_detected_format() {
                 match PositionEvidence::collect(&self.path, &options) {
@@ -135,8 +139,11 @@ impl Records {
                 return Err(DataError::Unsupported(problem).into());
             }
             remarks.extend(rows.skipped.map(|skipped| skipped.to_string()));
-            let warnings =
-                rows.merged_cells_warning().into_iter().chain(rows.skipped_records_warning());
+            let warnings = rows
+                .merged_cells_warning()
+                .into_iter()
+                .chain(rows.skipped_records_warning())
+                .chain(missing_key_warning(&self.path, &options));
             remarks.extend(warnings.map(|text| format!("warning: {text}")));
             if let Some(found) = rows.found {
                 return Err(RegistrationError::NonRecords(Box::new(found)));

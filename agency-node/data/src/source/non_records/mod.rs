@@ -20,12 +20,13 @@ mod words;
 
 use std::path::Path;
 
+use self::findings::Kind;
 pub use self::findings::NonRecords;
 pub use self::listed::ListedValues;
 pub use self::rules::SkipRows;
-use self::scan::Rows;
+use self::scan::{Rows, Scan};
 pub(super) use self::skipping::{AllColumns, SkippingTable};
-use super::{ReadOptions, SkippedRows, Table};
+use super::{ReadOptions, SkippedRows, Table, part_files};
 use crate::error::DataError;
 
 /// The number of skipped rows from which they are checked to be no records, which takes further passes.
@@ -114,12 +115,15 @@ pub fn examine(
         if !scan.aggregates.is_empty() {
             scan.locate_aggregates(&mut open(&options)?)?;
         }
+        add_totals_of_parts(&mut scan, path, &options, filter);
         if !scan.suspects.is_empty() {
             found = Some(proposal::propose(&scan, &declared, &options.listed, &|| open(&options))?);
         } else if notes.non_records.is_some_and(|skipped| skipped.rows >= MIN_CHECKED_ROWS) {
             let mut unskipped = options.clone();
             unskipped.part.skip_rows = None;
-            skipped_records = count_records(&declared, &options.listed, &|| open(&unskipped))?;
+            let mut scan = scan_with_aggregates(&|| open(&unskipped))?;
+            add_totals_of_parts(&mut scan, path, &unskipped, filter);
+            skipped_records = count_records(&declared, &options.listed, &scan, open(&unskipped)?)?;
         }
     }
     Ok(Examination {
@@ -131,17 +135,37 @@ pub fn examine(
     })
 }
 
-/// Counts the rows that `rules` skip although they look like records. `open` opens the table without the rules.
-fn count_records<'a>(
-    rules: &SkipRows,
-    listed: &ListedValues,
+/// Scans the table that `open` opens, and locates the rows of its aggregates.
+fn scan_with_aggregates<'a>(
     open: &dyn Fn() -> Result<Rows<'a>, DataError>,
-) -> Result<Option<SkippedRows>, DataError> {
+) -> Result<Scan, DataError> {
     let mut scan = scan::scan(&mut open()?)?;
     if !scan.aggregates.is_empty() {
         scan.locate_aggregates(&mut open()?)?;
     }
-    let (mut rows, mut records) = (open()?, None);
+    Ok(scan)
+}
+
+/// Adds the rows that are totals within their own file to the scan of a table in parts.
+fn add_totals_of_parts(scan: &mut Scan, root: &Path, options: &ReadOptions, filter: RowFilter<'_>) {
+    for part in part_files(root, options) {
+        let open = || Rows::new(filter(super::open(&part.path, options.clone())?));
+        // The inventory reports a part that cannot be read.
+        let Ok(own) = scan_with_aggregates(&open) else { continue };
+        let totals = own.suspects.into_iter().filter(|(_, kind)| *kind == Kind::Total);
+        scan.suspects.extend(totals.map(|(line, kind)| (part.line_offset + line, kind)));
+        scan.undecided.extend(own.undecided.into_iter().map(|line| part.line_offset + line));
+    }
+}
+
+/// Counts the rows that `rules` skip although they look like records. `scan` and `rows` are of the table without the rules.
+fn count_records(
+    rules: &SkipRows,
+    listed: &ListedValues,
+    scan: &Scan,
+    mut rows: Rows<'_>,
+) -> Result<Option<SkippedRows>, DataError> {
+    let mut records = None;
     while rows.advance()? {
         let row = &rows.view;
         if scan.is_record(row.line()) && !row.is_note && rules.matches(row, &rows.header, listed) {

@@ -19,6 +19,8 @@ const MAX_EXAMINED: u64 = 1000;
 #[derive(Debug, Clone, Default)]
 pub(super) struct ColumnStats {
     pub(super) counts: Counts,
+    /// The counts of each file of a table in parts. Cells are added to the last.
+    pub(super) parts: Vec<Counts>,
     /// Whether any cell that the file format stores as a number, rather than as text, is a floating-point number.
     has_reals: bool,
     /// For dates with a two-digit year: their pattern in day-first order, and the number of such dates.
@@ -45,7 +47,7 @@ impl ColumnStats {
         if (!is_plain_number && (is_placeholder() || is_missing(text))) || is_missing_value_code() {
             return;
         }
-        self.counts[class] += 1;
+        self.count(class);
         self.has_trailing_minus |= class != Class::Word && has_trailing_minus(text);
         if self.counts[class] > MAX_EXAMINED {
             return;
@@ -62,9 +64,16 @@ impl ColumnStats {
         }
     }
 
+    fn count(&mut self, class: Class) {
+        self.counts[class] += 1;
+        if let Some(part) = self.parts.last_mut() {
+            part[class] += 1;
+        }
+    }
+
     /// Records a cell that the file stores with a numeric type.
     pub(super) fn add_typed(&mut self, is_whole: bool) {
-        self.counts[Class::Typed] += 1;
+        self.count(Class::Typed);
         self.has_reals |= !is_whole;
     }
 

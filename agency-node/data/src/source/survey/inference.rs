@@ -191,6 +191,28 @@ pub(super) fn unresolved_for_persons(
         .map(UnresolvedSetting::for_class)
 }
 
+/// Returns the setting that must be declared if one file of a table has ambiguous cells that it would not read as
+/// `inferred` does if it were alone. This only refuses more tables, so the invariant holds.
+pub(super) fn unresolved_for_part(
+    inferred: Inferred,
+    counts: &Counts,
+    file: FileEvidence,
+) -> Option<UnresolvedSetting> {
+    let alone = propose(counts, file);
+    let is_ambiguous = |class: Class| match inferred {
+        Inferred::Numbers(_) => matches!(class, Class::AmbiguousPoint | Class::AmbiguousComma),
+        Inferred::Dates(_) => matches!(class, Class::OrderedDate(_, Order::Ambiguous)),
+        Inferred::Text | Inferred::BooleanLetters => false,
+    };
+    let agrees = |class: Class| {
+        alone.is_ok_and(|own| own.interpretation_tag(class) == inferred.interpretation_tag(class))
+    };
+    Class::ALL
+        .into_iter()
+        .find(|class| counts[*class] > 0 && is_ambiguous(*class) && !agrees(*class))
+        .map(UnresolvedSetting::for_class)
+}
+
 /// Whether the column has a text whose value depends on the column's format.
 pub(super) fn is_format_sensitive(counts: &Counts) -> bool {
     let is_sensitive = |class| {

@@ -16,12 +16,13 @@ use std::collections::HashMap;
 
 use tributary_value::number::MAX_EXACT_INTEGER;
 
+use self::classes::Counts;
 use self::column_stats::ColumnStats;
 pub use self::findings::{Ambiguity, Findings, Setting};
 use self::inference::{is_format_sensitive, own_decimal_mark};
 use super::decode::looks_like_dos;
 use super::row::{Cell, Row};
-use super::{Notes, Table};
+use super::{LINES_PER_PART, Notes, Table};
 use crate::error::DataError;
 
 /// Maximum number of keys (field names) that are tracked in a file format without fixed columns. Some programs use data
@@ -89,6 +90,8 @@ pub struct ColumnSurvey {
     non_utf8_rows: Option<(u64, u64)>,
     /// Whether the text that is not UTF-8 seems to use an MS-DOS code page.
     is_dos_text: bool,
+    /// The number of the latest row's file in a table in parts, and otherwise 0.
+    part: u64,
 }
 
 impl ColumnSurvey {
@@ -96,7 +99,15 @@ impl ColumnSurvey {
     pub fn new(names: Vec<String>) -> Self {
         let (columns, long_numbers) =
             (vec![ColumnStats::default(); names.len()], vec![false; names.len()]);
-        Self { names, columns, long_numbers, rows: 0, non_utf8_rows: None, is_dos_text: false }
+        Self {
+            names,
+            columns,
+            long_numbers,
+            rows: 0,
+            non_utf8_rows: None,
+            is_dos_text: false,
+            part: 0,
+        }
     }
 
     /// Adds a row.
@@ -104,11 +115,15 @@ impl ColumnSurvey {
     /// # Errors
     /// If the row is defective.
     pub fn add(&mut self, row: &Row, missing: &[String]) -> Result<(), DataError> {
-        let Self { columns, long_numbers, rows, non_utf8_rows, is_dos_text, .. } = self;
+        let Self { columns, long_numbers, rows, non_utf8_rows, is_dos_text, part, .. } = self;
         if let Some(defect) = row.defect() {
             return Err(DataError::from_defect(defect, row.line()));
         }
         *rows += 1;
+        if *part != row.line() / LINES_PER_PART {
+            *part = row.line() / LINES_PER_PART;
+            columns.iter_mut().for_each(|stats| stats.parts.push(Counts::default()));
+        }
         if !row.is_utf8() {
             non_utf8_rows.get_or_insert((0, row.line())).0 += 1;
             let has_dos = |at| matches!(row.cell(at), Cell::Text(text) if looks_like_dos(text));
@@ -139,7 +154,7 @@ impl ColumnSurvey {
 
     /// Derives the findings from all rows and the table's notes.
     pub fn finish(self, notes: Notes) -> Findings {
-        let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text } = self;
+        let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text, .. } = self;
         let long_number_columns = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
         let long_numbers = long_number_columns.map(|(name, _)| name.clone()).collect();
         let Notes { dialect, mut structure, misread_multiline_rows, types, instants, .. } = notes;

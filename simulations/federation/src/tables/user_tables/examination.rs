@@ -10,7 +10,9 @@ use std::sync::{Mutex, PoisonError};
 use tributary_data::mapping::Mapping;
 use tributary_data::records::examine_rows;
 use tributary_data::source::non_records::Depth;
-use tributary_data::source::{Inventory, PositionEvidence, Positions, ReadOptions, open};
+use tributary_data::source::{
+    Inventory, PositionEvidence, Positions, ReadOptions, missing_key_warning, open,
+};
 
 use super::TableFormat;
 use crate::error::{SimulationError, join_truncated};
@@ -105,7 +107,12 @@ fn judge(
     }
     let rows = examine_rows(path, &options, mapping, Depth::Bounded).unwrap_or_default();
     let excluded = rows.skipped.and(mapping.excluded_values_warning(&options.part));
-    let warnings = [rows.merged_cells_warning(), rows.skipped_records_warning(), excluded];
+    let warnings = [
+        rows.merged_cells_warning(),
+        rows.skipped_records_warning(),
+        excluded,
+        missing_key_warning(path, &options),
+    ];
     for warning in warnings.into_iter().flatten() {
         eprintln!("warning: {}: {warning}", path.display());
     }

@@ -205,7 +205,8 @@ fn find_table(folder: &Path, name: &str) -> PathBuf {
     let candidates = [csv.clone(), parquet, folder.join(name)];
     let other_format = || {
         let entries = std::fs::read_dir(folder).ok()?.flatten();
-        let paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+        let paths: Vec<PathBuf> =
+            entries.map(|entry| entry.path()).filter(|path| is_table(path)).collect();
         <[&PathBuf; 1]>::try_from(tables_named(&paths, name)).ok().map(|[only]| only.clone())
     };
     candidates.into_iter().find(|path| is_table(path)).or_else(other_format).unwrap_or(csv)

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use tributary_data::source::signature::StatisticalFormat;
-use tributary_data::source::{parquet_parts, table_name, unpacked_name};
+use tributary_data::source::{
+    Format, ReadOptions, parquet_parts, table_files, table_name, unpacked_name,
+};
 
 /// Extensions of the preferred table formats (*plain* in this module): delimited text, Parquet and JSON.
 const PLAIN_EXTENSIONS: [&str; 8] =
@@ -12,12 +14,28 @@ const PLAIN_EXTENSIONS: [&str; 8] =
 /// Extensions of workbooks, fixed-width text and NumPy arrays.
 const OTHER_EXTENSIONS: [&str; 7] = ["xlsx", "xlsm", "dat", "asc", "fwf", "npy", "npz"];
 
+/// Extensions of the files that make a folder a table in parts.
+const PART_EXTENSIONS: [&str; 5] = ["csv", "tsv", "jsonl", "ndjson", "xlsx"];
+
+fn has_parts(folder: &Path) -> bool {
+    // Without a pattern, this format lists every file.
+    let options = ReadOptions { format: Format::Texts, ..ReadOptions::from_path(folder) };
+    table_files(folder, &options).iter().any(|file| {
+        let extension = unpacked_name(file).extension().unwrap_or_default();
+        PART_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
+    })
+}
+
 /// Returns a path's priority as a table, or `None` if the path is not a table. It is 0 (best) for a plain table, 1 for
 /// a compressed file, workbook or fixed-width text, and 2 for a SAS, Stata or SPSS file. A file that was unpacked,
-/// exported or converted ranks before its original, so both can stay in one folder.
+/// exported or converted ranks before its original, so both can stay in one folder. A folder of Parquet files is
+/// plain, and a folder of other parts ranks last.
 fn rank(path: &Path) -> Option<u8> {
     if !path.is_file() {
-        return (!parquet_parts(path).is_empty()).then_some(0);
+        if !parquet_parts(path).is_empty() {
+            return Some(0);
+        }
+        return (path.is_dir() && has_parts(path)).then_some(3);
     }
     let name = unpacked_name(path);
     let is_compressed = Some(name.as_os_str()) != path.file_name();
@@ -35,7 +53,7 @@ fn rank(path: &Path) -> Option<u8> {
     }
 }
 
-/// Returns whether a path has a table's file extension or is a folder of Parquet files.
+/// Returns whether a path has a table's file extension or is a folder of table files.
 pub(crate) fn has_table_name(path: &Path) -> bool {
     rank(path).is_some()
 }

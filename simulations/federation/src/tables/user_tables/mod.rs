@@ -23,7 +23,7 @@ use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
 use tributary_data::source::{
     CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, Table, column_key,
-    open_unpacked, unpacked_name,
+    open_unpacked, table_files, unpacked_name,
 };
 use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::{Codebook, ColumnCard};
@@ -269,6 +269,15 @@ impl TableFormat {
             let file = file.map_err(|error| TableFile::plain(path).explain_error(&error))?;
             if is_utf8(file.bytes).map_err(SimulationError::io(path))? {
                 read_options.encoding = None;
+            }
+        } else if read_options.encoding.is_some() && path.is_dir() && !format.has_file_per_record()
+        {
+            for part in table_files(path, &read_options) {
+                // A part that cannot be read is reported with the table's rows.
+                let file = open_unpacked(&part, &read_options.part);
+                if file.is_ok_and(|file| is_utf8(file.bytes).unwrap_or(false)) {
+                    read_options.utf8_parts.insert(part);
+                }
             }
         }
         let card = find_card(path).map_err(|error| SimulationError::Data(error.to_string()))?;

@@ -305,3 +305,27 @@ fn totals_and_notes_stop_a_run_until_the_named_setting_skips_them() {
     let (setting, _) = advice.split_once(')').unwrap();
     assert_eq!(read("csv", report.as_bytes(), setting).unwrap(), PLAIN);
 }
+
+#[test]
+fn a_folder_of_parts_is_found_and_each_part_keeps_its_encoding() {
+    for (extension, text) in [("csv", "town,n\nKöln,1\n"), ("jsonl", "{\"town\": \"Köln\"}\n")] {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = [dir.path().join("visits"), dir.path().join("visits.csv")];
+        fs::create_dir(&paths[0]).unwrap();
+        assert!(!has_table_name(&paths[0]));
+        fs::write(paths[0].join(format!("a.{extension}")), text).unwrap();
+        fs::write(paths[0].join(format!("b.{extension}")), to_windows_1252(text)).unwrap();
+        assert_eq!(tables_named(&paths, "visits"), [&paths[0]]);
+        fs::write(&paths[1], PLAIN).unwrap();
+        assert_eq!(tables_named(&paths, "visits"), [&paths[1]]);
+
+        let format: TableFormat = toml::from_str("encoding = 'windows-1252'").unwrap();
+        let mut table = format.file_from_settings(&paths[0]).unwrap().open().unwrap();
+        table.select(&["town".to_owned()]).unwrap();
+        let (mut row, mut towns) = (tributary_data::source::Row::default(), Vec::new());
+        while table.next(&mut row).unwrap() {
+            towns.push(String::from_utf8_lossy(row.untrimmed_text(0)).into_owned());
+        }
+        assert_eq!(towns, ["Köln", "Köln"]);
+    }
+}

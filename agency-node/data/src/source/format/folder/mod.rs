@@ -4,6 +4,7 @@
 //! or an image's pixel values `p0`, `p1`, ... Without placeholders, `label` is the first subfolder. Files are read one at a
 //! time in path order. An unusable entry gives a defective row, so that no single file can make reading the folder fail.
 
+mod comparison;
 mod file_type;
 mod image;
 mod inventory;
@@ -18,14 +19,15 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+pub use self::comparison::missing_key_warning;
+pub(crate) use self::comparison::part_encoding_problem;
 pub use self::image::{Appearance, Shape};
 pub use self::inventory::Inventory;
 use self::listing::Entry;
 pub(crate) use self::listing::is_stray;
 pub use self::listing::{CONVERSION_LOG, entry_paths};
-use self::parts::LINES_PER_PART;
-pub(crate) use self::parts::Parts;
 pub use self::parts::table_files;
+pub(crate) use self::parts::{LINES_PER_PART, Parts, part_files};
 pub use self::pattern::{LABEL, PERSON, Pattern};
 pub use self::proposal::Description;
 use crate::error::DataError;

@@ -15,7 +15,7 @@ use crate::source::{
 };
 
 /// A row's line is its line within its part, plus the part's number times this.
-pub(super) const LINES_PER_PART: u64 = 1_000_000_000;
+pub(crate) const LINES_PER_PART: u64 = 1_000_000_000;
 
 pub(super) const DAMAGED: &str = "is damaged, or lacks a column of the table: export it again";
 
@@ -146,6 +146,10 @@ impl Parts {
             text_rule: None,
             ..dialect
         });
+        if !self.options.utf8_parts.is_empty() {
+            // Each part is read in its own encoding.
+            new.structure.encoding = None;
+        }
         let other_lines_above = new.structure.other_lines_above.take();
         let all = self.notes.get_or_insert_with(|| Notes {
             dialect: new.dialect,
@@ -268,6 +272,30 @@ pub fn table_files(path: &Path, options: &ReadOptions) -> Vec<PathBuf> {
         .filter(|entry| entry.problem.is_none())
         .map(|entry| path.join(&entry.path))
         .collect()
+}
+
+/// One file of a table in parts.
+pub(crate) struct PartFile {
+    pub(crate) path: PathBuf,
+    /// The path within the folder.
+    pub(crate) name: String,
+    /// What the whole table adds to the numbers of this file's lines.
+    pub(crate) line_offset: u64,
+}
+
+/// Returns the files of a table in parts, and none for any other table.
+pub(crate) fn part_files(root: &Path, options: &ReadOptions) -> Vec<PartFile> {
+    let pattern = options.part.pattern.as_ref();
+    if pattern.is_none() || options.format.has_file_per_record() || !root.is_dir() {
+        return Vec::new();
+    }
+    let to_file = |entry: Entry| PartFile {
+        path: root.join(entry.path),
+        name: entry.name,
+        line_offset: entry.number * LINES_PER_PART,
+    };
+    let entries = list_by(root, pattern, options.format).unwrap_or_default();
+    entries.into_iter().filter(|entry| entry.problem.is_none()).map(to_file).collect()
 }
 
 fn in_part(entry: &Entry, error: &DataError) -> DataError {

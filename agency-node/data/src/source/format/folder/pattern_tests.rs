@@ -7,6 +7,7 @@ use super::tests::write;
 use super::*;
 use crate::Assets;
 use crate::records::{Records, Source};
+use crate::source::non_records::Depth;
 
 fn folder_with(names: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
@@ -228,4 +229,78 @@ fn links_and_stray_files_add_no_person_to_the_noisy_account() {
         assert_eq!(data.units_without_records(), 0, "{pattern}");
         assert_eq!(records.inventory().unwrap().unusable.len(), 3);
     }
+}
+
+/// Returns an unregistered table of these parts. `settings` continues the mapping's section `[file]`.
+fn table_of(parts: &[&[u8]], format: Format, settings: &str) -> (TempDir, Records) {
+    let dir = folder_with("");
+    for (at, part) in parts.iter().enumerate() {
+        write(dir.path(), &format!("{at}.{}", format.name()), part);
+    }
+    let mapping = format!("[file]\npattern = '*'\n{settings}");
+    let records =
+        Records::new(dir.path().to_owned(), Source::Format(format), Some(&mapping)).unwrap();
+    (dir, records)
+}
+
+#[test]
+fn no_part_decides_the_notation_of_another() {
+    for (clear, unclear, setting) in [
+        ("100,5", "200.500", "decimal = ','"),
+        ("100.5", "200,500", "decimal = '.'"),
+        ("25/3/2020", "3/4/2020", "date = 'D/M/YYYY'"),
+    ] {
+        let (clear, unclear) =
+            (format!("a;{clear}\n").repeat(40), format!("b;{unclear}\n").repeat(10));
+        let register = |second: &str, settings: &str| {
+            let (first, second) = (format!("g;x\n{clear}"), format!("g;x\n{second}"));
+            let (_dir, records) =
+                table_of(&[first.as_bytes(), second.as_bytes()], Format::Csv, settings);
+            records.register()
+        };
+        let error = register(&unclear, "").unwrap_err().to_string();
+        assert!(error.contains("x: the folder's files may differ"), "{error}");
+        register(&unclear, &format!("[written.x]\n{setting}")).unwrap();
+        register(&format!("{clear}{unclear}"), "").unwrap();
+    }
+}
+
+#[test]
+fn a_part_that_the_declared_encoding_would_garble_is_named() {
+    let parts: [&[u8]; 3] =
+        [b"g,x\nK\xf6ln,1\n", b"g,x\nUlm,2\n", "\u{feff}g,x\nKöln,3\n".as_bytes()];
+    let (dir, records) = table_of(&parts, Format::Csv, "encoding = 'windows-1252'");
+    assert_eq!(cells(&records, "g"), "Köln Ulm Köln");
+    assert!(records.suspicious_rows(Depth::Bounded).is_empty());
+    write(dir.path(), "new.csv", "g,x\nKöln,4\n".as_bytes());
+    assert!(records.register().unwrap_err().to_string().contains("\"new.csv\" is UTF-8"));
+    assert!(records.suspicious_rows(Depth::Bounded).concat().contains("\"new.csv\" is UTF-8"));
+}
+
+#[test]
+fn the_total_of_a_later_part_is_no_record() {
+    let first: &[u8] = b"g,x\na,911\nb,523\na,737\nb,341\n";
+    let later: &[u8] = b"g,x\na,1013\nb,2027\na,1531\nb,1142\nTotal,5713\n";
+    let (_dir, records) = table_of(&[first, later], Format::Csv, "");
+    let error = records.register().unwrap_err().to_string();
+    assert!(
+        error.contains("line 2000000006 looks like a total") && error.contains("g=Total"),
+        "{error}"
+    );
+    let (_dir, records) = table_of(&[first, later], Format::Csv, "skip_rows = 'g=Total'");
+    records.register().unwrap();
+    assert_eq!(cells(&records, "x"), "911 523 737 341 1013 2027 1531 1142");
+}
+
+#[test]
+fn json_parts_that_lack_a_column_are_counted() {
+    let parts: [&[u8]; 2] =
+        [b"{\"x\": 1, \"y\": 2}\n{\"x\": 3, \"y\": 4, \"rare\": 5}", br#"{"x": null, "y": 6}"#];
+    let (dir, records) = table_of(&parts, Format::Jsonl, "");
+    assert!(records.register().unwrap().remarks.is_empty());
+    write(dir.path(), "new.jsonl", br#"{"y": 7}"#);
+    let expected = r#"1 of 3 parts: no record of "new.jsonl" has "x""#;
+    assert!(records.register().unwrap().remarks.concat().contains(expected));
+    assert!(records.suspicious_rows(Depth::Bounded).concat().contains(expected));
+    assert_eq!(cells(&records, "y"), "2 4 6 7");
 }
