@@ -145,12 +145,14 @@ fn draft(
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
     with_source(options, job, &NumberColumns::every(), |source| {
-        match (&options.network, &options.base) {
+        let contents = match (&options.network, &options.base) {
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
             (None, Some(_)) => tuning::draft(source),
             (None, None) => prediction::draft(source, ask),
-        }
+        }?;
+        source.check_encoding(&contents.job)?;
+        Ok(contents)
     })
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use tributary_data::DataError;
 use tributary_data::source::{PERSON, column_key, table_name};
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{
@@ -110,6 +111,23 @@ impl<'a> Source<'a> {
             sample.add(row);
         }
         Ok(sample)
+    }
+
+    /// Checks that the text of a drafted job has no garbled value. The columns that it leaves out may have any encoding.
+    ///
+    /// # Errors
+    /// If it has one because a row is not UTF-8.
+    pub fn check_encoding(&self, job: &str) -> Result<(), SimulationError> {
+        let mut settings = job.lines().filter(|line| !line.trim_start().starts_with('#'));
+        if settings.any(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
+            let mut table = self.open()?;
+            while let Some(row) = table.next()? {
+                if let Some(error) = DataError::from_row(row) {
+                    return Err(self.file.explain_error(&error));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns a data error that consists of the table's path and `problem`.

@@ -316,3 +316,17 @@ fn assert_loads(dir: &tempfile::TempDir, job: &JobSpec) {
     let data = scenario.data(&dir.path().join("out")).unwrap();
     assert_eq!(data.load(&job.agencies, &job.data).unwrap().silos.len(), 5);
 }
+
+#[test]
+fn a_category_that_is_not_utf8_needs_its_encoding() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("patients.csv");
+    let bytes: Vec<u8> = patients().chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+    std::fs::write(&path, bytes).unwrap();
+    let mut options = options(&path, "came back");
+    let error = write(&options).map(drop).unwrap_err().to_string();
+    assert!(error.contains("not UTF-8") && error.contains("--encoding"), "{error}");
+    options.tables = toml::from_str("encoding = 'windows-1252'").unwrap();
+    let job = write(&options).unwrap().scenario.with_file_name("job.toml");
+    assert!(std::fs::read_to_string(job).unwrap().contains("Süd Eins"));
+}
