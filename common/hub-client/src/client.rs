@@ -186,20 +186,29 @@ impl Client {
         on_progress: &mut dyn FnMut(&str),
     ) -> Result<(), HubError> {
         let to = folder.join(file);
+        let create_folder =
+            |path: &Path| std::fs::create_dir_all(path).map_err(|e| HubError::file(path, e));
         let parent = to.parent().unwrap_or(folder);
-        std::fs::create_dir_all(parent).map_err(|e| HubError::file(parent, e))?;
+        create_folder(folder)?;
         if let Some(cached) =
             cached_file(name, commit, file).and_then(|path| path.canonicalize().ok())
         {
+            create_folder(parent)?;
             // If the link cannot be made, the file exists or is downloaded.
             let _ = std::os::unix::fs::symlink(cached, &to);
         }
-        let fetched = self.fetch((name, commit, file), &to, None, on_progress);
-        if fetched.is_err() && parent != folder {
-            // The removal fails, as intended, if the subfolder has other files.
-            let _ = std::fs::remove_dir(parent);
+        if parent.is_dir() {
+            return self.fetch((name, commit, file), &to, None, on_progress);
         }
-        fetched
+        // A subfolder is created only once its file has arrived. Removing an empty one could break another download.
+        let staged = folder.join(format!(".{}", file.replace('/', "--")));
+        self.fetch((name, commit, file), &staged, None, on_progress)?;
+        create_folder(parent)?;
+        match std::fs::rename(&staged, &to) {
+            // Another download may have moved the file first.
+            Err(error) if !to.is_file() => Err(HubError::file(&to, error)),
+            _ => Ok(()),
+        }
     }
 
     /// Queries the hub about a model at a revision.

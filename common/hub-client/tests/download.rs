@@ -135,3 +135,41 @@ fn file_with_wrong_hash_or_length_is_not_kept() {
     fetch("w", Some((3, sha256_of_abc))).unwrap();
     assert_eq!(std::fs::read_to_string(&to).unwrap(), "abc");
 }
+
+#[test]
+fn a_missing_file_leaves_the_subfolder_of_another_download_alone() {
+    let files = [("config.json", "{}"), ("tokenizer.json", "{}"), ("model.safetensors", "x")];
+    let store = tempfile::tempdir().unwrap();
+    let subfolder = store.path().join("a--b").join(COMMIT).join("1_Pooling");
+    std::fs::create_dir_all(&subfolder).unwrap();
+    let client = Client::new(hub(&files), None).unwrap();
+    client.download(("a/b", None), store.path(), &no_check, &mut |_| ()).unwrap();
+    assert!(subfolder.is_dir());
+}
+
+#[test]
+fn simultaneous_downloads_into_an_empty_store_all_succeed() {
+    let files = [
+        ("config.json", "{}"),
+        ("tokenizer.json", "{}"),
+        ("model.safetensors", "x"),
+        ("1_Pooling/config.json", "{}"),
+    ];
+    for files in [&files[..3], &files[..]] {
+        let (endpoint, store) = (hub(files), tempfile::tempdir().unwrap());
+        let download = || {
+            let client = Client::new(endpoint.clone(), None).unwrap();
+            client.download(("a/b", None), store.path(), &no_check, &mut |_| ()).unwrap();
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(download);
+            }
+        });
+        let folder = store.path().join("a--b").join(COMMIT);
+        for (name, text) in files {
+            assert_eq!(std::fs::read_to_string(folder.join(name)).unwrap(), *text);
+        }
+        assert_eq!(std::fs::read_dir(folder).unwrap().count(), files.len() + 1);
+    }
+}
