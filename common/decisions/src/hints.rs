@@ -37,6 +37,8 @@ pub struct ProposedColumn {
     pub is_skewed: bool,
     /// Whether the cells are sentences, as opposed to numbers, names or codes.
     pub has_sentences: bool,
+    /// In a table of texts: whether over 90 % of the cells that have a value are true or false.
+    pub is_boolean: bool,
 }
 
 impl TableHints {

@@ -55,6 +55,8 @@ pub struct TuningOptions {
     pub base: Option<String>,
     /// Whether that model is an encoder. The job then trains a classifier on it, instead of generating text.
     pub is_encoder: bool,
+    /// Whether the draft only supplies the data settings of an evaluation, which learns nothing.
+    pub is_evaluation: bool,
     /// The prompt to which the target holds the answers, with column names in braces. If it is empty, the target holds
     /// whole texts or conversations.
     pub prompt: Option<String>,

@@ -42,6 +42,9 @@ pub struct Options {
     /// With --base, the maximum tokens per record [default: derived from the length of the texts].
     #[arg(long, value_name = "TOKENS", requires = "base")]
     pub context: Option<u32>,
+    /// Whether the draft only supplies the data settings of an evaluation.
+    #[arg(skip)]
+    pub is_evaluation: bool,
     /// The column with each row's follow-up time, for a time-to-event model. The target then states whether the event
     /// occurred.
     #[arg(long, value_name = "COLUMN")]
@@ -144,6 +147,7 @@ impl Options {
             tuning: TuningOptions {
                 base: self.base.as_ref().map(absolute),
                 is_encoder: false,
+                is_evaluation: self.is_evaluation,
                 prompt: self.prompt.clone(),
                 conversations: false,
                 context: self.context,

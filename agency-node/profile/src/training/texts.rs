@@ -7,6 +7,7 @@ use tributary_data::source::{Row, Table};
 use tributary_decisions::{Decision, LeftOut, ProposedColumn, Reason, Topic};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::ChatRole;
+use tributary_value::matching::{is_missing, parse_bool};
 
 use super::TrainingProposal;
 use super::choice::are_sentences;
@@ -30,6 +31,9 @@ struct TextCounts {
     /// Number of non-empty cells.
     texts: usize,
     words: usize,
+    /// Number of cells of any type that are not missing.
+    values: usize,
+    booleans: usize,
 }
 
 impl TextSample {
@@ -37,7 +41,8 @@ impl TextSample {
     #[must_use]
     pub fn new(names: &[String], table: &dyn Table) -> Self {
         let profiler = Profiler::new(DistinctLimits::CARD, names.len(), table);
-        let columns = vec![TextCounts { profiler, texts: 0, words: 0 }; names.len()];
+        let columns =
+            vec![TextCounts { profiler, texts: 0, words: 0, values: 0, booleans: 0 }; names.len()];
         Self { names: names.to_vec(), columns, rows: 0 }
     }
 
@@ -50,9 +55,13 @@ impl TextSample {
     /// Adds a row.
     pub fn add(&mut self, row: &Row) {
         self.rows += 1;
+        let mut scratch = Vec::new();
         for (at, counts) in self.columns.iter_mut().enumerate() {
             let text = cell_text(row, at).trim_ascii();
             counts.profiler.observe(row, at);
+            let value = row.cell(at).text(&mut scratch);
+            counts.values += usize::from(!is_missing(value));
+            counts.booleans += usize::from(parse_bool(value).is_some());
             counts.texts += usize::from(!text.is_empty());
             counts.words +=
                 text.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()).count();
@@ -87,10 +96,11 @@ impl TextSample {
                     .push(Decision::new(Topic::Kind, &name, text).warn_if(true));
             }
             let has_sentences = !column.is_wide() && are_sentences(counts.texts, counts.words);
+            let is_boolean = 10 * counts.booleans > 9 * counts.values;
             proposal
                 .hints
                 .proposed
-                .insert(name, ProposedColumn { has_sentences, is_skewed: false });
+                .insert(name, ProposedColumn { has_sentences, is_boolean, is_skewed: false });
         }
         proposal
     }

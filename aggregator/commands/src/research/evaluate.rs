@@ -157,6 +157,7 @@ impl Evaluate {
             base: base.map(str::to_owned),
             prompt: args.prompt.clone(),
             context: args.context,
+            is_evaluation: true,
             ..TuningOptions::default()
         };
         DraftRequest {

@@ -158,6 +158,7 @@ impl From<JobOptions> for DraftRequest {
                 tuning: tributary_drafting::TuningOptions {
                     base,
                     is_encoder: false,
+                    is_evaluation: false,
                     prompt,
                     conversations,
                     context,

@@ -6,7 +6,7 @@
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints, find_name};
 use tributary_job::catalogue::purpose::{ANSWERS, CONVERSATIONS, PLAIN, PROMPTS};
 use tributary_job::spec::text_length::TextKind;
-use tributary_value::matching::fold;
+use tributary_value::matching::{fold, parse_bool};
 
 use super::length::RecordLength;
 use super::tuning::Texts;
@@ -73,7 +73,7 @@ pub fn text_column(columns: &Columns, options: &JobOptions) -> Result<String, St
 /// Chooses the layout. The options must be resolved.
 ///
 /// # Errors
-/// If there is no column of texts, or texts and lists of messages would have to be combined.
+/// If there is no column of texts, texts and lists of messages would have to be combined, or a label may reject answers.
 pub(super) fn choose(
     columns: &Columns,
     options: &JobOptions,
@@ -138,6 +138,18 @@ pub(super) fn choose(
     };
 
     let unused = others.iter().filter(|column| !in_prompt.contains(&column.name()));
+    if !matches!(texts, Texts::Plain(_))
+        && !options.tuning.is_evaluation
+        && let Some(label) = unused.clone().find(|column| may_reject_answers(column, hints))
+        && options.exclusion(label.name()).is_none()
+    {
+        let name = label.name();
+        return Err(format!(
+            "column {name:?} may mark rejected answers with false or 0, as in preference data, and the model would learn \
+             those too. Remove such rows from the data, and list only the remaining value on the card. If every row is to \
+             be learned, add --ignore {name}"
+        ));
+    }
     let left_out = unused.map(|column| {
         let is_text = may_be_text(column, hints);
         let reason = exclusion(column).unwrap_or(match texts {
@@ -168,6 +180,25 @@ pub(super) fn exclusion(
     let from_table = || hints.exclusion(column.name()).map(|left_out| left_out.reason.clone());
     let from_cards = || column.unavailability().map(Reason::Cards);
     options.exclusion(column.name()).or_else(from_table).or_else(from_cards)
+}
+
+/// Whether a column may be the label of unpaired preference data, which is false for an answer that a model should avoid.
+fn may_reject_answers(column: &MergedColumn, hints: &TableHints) -> bool {
+    let (name, card) = (column.name(), column.card());
+    if !is_one_of(name, &[LABEL]) {
+        return false;
+    }
+    match (&card.category, &card.number) {
+        (Some(category), _) => {
+            let flags: Option<Vec<bool>> =
+                category.values.iter().map(|value| parse_bool(value.as_bytes())).collect();
+            flags.is_some_and(|flags| flags.contains(&false))
+        }
+        (None, Some(number)) => (number.min, number.max) == (0.0, 1.0),
+        (None, None) => {
+            !card.has_type() && hints.proposed.get(name).is_none_or(|found| found.is_boolean)
+        }
+    }
 }
 
 /// Returns the columns that conventionally precede `target`.

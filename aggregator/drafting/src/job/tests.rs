@@ -102,6 +102,27 @@ fn usual_layouts_are_read_and_every_other_column_is_named() {
 }
 
 #[test]
+fn answers_that_a_label_may_reject_are_not_learned_by_default() {
+    for (label, is_refused) in [
+        ("category.values = ['false', 'true']", true),
+        ("number = { min = 0, max = 1 }", true),
+        ("about = 'A label.'", true),
+        ("category.values = ['true']", false),
+        ("category.values = ['birds', 'weather']", false),
+    ] {
+        let card = format!("chat.messages = true\nlabel.{label}");
+        assert_eq!(draft([card.as_str(); 3], &tuning(None)).is_err(), is_refused, "{label}");
+    }
+    let names = "prompt completion label";
+    assert!(tune(names, &tuning(Some("completion"))).unwrap_err().contains("--ignore label"));
+    tune(names, &JobOptions { ignore: vec!["label".into()], ..tuning(None) }).unwrap();
+    tune(names, &JobOptions { keep: vec!["label".into()], ..tuning(None) }).unwrap();
+    let mut evaluation = tuning(None);
+    evaluation.tuning.is_evaluation = true;
+    tune(names, &evaluation).unwrap();
+}
+
+#[test]
 fn options_change_the_prompt() {
     let with_prompt = |prompt: &str| {
         let mut options = tuning(None);

@@ -126,6 +126,20 @@ fn free_text_and_unused_columns_can_join_a_tuning_jobs_prompt() {
 }
 
 #[test]
+fn preference_data_are_refused_until_their_label_is_ignored() {
+    let with_labels = |labels: [Value; 2]| {
+        lines(|row| json!({ "prompt": "Why?", "completion": "A gull.", "label": labels[row % 2] }))
+    };
+    for labels in [[json!(true), json!(false)], [json!(1), json!(0)]] {
+        let rows = with_labels(labels);
+        let error = draft_tuning(&rows, &[]).map(|_| ()).unwrap_err();
+        assert!(error.contains("--ignore label"), "{error}");
+        assert_eq!(tune(&rows, &["--ignore", "label"]).0["answer"].as_str(), Some("completion"));
+    }
+    assert_eq!(tune(&with_labels([json!("birds"), json!("weather")]), &[]).1.len(), 1);
+}
+
+#[test]
 fn conversations_without_a_user_are_refused_until_their_prompt_is_named() {
     let message = |role: &str, row| json!([{ "role": role, "content": format!("text {row}") }]);
     let rows =

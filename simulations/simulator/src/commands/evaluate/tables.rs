@@ -103,6 +103,7 @@ impl<'a> Tables<'a> {
             context: args.context,
             site: args.site.clone(),
             ignore: Vec::from_iter(added_column),
+            is_evaluation: true,
             out: Some(out.clone()),
             tables,
             ..defaults
