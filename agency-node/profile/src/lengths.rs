@@ -50,7 +50,8 @@ impl TextLengths {
 }
 
 /// Counts the characters of a text, or of the contents of a list of messages.
-pub(crate) fn count_characters(text: &[u8]) -> u32 {
+#[must_use]
+pub fn count_characters(text: &[u8]) -> u32 {
     let is_list = text.trim_ascii_start().starts_with(b"[");
     let characters: usize = match is_list.then(|| parse_messages(text)) {
         Some(Ok(messages)) => messages.iter().map(|(_, content)| content.chars().count()).sum(),
@@ -60,7 +61,8 @@ pub(crate) fn count_characters(text: &[u8]) -> u32 {
 }
 
 /// Returns a cell's text, or the JSON of its list.
-pub(crate) fn cell_text(row: &Row, at: usize) -> &[u8] {
+#[must_use]
+pub fn cell_text(row: &Row, at: usize) -> &[u8] {
     row.list(at).unwrap_or(row.untrimmed_text(at))
 }
 

@@ -17,7 +17,7 @@ mod survey;
 pub mod training;
 pub mod wording;
 
-pub use self::lengths::TextLengths;
+pub use self::lengths::{TextLengths, cell_text, count_characters};
 pub use self::proposal::{Note, NoteTopic, Proposal, Proposals, propose_codebook};
 pub use self::ranges::Ranges;
 pub use self::survey::{DistinctLimits, Profile, Profiler, Survey, survey};

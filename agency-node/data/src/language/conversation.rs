@@ -77,6 +77,11 @@ impl Conversation {
         Ok(Self { messages, learned, prompt_len, has_ignored_weight })
     }
 
+    /// Returns each message, and whether it is learned.
+    pub(super) fn into_marked_messages(self) -> impl Iterator<Item = (Message, bool)> {
+        self.messages.into_iter().zip(self.learned)
+    }
+
     /// Removes the start and end tokens around each message.
     pub(super) fn remove_frames(&mut self, names: &SpecialNames) {
         for (_, content) in &mut self.messages {

@@ -12,6 +12,7 @@ use tributary_value::terminal::printable;
 use self::sample::Sample;
 use crate::assets::Assets;
 use crate::error::DataError;
+use crate::language::conversation::Conversation;
 use crate::language::detokenizer::Detokenizer;
 use crate::language::text::read_table;
 use crate::language::token_file::{TextLayout, TokenizerCache};
@@ -100,6 +101,24 @@ pub fn preview(
     }))
 }
 
+/// Shows a cell before any job is known, with the part marked that a job on its column learns by default.
+pub fn preview_cell(cell: &[u8], is_conversation: bool) -> String {
+    let whole = |is_learned| Span { text: String::from_utf8_lossy(cell).into_owned(), is_learned };
+    if !is_conversation {
+        return format_spans(&[whole(true)]);
+    }
+    let Ok(conversation) = Conversation::parse(None, cell, true) else {
+        return format_spans(&[whole(false)]);
+    };
+    let mut spans = Vec::new();
+    for ((role, text), is_learned) in conversation.into_marked_messages() {
+        let gap = if spans.is_empty() { "" } else { " " };
+        spans.push(Span { text: format!("{gap}{}: ", role.name()), is_learned: false });
+        spans.push(Span { text, is_learned });
+    }
+    format_spans(&spans)
+}
+
 impl Preview {
     /// Returns a heading and the record, or nothing if no row is usable.
     pub fn record_lines(&self) -> Vec<String> {
@@ -107,10 +126,7 @@ impl Preview {
             return Vec::new();
         }
         let legend = if self.whole.learned > 0 { ", with the learned part in ⟦ ⟧" } else { "" };
-        let record: String = self.spans.iter().take(MAX_SHOWN_SPANS).map(Span::to_string).collect();
-        let rest =
-            if self.spans.len() > MAX_SHOWN_SPANS { "[… further turns not shown]" } else { "" };
-        vec![format!("The first record as the model sees it{legend}:"), format!("| {record}{rest}")]
+        vec![format!("The first record as the model sees it{legend}:"), format_spans(&self.spans)]
     }
 
     /// Returns sentences on what is cut and skipped, which have no text of a record.
@@ -157,6 +173,12 @@ impl fmt::Display for Span {
         let text = printable(&text);
         if self.is_learned { write!(f, "⟦{text}⟧") } else { f.write_str(&text) }
     }
+}
+
+fn format_spans(spans: &[Span]) -> String {
+    let record: String = spans.iter().take(MAX_SHOWN_SPANS).map(Span::to_string).collect();
+    let rest = if spans.len() > MAX_SHOWN_SPANS { "[… further turns not shown]" } else { "" };
+    format!("| {record}{rest}")
 }
 
 /// The tokenized rows of a sample.

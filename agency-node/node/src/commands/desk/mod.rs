@@ -41,6 +41,7 @@ use self::link::Link;
 use self::service::{Service, Steward};
 use self::table_cache::TableCache;
 use crate::approval::steward_key::KeyFile;
+use crate::commands::requests::studies::texts::TextColumns;
 use crate::commands::requests::texts::TextFacts;
 use crate::config::DeskConfig;
 use crate::data_dir::DataDir;
@@ -65,6 +66,8 @@ struct Desk {
     fits: TableCache<Codebook, Conformance>,
     /// What jobs mean for the tables' texts, by the job's hash and the dataset's card.
     texts: TableCache<(String, Option<String>), TextFacts>,
+    /// The sections on the texts that studies may read.
+    study_texts: TableCache<TextColumns, tributary_render::Section>,
     /// The identifiers of the forms with which an approval was signed, so that reloading the result signs nothing.
     signed_forms: tokio::sync::Mutex<BTreeSet<String>>,
 }
@@ -101,6 +104,7 @@ impl Desk {
             audit_verifier: Default::default(),
             fits: Default::default(),
             texts: Default::default(),
+            study_texts: Default::default(),
             signed_forms: Default::default(),
         })
     }

@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
 
-use super::{RequestStatus, studies};
+use super::{RequestStatus, studies, texts};
 use crate::commands::DataDirArg;
 use crate::commands::support::context::CommandContext;
 use crate::commands::support::terminal::Terminal;
@@ -42,7 +42,7 @@ pub(super) async fn choose(
         }
     };
     let study = studies::find(&context, &hash).await?.context("the study has ended")?;
-    studies::show(&context, &study, false).await?;
+    studies::show(&context, &study, false, texts::Options::default()).await?;
     if !is_confirmed {
         let terminal = Terminal::open().context(
             "nothing is approved: there is no terminal on which to confirm, so add --yes",

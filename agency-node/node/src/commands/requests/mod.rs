@@ -189,7 +189,7 @@ impl Requests {
                 let json = output.is_json();
                 let context = CommandContext::open(&dir).await?;
                 match studies::find(&context, &job).await? {
-                    Some(study) => studies::show(&context, &study, json).await,
+                    Some(study) => studies::show(&context, &study, json, texts).await,
                     None => show(&context, &job, json, texts).await,
                 }
             }

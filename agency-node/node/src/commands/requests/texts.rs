@@ -21,7 +21,7 @@ use crate::policy::resources::local_memory_mib;
 /// The title of the section with the record.
 pub(crate) const RECORD_TITLE: &str = "What the model sees";
 
-// The options of `study show` for a job that reads texts.
+// The options of `study show` for a job or study that reads texts.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct Options {
     /// Print a record as the model sees it even if the output is not a terminal. Keep that output out of logs and mail.
@@ -29,7 +29,14 @@ pub struct Options {
     record: bool,
     /// Do not tokenize the dataset's texts, which takes minutes for a large one. The time is then an upper bound.
     #[arg(long)]
-    no_texts: bool,
+    pub(super) no_texts: bool,
+}
+
+impl Options {
+    /// Whether a record's text may be printed.
+    pub(super) fn shows_record(self) -> bool {
+        self.record || std::io::stdout().is_terminal()
+    }
 }
 
 /// Reads a dataset as a job would. It owns its settings, so that the desk can run it in the background.
@@ -142,7 +149,7 @@ pub(super) fn print(context: &CommandContext, job: &Job, options: Options) {
         Err(problem) => (None, Some(problem)),
     };
     if let Some(facts) = &facts {
-        print!("\n{}", facts.record_section(is_terminal || options.record));
+        print!("\n{}", facts.record_section(options.shows_record()));
     }
     print!("\n{}", reader.cost_section(context, job, facts.as_ref()).warn(problem));
 }

@@ -306,3 +306,24 @@ async fn a_record_is_shown_only_after_a_passkey_unlock_and_follows_the_table() {
     let audit = load_context(&dir).await.storage.audit_lines().await.unwrap().concat();
     assert!(!audit.contains("kestrel"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_study_shows_a_record_only_after_a_passkey_unlock() {
+    let (_root, dir, study) = crate::fixtures::steward::node_with_text_study().await;
+    let path = format!("/requests/{study}");
+    let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
+    let authenticator = register_janes_passkey(&dir, &jane).await;
+    confirm(&jane, &jane.get(unlock::PAGE).await, &authenticator).await;
+    let mut unlocked = jane.get(&path).await;
+    while unlocked.contains("are being read") {
+        unlocked = jane.get(&path).await;
+    }
+    let locked = impostor.get(&path).await;
+    for part in ["&lt;b&gt;gull", "has 20 characters"] {
+        assert!(unlocked.contains(part) && !locked.contains(part), "{part}: {unlocked}");
+    }
+    assert!(
+        locked.contains("unlock the checks") && locked.contains("100 rounds per job"),
+        "{locked}"
+    );
+}

@@ -3,6 +3,8 @@
 //! A project's *charter*, the request that agencies join the project, is represented as a study too. Approving a
 //! charter makes this agency join the project, but authorises no job.
 
+pub(crate) mod texts;
+
 use anyhow::{Context, bail, ensure};
 use time::Duration;
 use tributary_job::catalogue::Study;
@@ -196,6 +198,7 @@ pub(super) async fn show(
     context: &CommandContext,
     offered: &OfferedStudy,
     json: bool,
+    options: super::texts::Options,
 ) -> anyhow::Result<()> {
     let brief = offered.brief(context);
     if json {
@@ -211,6 +214,7 @@ pub(super) async fn show(
     print!("\n{}", format_sections(&briefs::study_sections(&brief)));
     let warnings = offered.warnings(context).await?;
     print!("\n{}", briefs::status_section(state, &why, &offered.first_seen, &warnings));
+    texts::print(context, offered, options).await?;
     if state == "waits" && !offered.study.charter {
         println!(
             "\nTo approve the study for its whole duration, including refreshed data: `tributary node study approve {} \

@@ -12,7 +12,7 @@ use crate::engine::StateChange;
 use crate::fixtures::JOB;
 use crate::fixtures::queries::card;
 use crate::fixtures::steward::{
-    node_with_pending_job, node_with_pending_job_from, offer, register,
+    node_with_pending_job, node_with_pending_job_from, node_with_text_study, offer, register,
 };
 use crate::fixtures::studies::{canonical, study};
 use crate::state::storage::DurableStore as _;
@@ -205,7 +205,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let json = serde_json::to_value(study.brief(&context)).unwrap();
     assert_eq!((&json["kind"], &json["title"]), (&"study".into(), &"Delays by hour of day".into()));
     assert_eq!(json["terms"][0]["fit"], "fits");
-    show(&context, &study, false).await.unwrap();
+    show(&context, &study, false, Default::default()).await.unwrap();
 
     let hash = offer(&dir, |study| study.columns = vec!["x".into(), "Y".into()]).await;
     let columns = "x = { about = \"a number\" }, y = { hidden = true }";
@@ -257,4 +257,28 @@ async fn denying_a_study_ends_its_jobs_permanently() {
     let RequestStatus { state, why, .. } =
         request_status(&after, &after.request(&job).await.unwrap());
     assert!(state == "denied" && why.contains("its study"), "{state}: {why}");
+}
+
+#[tokio::test]
+async fn a_study_shows_its_readable_texts_only_on_request() {
+    let (_root, dir, hash) = node_with_text_study().await;
+    let context = context(&dir).await;
+    let mut study = find_study(&context, &hash).await;
+    let read = |study: &OfferedStudy, shows_record: bool| {
+        let columns = texts::TextColumns::new(&context, study).unwrap();
+        let section = columns.read(&context.records("d").unwrap(), shows_record).unwrap();
+        section.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let (shown, withheld) = (read(&study, true), read(&study, false));
+    for part in ["⟦A <b>gull</b> hit us⟧", "user: Who? assistant: owl assistant: ⟦hawk⟧"] {
+        assert!(shown.contains(part), "{shown}");
+    }
+    assert!(withheld.contains("25.0 % of them") && !withheld.contains("gull"), "{withheld}");
+    assert!(!serde_json::to_string(&study.brief(&context)).unwrap().contains("gull"));
+    study.study.columns = vec!["chat".into(), "pilot".into()];
+    let narrow = read(&study, true);
+    assert!(
+        narrow.contains("hawk") && !narrow.contains("gull") && !narrow.contains("Amelia"),
+        "{narrow}"
+    );
 }

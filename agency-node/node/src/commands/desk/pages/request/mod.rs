@@ -24,7 +24,8 @@ pub async fn page(Extension(desk_request): RequestContext, Path(hash): Path<Stri
         match studies::find(&context, &hash).await.map_err(failure_page)? {
             Some(offered) => {
                 let warnings = offered.warnings(&context).await.map_err(failure_page)?;
-                Ok(study::page(&desk_request, &context, &offered, &warnings))
+                let texts = texts::study_sections(&desk_request, &context, &offered).await?;
+                Ok(study::page(&desk_request, &context, &offered, &warnings, texts))
             }
             None => job::page(&desk_request, &context, &hash).await,
         }

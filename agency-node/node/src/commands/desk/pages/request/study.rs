@@ -21,6 +21,7 @@ pub(super) fn page(
     context: &CommandContext,
     offered: &OfferedStudy,
     warnings: &[String],
+    texts: maud::Markup,
 ) -> PageContent {
     let (brief, status, study) = (offered.brief(context), offered.state(context), &offered.study);
     let subject = Subject {
@@ -54,7 +55,7 @@ pub(super) fn page(
         columns: describe_columns(&brief),
         budget: describe_budget(&brief),
         risk,
-        texts: maud::Markup::default(),
+        texts,
         is_exact: false,
         leaves: format!(
             "The {}'s jobs send only masked sums with noise, which the aggregator reads as totals of at least {} agencies.",
