@@ -8,6 +8,7 @@ import unicodedata
 from collections.abc import Sequence
 
 import webencodings
+from mammoth.docx.dingbats import dingbats
 
 # The kinds of content that a reader leaves out and counts.
 HIDDEN = "hidden or covered words"
@@ -27,11 +28,15 @@ BLACK, WHITE = (0, 0, 0), (255, 255, 255)
 MIN_CONTRAST = 20
 #: The smallest legible font size.
 MIN_POINTS = 2
+#: Ten to the ninth power must not become 109.
+SUPERSCRIPTS = str.maketrans("0123456789-\u2212", "⁰¹²³⁴⁵⁶⁷⁸⁹⁻⁻")
 
 DAMAGED = "is damaged or incomplete: copy or export it again"
 _UNKNOWN_ENCODING = "is in an unknown text encoding: save it as UTF-8"
 # Control characters, soft hyphens, zero-width spaces and Unicode tags. Joiners stay, because scripts need them.
-_INVISIBLE = re.compile(r"[\x00-\x08\x0e-\x1f\x7f-\x9f\xad\u200b\u2060\ufeff\ufffe\uffff\U000e0000-\U000e007f]")
+_INVISIBLE = re.compile(
+    r"[\x00-\x08\x0e-\x1f\x7f-\x9f\xad\u200b\u2060\ufeff\ufffe\uffff\U000e0000-\U000e007f]"
+)
 
 
 class Refused(Exception):
@@ -40,7 +45,17 @@ class Refused(Exception):
 
 def is_indistinct(ink: Colour | None, background: Colour | None) -> bool:
     """Whether both colours are known and look the same."""
-    return ink is not None and background is not None and all(abs(a - b) < MIN_CONTRAST for a, b in zip(ink, background))
+    return (
+        ink is not None
+        and background is not None
+        and all(abs(a - b) < MIN_CONTRAST for a, b in zip(ink, background))
+    )
+
+
+def find_symbol(font: str, code: int) -> str | None:
+    """What a font such as Symbol or Wingdings draws for a code, which may be in the private range. Symbol's m is μ."""
+    symbol = dingbats.get((font, code - 0xF000 if code >= 0xF000 else code))
+    return chr(symbol) if symbol else None
 
 
 def decode(data: bytes, declared: str | None = None) -> str:
@@ -52,7 +67,9 @@ def decode(data: bytes, declared: str | None = None) -> str:
     known = webencodings.lookup(declared or "")
     encoding = known.codec_info.name if known else declared or "utf-8"
     # Other bytes are hardly ever valid UTF-8 by chance, whereas declarations are often out of date.
-    is_ambiguous = b"\0" in data or (data.isascii() and not encoding.startswith("utf-16"))
+    is_ambiguous = b"\0" in data or (
+        data.isascii() and not encoding.startswith("utf-16")
+    )
     for name in [encoding, "utf-8"] if is_ambiguous else ["utf-8-sig", encoding]:
         try:
             return data.decode(name)
@@ -67,7 +84,15 @@ def decode(data: bytes, declared: str | None = None) -> str:
 
 def tidy(text: str) -> str:
     """Joins surrogate pairs, expands ligatures, and removes invisible characters and surplus white space."""
-    text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace").replace("\xa0", " ")
-    text = re.sub(r"[\ufb00-\ufb06]", lambda ligature: unicodedata.normalize("NFKC", ligature[0]), text)
+    text = (
+        text.encode("utf-16-le", "surrogatepass")
+        .decode("utf-16-le", "replace")
+        .replace("\xa0", " ")
+    )
+    text = re.sub(
+        r"[\ufb00-\ufb06]",
+        lambda ligature: unicodedata.normalize("NFKC", ligature[0]),
+        text,
+    )
     text = "\n".join(_INVISIBLE.sub("", line).rstrip() for line in text.splitlines())
     return unicodedata.normalize("NFC", re.sub(r"\n{3,}", "\n\n", text)).strip() + "\n"
