@@ -60,7 +60,7 @@ impl TextSample {
             let text = cell_text(row, at).trim_ascii();
             counts.profiler.observe(row, at);
             let value = row.cell(at).text(&mut scratch);
-            counts.values += usize::from(!is_missing(value));
+            counts.values += usize::from(!value.is_empty() && !is_missing(value));
             counts.booleans += usize::from(parse_bool(value).is_some());
             counts.texts += usize::from(!text.is_empty());
             counts.words +=

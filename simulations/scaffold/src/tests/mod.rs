@@ -52,6 +52,7 @@ fn options(table: &Path, target: &str) -> Options {
         base: None,
         prompt: None,
         context: None,
+        is_evaluation: false,
         duration: None,
         event: None,
         positive: None,
