@@ -156,7 +156,7 @@ pub async fn preview(
         return Err(OperationError::Refused(problem.to_owned()));
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
-    let key_note = catalogue::job_cards::choose_key(&mut resolved_spec, &entries);
+    let key_note = catalogue::job_cards::apply_cards(&mut resolved_spec, &entries);
     // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
         let offered = view.offered_datasets().await?.into_iter();

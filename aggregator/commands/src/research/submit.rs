@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use serde_json::json;
 use tributary_arguments::{Output, SharedOption as _, TextOrJson, Wait};
-use tributary_control_plane::catalogue::job_cards::choose_key;
+use tributary_control_plane::catalogue::job_cards::apply_cards;
 use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::drafting::unpinned_base;
@@ -174,7 +174,7 @@ pub(super) async fn print_plan(
             split.map(|split| DataSpec { key_column: split.key_column, ..DataSpec::default() });
         spec.inherit_split_from(earlier.as_ref());
     }
-    choose_key(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
+    apply_cards(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let declared = entries.iter().map(|entry| {
         (entry.agency().to_owned(), entry.report.dataset.to_string(), entry.report.declared_records)
     });

@@ -1,4 +1,4 @@
-//! Finds the cards of a job's agencies, their key, and the points on which they differ about a training job's columns.
+//! Finds the cards of a job's agencies, its defaults from them, and the points on which they differ about a training job's columns.
 
 use tributary_drafting::columns::{Columns, Subject};
 use tributary_job::JobSpec;
@@ -9,9 +9,18 @@ use super::Entry;
 /// Number of agencies that a note on keys names. The protocol limits a note's length.
 const MAX_NAMED_AGENCIES: usize = 5;
 
-/// Sets `data.key_column` from the agencies' cards. Returns a note that names the agencies which have not confirmed it.
-pub fn choose_key(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> {
+/// Takes the length of the texts and `data.key_column` from the agencies' cards. Returns a note that names the agencies
+/// which have not confirmed the key.
+pub fn apply_cards(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> {
     let cards = cards_of_job(spec, catalogue);
+    let lengths = cards.iter().filter_map(|(_, card)| {
+        let (text, codebook) = (spec.data.text.as_ref()?, card.codebook());
+        codebook.column(&text.column)?.1.characters
+    });
+    let longest = lengths.max();
+    if let Some(characters) = longest {
+        spec.apply_text_length(characters);
+    }
     let mut lacking = spec.choose_key(|agency| {
         let (_, card) = *cards.iter().find(|(entry, _)| entry.agency() == agency)?;
         card.key.as_deref()

@@ -308,7 +308,7 @@ impl<'a> AdjustableSettings<'a> {
     /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.
     fn resolve_spec(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
         let mut spec = parse(text)?;
-        crate::catalogue::job_cards::choose_key(&mut spec, self.scope.entries);
+        crate::catalogue::job_cards::apply_cards(&mut spec, self.scope.entries);
         let records = |agency: &String| {
             let mut entries = dataset_entries(self.scope.entries, &self.request.dataset);
             let entry = entries.find(|entry| entry.report.agency.as_str() == agency);

@@ -1,8 +1,8 @@
 //! How the recipe differs for a private job on long plain texts. The constants were chosen by the median agency's perplexity.
 //!
-//! It uses only the job's settings and the declared counts, which are public.
+//! It uses only the job's settings, the cards and the declared counts, which are public.
 
-use crate::data::text_length::{TextKind, windows_per_unit};
+use crate::data::text_length::{CHARACTERS_PER_TOKEN, TextKind, windows_per_unit};
 use crate::spec::JobSpec;
 
 /// The learning rate as a share of that for short texts. A base already predicts prose well, so large steps do more harm than good.
@@ -57,6 +57,22 @@ impl Corpus {
     /// weight, because their steps then cost the others more.
     pub(super) fn rate_share(self) -> f64 {
         RATE_SHARE * self.balanced_weight / self.actual_weight
+    }
+}
+
+impl JobSpec {
+    /// Gives a job with `passes` the windows and the recipe for texts whose public length is `characters`, if they are long
+    /// and the job has left its windows open. Call it before [`Self::resolve_defaults`].
+    pub fn apply_text_length(&mut self, characters: u32) {
+        let Some(text) = &self.data.text else { return };
+        let windows = characters.div_ceil(CHARACTERS_PER_TOKEN).div_ceil(text.context.max(1));
+        let is_open = self.data.max_windows_per_text.is_none()
+            && self.resolved_windows_per_text(&[]).is_some();
+        if is_open && super::passes(self).is_some() && TextKind::Document.is_long(characters) {
+            self.data.max_windows_per_text =
+                Some(windows_per_unit(windows, self.data.person_column.is_some()));
+            self.open.corpus = Corpus::from_job(self);
+        }
     }
 }
 
@@ -127,6 +143,20 @@ mod tests {
         let job = parse(256, "", "");
         assert_eq!(resolve(&job, &UNEQUAL), (16.0, 89, 0.0033, None));
         assert_eq!(resolve(&job, &[10, 10, 380]), (16.0, 26, 0.0018, None));
+    }
+
+    #[test]
+    fn a_public_length_changes_only_a_job_on_long_texts_with_open_windows() {
+        for (data, characters, expected) in [
+            ("", 16_000, "max_windows_per_text = 16"),
+            ("", 1000, ""),
+            ("max_windows_per_text = 2", 16_000, "max_windows_per_text = 2"),
+        ] {
+            let mut job = parse(256, data, "");
+            job.apply_text_length(characters);
+            let expected = parse(256, expected, "").with_resolved_defaults(&UNEQUAL);
+            assert_eq!(job.with_resolved_defaults(&UNEQUAL), expected);
+        }
     }
 
     #[test]
