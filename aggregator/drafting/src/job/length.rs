@@ -100,7 +100,7 @@ impl RecordLength {
             return Some(Decision::about_job(Topic::Bounds, &text));
         }
         let effect = if self.kind == TextKind::Document {
-            "A private round may read only a sample of a longer text"
+            "A private round may read only a sample of a longer text, and small agencies may get a model worse than its base"
         } else {
             "Longer records are cut"
         };
@@ -111,15 +111,19 @@ impl RecordLength {
             format_thousands(self.kind.short_characters())
         );
         let decision = Decision::about_job(Topic::Bounds, &text);
-        self.context.is_none().then(|| decision.with_option("--set", "data.text.characters=LENGTH"))
+        self.has_effect().then(|| decision.with_option("--set", "data.text.characters=LENGTH"))
     }
 
     /// Returns the length that the job states. One that was read from records is stated only if the job needs it.
     fn stated(&self) -> Option<u32> {
         let assumed = if self.unknown.is_empty() { 0 } else { self.kind.short_characters() };
         let total = self.texts?.saturating_add(self.fixed).saturating_add(assumed);
-        let has_effect = self.context.is_none() || self.kind == TextKind::Document;
-        (!self.is_from_table || (has_effect && self.kind.is_long(total))).then_some(total)
+        (!self.is_from_table || (self.has_effect() && self.kind.is_long(total))).then_some(total)
+    }
+
+    /// Whether the length decides a setting: the context, or the windows of plain texts.
+    fn has_effect(&self) -> bool {
+        self.context.is_none() || self.kind == TextKind::Document
     }
 
     fn add(&mut self, characters: u32) {

@@ -320,3 +320,13 @@ fn a_draft_adds_up_the_longest_lengths_and_says_what_it_assumes() {
         assert!(characters == expected && note.contains(words), "{characters:?} {note}");
     }
 }
+
+#[test]
+fn a_chosen_context_replaces_the_length_except_for_plain_texts() {
+    let mut options = tuning(None);
+    options.tuning.context = Some(256);
+    for (columns, asks) in [("text", true), ("question answer", false)] {
+        let decisions = tune(columns, &options).unwrap().decisions();
+        assert_eq!(decisions.iter().any(|each| each.topic == Topic::Bounds), asks, "{columns}");
+    }
+}
