@@ -21,14 +21,9 @@ BLACK_BOX = "q 0 g 28 195 150 17 re f Q\n"
 class ReaderCase(unittest.TestCase):
     def expect(self, name, data, words, **counts):
         left_out = Counter()
-        text = read_document(
-            name, data.encode() if isinstance(data, str) else data, left_out
-        )
+        text = read_document(name, data.encode() if isinstance(data, str) else data, left_out)
         self.assertEqual(" ".join(text.split()), words)
-        self.assertEqual(
-            dict(+left_out),
-            {getattr(kinds, kind.upper()): count for kind, count in counts.items()},
-        )
+        self.assertEqual(dict(+left_out), {getattr(kinds, kind.upper()): count for kind, count in counts.items()})
 
 
 def scan(content):
@@ -49,34 +44,21 @@ class Pdf(ReaderCase):
             "tiny": line("SECRET", state="/F 1 Tf"),
             "off the page": line("SECRET", 500),
             "clipped": f"q 0 0 9 9 re W n {line('SECRET')} Q\n",
-            "under a picture": line("SECRET")
-            + picture(noise, 150, "150 0 0 100 20 150"),
+            "under a picture": line("SECRET") + picture(noise, 150, "150 0 0 100 20 150"),
         }
         for name, content in cases.items():
             with self.subTest(name):
-                self.expect(
-                    "a.pdf", pdf(content + line("Seen.", 300)), "Seen.", hidden=1
-                )
+                self.expect("a.pdf", pdf(content + line("Seen.", 300)), "Seen.", hidden=1)
         with self.assertRaises(Refused):
             read_document("a.pdf", pdf(line("SECRET") + picture(noise, 150)), Counter())
 
     def test_rotated_and_cropped_pages(self):
         for angle in (0, 90, 180, 270):
             keys = f"/Rotate {angle} /CropBox [20 100 250 380]"
-            self.expect(
-                "a.pdf",
-                pdf(line("SECRET") + BLACK_BOX + line("Seen.", 300), page_keys=keys),
-                "Seen.",
-                hidden=1,
-            )
+            self.expect("a.pdf", pdf(line("SECRET") + BLACK_BOX + line("Seen.", 300), page_keys=keys), "Seen.", hidden=1)
 
     def test_a_label_on_a_black_box_does_not_reveal_the_text_beneath(self):
-        self.expect(
-            "a.pdf",
-            pdf(line("SECRET") + BLACK_BOX + line("WITHHELD", state="1 g")),
-            "WITHHELD",
-            hidden=1,
-        )
+        self.expect("a.pdf", pdf(line("SECRET") + BLACK_BOX + line("WITHHELD", state="1 g")), "WITHHELD", hidden=1)
 
     def test_form_values_are_kept_and_annotations_are_not(self):
         fonts = "<< /Font << /F 3 0 R >> >>"
@@ -85,29 +67,17 @@ class Pdf(ReaderCase):
             "<< /Subtype /FreeText /Contents (SECRET) /Rect [0 80 200 110] /AP << /N 8 0 R >> >>",
             "<< /Subtype /Square /IC [0 0 0] /Rect [20 190 200 220] >>",
             "<< /Subtype /Redact /Rect [20 140 200 170] >>",
-            stream(
-                line("SECRET", 10),
-                f"/Subtype /Form /BBox [0 0 200 30] /Resources {fonts}",
-            ),
+            stream(line("SECRET", 10), f"/Subtype /Form /BBox [0 0 200 30] /Resources {fonts}"),
         ]
         content = line("Name:", 300) + line("SECRET") + line("SECRET", 150)
         form = f"/AcroForm << /Fields [4 0 R] /DR {fonts} >>"
-        file = pdf(
-            content,
-            objects=objects,
-            page_keys="/Annots [4 0 R 5 0 R 6 0 R 7 0 R]",
-            catalog=form,
-        )
+        file = pdf(content, objects=objects, page_keys="/Annots [4 0 R 5 0 R 6 0 R 7 0 R]", catalog=form)
         self.expect("a.pdf", file, "Name: Ada", hidden=3, comments=1)
         file = pdf(content, objects=objects, page_keys="/Annots [5 0 R 6 0 R 7 0 R]")
         self.expect("a.pdf", file, "Name:", hidden=2, comments=1)
 
     def test_a_tick_stands_beside_its_label(self):
-        for state, words in [
-            ("/Yes /F 4", "no ☒ yes"),
-            ("/Off /F 4", "no yes"),
-            ("/Yes /F 2", "no yes"),
-        ]:
+        for state, words in [("/Yes /F 4", "no ☒ yes"), ("/Off /F 4", "no yes"), ("/Yes /F 2", "no yes")]:
             objects = [
                 f"<< /Subtype /Widget /FT /Btn /T (a) /AS {state} /Rect [10 198 22 210] /AP << /N << /Yes 5 0 R >> >> >>",
                 stream("0 0 m 12 12 l S", "/Subtype /Form /BBox [0 0 12 12]"),
@@ -115,39 +85,21 @@ class Pdf(ReaderCase):
             form = "/AcroForm << /Fields [4 0 R] >>"
             self.expect(
                 "a.pdf",
-                pdf(
-                    line("no", 300) + line("yes"),
-                    objects=objects,
-                    page_keys="/Annots [4 0 R]",
-                    catalog=form,
-                ),
+                pdf(line("no", 300) + line("yes"), objects=objects, page_keys="/Annots [4 0 R]", catalog=form),
                 words,
             )
 
     def test_only_ligatures_keep_their_replacement_text(self):
         for replacement, words in [("SECRET", "XXX"), ("ffi", "ffi")]:
-            self.expect(
-                "a.pdf",
-                pdf(f"/Span << /ActualText ({replacement}) >> BDC {line('XXX')} EMC"),
-                words,
-            )
+            self.expect("a.pdf", pdf(f"/Span << /ActualText ({replacement}) >> BDC {line('XXX')} EMC"), words)
 
     def test_a_hyphen_before_a_number_stays(self):
-        self.expect(
-            "a.pdf",
-            pdf(line("treat-", 214) + line("ed COVID-") + line("19", 186)),
-            "treated COVID-19",
-        )
+        self.expect("a.pdf", pdf(line("treat-", 214) + line("ed COVID-") + line("19", 186)), "treated COVID-19")
 
     def test_scans(self):
         words = "The patient was discharged."
         image = scan(line(words, 300) + BLACK_BOX)
-        self.expect(
-            "a.pdf",
-            pdf(image + line(words, 300, "3 Tr") + line("SECRET", state="3 Tr")),
-            words,
-            hidden=1,
-        )
+        self.expect("a.pdf", pdf(image + line(words, 300, "3 Tr") + line("SECRET", state="3 Tr")), words, hidden=1)
         self.expect("a.pdf", pdf(line(words, 300) + image), words)
         self.expect("a.pdf", pdf(line("Letter"), image), "Letter", scanned=1)
         with self.assertRaisesRegex(Refused, "is a scan.*OCR"):
@@ -155,10 +107,7 @@ class Pdf(ReaderCase):
 
     def test_running_headers_go_and_rows_of_figures_stay(self):
         pages = [
-            line("Annual report", 380)
-            + line("Text")
-            + line(f"{7 * n} 12", 45)
-            + line(f"Page {n} of 3", 15)
+            line("Annual report", 380) + line("Text") + line(f"{7 * n} 12", 45) + line(f"Page {n} of 3", 15)
             for n in (1, 2, 3)
         ]
         self.expect("a.pdf", pdf(*pages), "Text 7 12 Text 14 12 Text 21 12", headers=6)
@@ -166,27 +115,15 @@ class Pdf(ReaderCase):
     def test_a_font_without_characters_is_refused(self):
         private = stream("begincmap 1 beginbfrange <41> <7A> <E000> endbfrange endcmap")
         with self.assertRaisesRegex(Refused, "unreadable fonts"):
-            read_document(
-                "a.pdf",
-                pdf(line("Some words"), font="/ToUnicode 4 0 R", objects=[private]),
-                Counter(),
-            )
+            read_document("a.pdf", pdf(line("Some words"), font="/ToUnicode 4 0 R", objects=[private]), Counter())
 
     def test_unmapped_codes_are_trusted_only_in_a_text_layer(self):
-        system = (
-            "/CIDSystemInfo << /Registry (Adobe) /Ordering (Identity) /Supplement 0 >>"
-        )
-        descendant = (
-            f"<< /Subtype /CIDFontType2 /BaseFont /Helvetica /DW 600 {system} >>"
-        )
+        system = "/CIDSystemInfo << /Registry (Adobe) /Ordering (Identity) /Supplement 0 >>"
+        descendant = f"<< /Subtype /CIDFontType2 /BaseFont /Helvetica /DW 600 {system} >>"
         font = f"/Subtype /Type0 /Encoding /Identity-H /DescendantFonts [{descendant}]"
         with self.assertRaisesRegex(Refused, "unreadable fonts"):
             read_document("a.pdf", pdf(line(r"\000W\000K\000H"), font=font), Counter())
-        self.expect(
-            "a.pdf",
-            pdf(scan(line("HH")) + line(r"\004\064\004\060", state="3 Tr"), font=font),
-            "да",
-        )
+        self.expect("a.pdf", pdf(scan(line("HH")) + line(r"\004\064\004\060", state="3 Tr"), font=font), "да")
 
 
 class Word(ReaderCase):
@@ -196,25 +133,11 @@ class Word(ReaderCase):
             '<style w:type="character" w:styleId="b"><basedOn w:val="a"/></style>'
         )
         white, inherited = '<color w:val="FFFFFF"/>', '<rStyle w:val="b"/>'
-        hiding = [
-            "<vanish/>",
-            inherited,
-            white,
-            '<highlight w:val="black"/>',
-            '<sz w:val="2"/>',
-        ]
-        runs = "".join(run("SECRET", formats) for formats in hiding) + run(
-            "one", inherited + '<vanish w:val="0"/>'
-        )
+        hiding = ["<vanish/>", inherited, white, '<highlight w:val="black"/>', '<sz w:val="2"/>']
+        runs = "".join(run("SECRET", formats) for formats in hiding) + run("one", inherited + '<vanish w:val="0"/>')
         changes = f"<del>{run('SECRET')}</del><moveFrom>{run('SECRET')}</moveFrom><ins>{run('two')}</ins>"
         table = f'<tbl><tr><tc><tcPr><shd w:fill="000080"/></tcPr><p>{run("three", white)}</p></tc></tr></tbl>'
-        self.expect(
-            "a.docx",
-            docx(f"<p>{runs}{changes}</p>{table}", styles=styles),
-            "one two three",
-            hidden=5,
-            deleted=2,
-        )
+        self.expect("a.docx", docx(f"<p>{runs}{changes}</p>{table}", styles=styles), "one two three", hidden=5, deleted=2)
 
     def test_fields_tables_boxes_and_notes_are_kept(self):
         choices = '<ddList><result w:val="1"/><listEntry w:val="SECRET"/><listEntry w:val="chosen"/></ddList>'
@@ -226,12 +149,7 @@ class Word(ReaderCase):
             "</AlternateContent></r></p>"
         )
         notes = f'<footnote w:id="1"><p>{run("note")}{run("SECRET", "<vanish/>")}</p></footnote>'
-        self.expect(
-            "a.docx",
-            docx(body, footnotes=notes),
-            "field chosen a | b [1] box 1. note",
-            hidden=1,
-        )
+        self.expect("a.docx", docx(body, footnotes=notes), "field chosen a | b [1] box 1. note", hidden=1)
 
     def test_shapes_and_fills_hide_text(self):
         white = run("word", '<color w:val="FFFFFF"/>')
@@ -245,36 +163,15 @@ class Word(ReaderCase):
         ]:
             body = f'<p><r><pict>{shape}<shape fillcolor="white" filled="f">{box}</shape></pict></r></p>'
             self.expect("a.docx", docx(body), "word", hidden=1)
-        for formats in (
-            "<textFill><noFill/></textFill>",
-            '<color w:val="000080"/><highlight w:val="darkBlue"/>',
-        ):
-            self.expect(
-                "a.docx",
-                docx(f"<p>{run('SECRET', formats)}{run('seen')}</p>"),
-                "seen",
-                hidden=1,
-            )
+        for formats in ("<textFill><noFill/></textFill>", '<color w:val="000080"/><highlight w:val="darkBlue"/>'):
+            self.expect("a.docx", docx(f"<p>{run('SECRET', formats)}{run('seen')}</p>"), "seen", hidden=1)
 
     def test_symbols_word_art_and_nested_fields_read_as_shown(self):
-        begin, separate, end = (
-            f'<r><fldChar w:fldCharType="{kind}"/></r>'
-            for kind in ("begin", "separate", "end")
-        )
+        begin, separate, end = (f'<r><fldChar w:fldCharType="{kind}"/></r>' for kind in ("begin", "separate", "end"))
         for content, words in [
             (run("m\uf0b3", '<rFonts w:ascii="Symbol"/>') + run("m"), "μ≥ m"),
             ('<r><pict><shape><textpath string="title"/></shape></pict></r>', "title"),
-            (
-                begin
-                + begin
-                + separate
-                + run("SECRET")
-                + end
-                + separate
-                + run("result")
-                + end,
-                "result",
-            ),
+            (begin + begin + separate + run("SECRET") + end + separate + run("result") + end, "result"),
             ("<pPr><rPr><del/></rPr></pPr>" + run("last"), "last"),
         ]:
             self.expect("a.docx", docx(f"<p>{content}</p>"), words)
@@ -294,16 +191,8 @@ class Rtf(ReaderCase):
             self.expect("a.rtf", rf"{{\rtf1 {content}}}", words)
 
     def test_shapes_and_patterns_hide_text(self):
-        for content in (
-            r"\cf1\chshdng10000 SECRET",
-            r"\shp{\*\shpinst{\sp{\sn fHidden}{\sv 1}}{\shptxt\plain SECRET}}",
-        ):
-            self.expect(
-                "a.rtf",
-                r"{\rtf1{\colortbl;\red0\green0\blue0;}{" + content + "}seen}",
-                "seen",
-                hidden=1,
-            )
+        for content in (r"\cf1\chshdng10000 SECRET", r"\shp{\*\shpinst{\sp{\sn fHidden}{\sv 1}}{\shptxt\plain SECRET}}"):
+            self.expect("a.rtf", r"{\rtf1{\colortbl;\red0\green0\blue0;}{" + content + "}seen}", "seen", hidden=1)
 
     def test_hidden_and_deleted_text_is_left_out(self):
         source = (
@@ -311,15 +200,7 @@ class Rtf(ReaderCase):
             r"{\cf1 SECRET {\highlight2 three }}{\highlight2 SECRET }{\v{\footnote\plain SECRET}}{\*\annotation SECRET}"
             r"{\header{\shp{\shptxt SECRET}}}C:\\v}"
         )
-        self.expect(
-            "a.rtf",
-            source,
-            r"one two three C:\v",
-            hidden=4,
-            deleted=1,
-            comments=1,
-            headers=1,
-        )
+        self.expect("a.rtf", source, r"one two three C:\v", hidden=4, deleted=1, comments=1, headers=1)
 
     def test_notes_boxes_and_scripts_are_kept(self):
         source = (
@@ -350,19 +231,9 @@ class Html(ReaderCase):
             "left: -9999px",
             "height: 0; overflow: hidden",
         ]
-        for attributes in [
-            "hidden",
-            "class=a",
-            "id=c style='visibility: visible'",
-            *(f"style='{each}'" for each in styles),
-        ]:
+        for attributes in ["hidden", "class=a", "id=c style='visibility: visible'", *(f"style='{each}'" for each in styles)]:
             with self.subTest(attributes):
-                self.expect(
-                    "a.html",
-                    f"<head>{sheet}<p {attributes}><b>SECRET</b><p class=b>seen",
-                    "seen",
-                    hidden=1,
-                )
+                self.expect("a.html", f"<head>{sheet}<p {attributes}><b>SECRET</b><p class=b>seen", "seen", hidden=1)
         page = "<nav>Home</nav><del>SECRET</del><!-- SECRET --><script>SECRET</script><p style='color: white; background: navy'>seen"
         self.expect("a.html", page, "seen", navigation=1, deleted=1, comments=1)
 
@@ -378,73 +249,31 @@ class Html(ReaderCase):
             b"<h1>A\n<b>b</b>c</h1><table><tr><td><p>x<td>10<sup>9</sup><tr><td>y<td>2</table><pre>a\n  b</pre><input value=Ada>"
             b"<input type=hidden value=SECRET><input type=checkbox checked><select><option>SECRET<option selected>yes</select>"
         )
-        self.assertEqual(
-            read_document("a.html", page, Counter()),
-            "A bc\n\nx | 10⁹\ny | 2\n\na\n  b\n\nAda ☒ yes\n",
-        )
+        self.assertEqual(read_document("a.html", page, Counter()), "A bc\n\nx | 10⁹\ny | 2\n\na\n  b\n\nAda ☒ yes\n")
 
     def test_encodings(self):
         for encoding in ("utf-8", "utf-8-sig", "utf-16", "cp1252"):
-            self.expect(
-                "a.html",
-                "<meta charset=iso-8859-1>Größe 5 €".encode(encoding),
-                "Größe 5 €",
-            )
+            self.expect("a.html", "<meta charset=iso-8859-1>Größe 5 €".encode(encoding), "Größe 5 €")
         self.expect("a.html", "<meta charset=koi8-r>привет".encode("koi8-r"), "привет")
 
 
 class Mail(ReaderCase):
     def test_one_body_is_read(self):
-        self.expect(
-            "a.eml",
-            mail("Größe", charset="latin-1", cte="base64"),
-            "Größe",
-            attachments=1,
-        )
-        self.expect(
-            "a.eml",
-            mail("seen SECRET", "seen<p hidden>SECRET"),
-            "seen",
-            attachments=1,
-            hidden=1,
-        )
+        self.expect("a.eml", mail("Größe", charset="latin-1", cte="base64"), "Größe", attachments=1)
+        self.expect("a.eml", mail("seen SECRET", "seen<p hidden>SECRET"), "seen", attachments=1, hidden=1)
 
     def test_forwarded_headers_go_with_all_their_recipients(self):
         text = "From: SECRET\nTo: SECRET;\nSECRET\nBcc: SECRET\nSubject: SECRET\n\nseen"
-        self.expect(
-            "a.eml", mail(text, subject="Fw: a"), "seen", attachments=1, quoted=9
-        )
+        self.expect("a.eml", mail(text, subject="Fw: a"), "seen", attachments=1, quoted=9)
 
     def test_only_replies_lose_their_quotations(self):
         headers = "From: SECRET\nSent: today\nTo: SECRET\n\n"
         self.expect(
-            "a.eml",
-            mail("On Monday, Bo wrote:\n> SECRET\n>5 mg", subject="Re: a"),
-            ">5 mg",
-            attachments=1,
-            quoted=6,
+            "a.eml", mail("On Monday, Bo wrote:\n> SECRET\n>5 mg", subject="Re: a"), ">5 mg", attachments=1, quoted=6
         )
-        self.expect(
-            "a.eml",
-            mail(f"Yes\n{headers}SECRET", subject="RE: a"),
-            "Yes",
-            attachments=1,
-            quoted=7,
-        )
-        self.expect(
-            "a.eml",
-            mail("", "Yes<blockquote type=cite>SECRET", subject="Re: a"),
-            "Yes",
-            attachments=1,
-            quoted=1,
-        )
-        self.expect(
-            "a.eml",
-            mail(f"See\n{headers}> this", subject="Fwd: a"),
-            "See > this",
-            attachments=1,
-            quoted=6,
-        )
+        self.expect("a.eml", mail(f"Yes\n{headers}SECRET", subject="RE: a"), "Yes", attachments=1, quoted=7)
+        self.expect("a.eml", mail("", "Yes<blockquote type=cite>SECRET", subject="Re: a"), "Yes", attachments=1, quoted=1)
+        self.expect("a.eml", mail(f"See\n{headers}> this", subject="Fwd: a"), "See > this", attachments=1, quoted=6)
 
 
 class Files(unittest.TestCase):
@@ -467,47 +296,19 @@ class Files(unittest.TestCase):
             with self.subTest(data), self.assertRaisesRegex(Refused, remedy):
                 read_document(name, data, Counter())
 
-    @unittest.skipUnless(
-        PUBLIC.is_dir(), "the public documents are not on this machine"
-    )
+    @unittest.skipUnless(PUBLIC.is_dir(), "the public documents are not on this machine")
     def test_public_documents(self):
-        for name, expected in json.loads((PUBLIC / "expected.json").read_bytes())[
-            "files"
-        ].items():
+        for name, expected in json.loads((PUBLIC / "expected.json").read_bytes())["files"].items():
             with self.subTest(name):
                 data = (PUBLIC / name).read_bytes()
                 if "unusable" in expected or name.endswith((".doc", ".msg")):
-                    with self.assertRaisesRegex(
-                        Refused, expected.get("unusable", "legacy").split()[-1]
-                    ):
+                    with self.assertRaisesRegex(Refused, expected.get("unusable", "legacy").split()[-1]):
                         read_document(name, data, Counter())
                     continue
-                text = " ".join(
-                    read_document(name, data, Counter()).replace("|", " ").split()
-                )
-                self.assertTrue(
-                    re.search(
-                        ".*".join(map(re.escape, expected.get("in_order", []))), text
-                    )
-                )
+                text = " ".join(read_document(name, data, Counter()).replace("|", " ").split())
+                self.assertTrue(re.search(".*".join(map(re.escape, expected.get("in_order", []))), text))
+                self.assertEqual([each for each in expected.get("anywhere", []) if each not in text], [])
                 self.assertEqual(
-                    [each for each in expected.get("anywhere", []) if each not in text],
-                    [],
+                    [each for each in expected.get("absent", []) + expected.get("unseen", []) if each in text], []
                 )
-                self.assertEqual(
-                    [
-                        each
-                        for each in expected.get("absent", [])
-                        + expected.get("unseen", [])
-                        if each in text
-                    ],
-                    [],
-                )
-                self.assertEqual(
-                    [
-                        each
-                        for each in expected.get("at_most_once", [])
-                        if text.count(each) > 1
-                    ],
-                    [],
-                )
+                self.assertEqual([each for each in expected.get("at_most_once", []) if text.count(each) > 1], [])

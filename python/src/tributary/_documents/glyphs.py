@@ -48,9 +48,7 @@ class Glyph:
     is_unpainted: bool = False
 
 
-def read_glyphs(
-    document: Any, number: int, left_out: Counter[str]
-) -> tuple[list[Glyph], bool]:
+def read_glyphs(document: Any, number: int, left_out: Counter[str]) -> tuple[list[Glyph], bool]:
     """Returns a page's characters in the order of the file, and whether the page is mostly a picture without a text layer."""
     page = document[number]
     shown = _render(page)
@@ -74,30 +72,18 @@ def read_glyphs(
     background = _render(page) if by_object else shown
     for layer in _separate(by_object, pictures.shape):
         drawn = _render(page, layer)
-        changed = (
-            numpy.maximum(drawn, background) - numpy.minimum(drawn, background)
-            >= MIN_CONTRAST
-        )
+        changed = numpy.maximum(drawn, background) - numpy.minimum(drawn, background) >= MIN_CONTRAST
         for glyph in (glyph for address in layer for glyph in by_object[address]):
-            glyph.is_seen = (
-                _fills_box(changed[glyph.box])
-                and _contrast(shown, glyph.box) >= MIN_CONTRAST
-            )
+            glyph.is_seen = _fills_box(changed[glyph.box]) and _contrast(shown, glyph.box) >= MIN_CONTRAST
     page.close()
-    is_picture = pictures.mean() >= 0.5 and not _accept_text_layer(
-        glyphs, background, pictures
-    )
+    is_picture = pictures.mean() >= 0.5 and not _accept_text_layer(glyphs, background, pictures)
     for box in annotations[_TICKED]:
         if _contrast(shown, box) >= MIN_CONTRAST:
-            _insert_tick(
-                glyphs, Glyph("☒", box, box[0].stop / grid.height, is_seen=True)
-            )
+            _insert_tick(glyphs, Glyph("☒", box, box[0].stop / grid.height, is_seen=True))
     for rows, columns in withheld:
         for glyph in glyphs:
             y, x = ((side.start + side.stop) / 2 for side in glyph.box)
-            glyph.is_seen &= not (
-                rows.start <= y < rows.stop and columns.start <= x < columns.stop
-            )
+            glyph.is_seen &= not (rows.start <= y < rows.stop and columns.start <= x < columns.stop)
     return glyphs, bool(is_picture)
 
 
@@ -127,17 +113,13 @@ def _render(page: Any, activated: list[int] | None = None) -> Pixels:
     objects = [ctypes.cast(address, raw.FPDF_PAGEOBJECT) for address in activated or []]
     for each in objects:
         raw.FPDFPageObj_SetIsActive(each, True)
-    bitmap = page.render(
-        scale=min(PIXELS_PER_POINT, math.sqrt(MAX_PIXELS / math.prod(page.get_size())))
-    )
+    bitmap = page.render(scale=min(PIXELS_PER_POINT, math.sqrt(MAX_PIXELS / math.prod(page.get_size()))))
     for each in objects:
         raw.FPDFPageObj_SetIsActive(each, False)
     return numpy.array(bitmap.to_numpy()[:, :, :3])
 
 
-def _annotations(
-    page: Any, grid: _Grid, left_out: Counter[str]
-) -> dict[int, list[Box]]:
+def _annotations(page: Any, grid: _Grid, left_out: Counter[str]) -> dict[int, list[Box]]:
     """Counts comments and attachments, and returns the boxes of the annotations by their type."""
     boxes = defaultdict(list)
     for index in range(raw.FPDFPage_GetAnnotCount(page)):
@@ -145,26 +127,14 @@ def _annotations(
         kind = raw.FPDFAnnot_GetSubtype(annotation)
         raw.FPDFAnnot_GetRect(annotation, edges)
         boxes[kind].append(grid.box(edges.left, edges.bottom, edges.right, edges.top))
-        is_shown = not raw.FPDFAnnot_GetFlags(annotation) & (
-            raw.FPDF_ANNOT_FLAG_HIDDEN | raw.FPDF_ANNOT_FLAG_NOVIEW
-        )
-        if (
-            is_shown
-            and page.formenv
-            and raw.FPDFAnnot_IsChecked(page.formenv, annotation)
-        ):
+        is_shown = not raw.FPDFAnnot_GetFlags(annotation) & (raw.FPDF_ANNOT_FLAG_HIDDEN | raw.FPDF_ANNOT_FLAG_NOVIEW)
+        if is_shown and page.formenv and raw.FPDFAnnot_IsChecked(page.formenv, annotation):
             boxes[_TICKED].append(boxes[kind][-1])
         if kind == raw.FPDF_ANNOT_FILEATTACHMENT:
             left_out[ATTACHMENTS] += 1
-        elif kind not in (
-            raw.FPDF_ANNOT_LINK,
-            raw.FPDF_ANNOT_WIDGET,
-            raw.FPDF_ANNOT_POPUP,
-        ):
+        elif kind not in (raw.FPDF_ANNOT_LINK, raw.FPDF_ANNOT_WIDGET, raw.FPDF_ANNOT_POPUP):
             # The length includes a terminator of two bytes.
-            left_out[COMMENTS] += (
-                raw.FPDFAnnot_GetStringValue(annotation, b"Contents", None, 0) > 2
-            )
+            left_out[COMMENTS] += raw.FPDFAnnot_GetStringValue(annotation, b"Contents", None, 0) > 2
         raw.FPDFPage_CloseAnnot(annotation)
     return boxes
 
@@ -175,8 +145,7 @@ def _insert_tick(glyphs: list[Glyph], tick: Glyph) -> None:
     gaps = {
         index: max(glyph.box[1].start - columns.stop, columns.start - glyph.box[1].stop)
         for index, glyph in enumerate(glyphs)
-        if glyph.is_seen
-        and rows.start <= (glyph.box[0].start + glyph.box[0].stop) / 2 < rows.stop
+        if glyph.is_seen and rows.start <= (glyph.box[0].start + glyph.box[0].stop) / 2 < rows.stop
     }
     place = len(glyphs)
     if beside := [index for index, gap in gaps.items() if gap >= 0]:
@@ -191,18 +160,11 @@ def _remove_replacement_texts(page: Any) -> None:
     for each in page.get_objects([raw.FPDF_PAGEOBJ_TEXT], max_depth=_MAX_NESTING):
         for index in range(raw.FPDFPageObj_CountMarks(each)):
             mark = raw.FPDFPageObj_GetMark(each, index)
-            if raw.FPDFPageObjMark_GetParamBlobValue(
-                mark, b"ActualText", buffer, len(buffer), length
-            ):
+            if raw.FPDFPageObjMark_GetParamBlobValue(mark, b"ActualText", buffer, len(buffer), length):
                 data = bytes(buffer)[: length.value]
-                text = data.decode(
-                    "utf-16" if data.startswith(b"\xfe\xff") else "latin-1", "replace"
-                )
+                text = data.decode("utf-16" if data.startswith(b"\xfe\xff") else "latin-1", "replace")
                 # Ligatures and the clusters of other scripts need their replacement.
-                if (
-                    length.value > len(buffer)
-                    or len(re.findall("[0-9A-Za-z]", text)) > 3
-                ):
+                if length.value > len(buffer) or len(re.findall("[0-9A-Za-z]", text)) > 3:
                     raw.FPDFPageObjMark_RemoveParam(each, mark, b"ActualText")
 
 
@@ -217,26 +179,17 @@ def _characters(page: Any, grid: _Grid) -> tuple[list[Glyph], dict[int, list[Gly
                 continue
             glyph.text = "-"
         glyphs.append(glyph)
-        if not glyph.text.isspace() and (
-            owner := raw.FPDFText_GetTextObject(text, index)
-        ):
+        if not glyph.text.isspace() and (owner := raw.FPDFText_GetTextObject(text, index)):
             left, bottom, right, top = text.get_charbox(index)
             box = grid.box(left, bottom, right, top)
             glyph.level = box[0].stop / grid.height
             glyph.is_mapped = not raw.FPDFText_HasUnicodeMapError(text, index)
-            glyph.is_unpainted = (
-                raw.FPDFTextObj_GetTextRenderMode(owner)
-                == raw.FPDF_TEXTRENDERMODE_INVISIBLE
-            )
+            glyph.is_unpainted = raw.FPDFTextObj_GetTextRenderMode(owner) == raw.FPDF_TEXTRENDERMODE_INVISIBLE
             if glyph.is_unpainted:
                 # Tesseract's codes are Unicode, but PDFium reads only the first 256 entries of its map.
                 glyph.is_mapped |= glyph.text > "\xff"
                 # The fonts of text layers often have empty glyphs.
-                glyph.box = (
-                    grid.box(*text.get_charbox(index, loose=True))
-                    if min(right - left, top - bottom) < 0.1
-                    else box
-                )
+                glyph.box = grid.box(*text.get_charbox(index, loose=True)) if min(right - left, top - bottom) < 0.1 else box
             elif max(right - left, top - bottom) >= 0.9 or not glyph.text.isalnum():
                 glyph.box = box
                 by_object[ctypes.addressof(owner.contents)].append(glyph)
@@ -252,9 +205,7 @@ def _bounds(picture: Any) -> Any:
     return bounds
 
 
-def _separate(
-    by_object: dict[int, list[Glyph]], shape: tuple[int, ...]
-) -> list[list[int]]:
+def _separate(by_object: dict[int, list[Glyph]], shape: tuple[int, ...]) -> list[list[int]]:
     """Divides the text objects into layers within which no two overlap."""
     layers, occupied = defaultdict(list), numpy.zeros(shape, numpy.uint16)
     for address, glyphs in by_object.items():
@@ -273,33 +224,19 @@ def _fills_box(changed: NDArray[numpy.bool_]) -> bool:
     """Whether the changed pixels span half of a box in both directions, unlike the tip of a covered letter."""
     rows, columns, _ = (indices.tolist() for indices in changed.nonzero())
     height, width = changed.shape[:2]
-    return (
-        bool(rows)
-        and rows[-1] - rows[0] + 2 >= height / 2
-        and max(columns) - min(columns) + 2 >= width / 2
-    )
+    return bool(rows) and rows[-1] - rows[0] + 2 >= height / 2 and max(columns) - min(columns) + 2 >= width / 2
 
 
 def _contrast(pixels: Pixels, box: Box) -> int:
     """The range of the colours in and just around a box."""
     rows, columns = (slice(max(side.start - 1, 0), side.stop + 1) for side in box)
-    return (
-        int(numpy.ptp(pixels[rows, columns], axis=(0, 1)).max())
-        if pixels[box].size
-        else 0
-    )
+    return int(numpy.ptp(pixels[rows, columns], axis=(0, 1)).max()) if pixels[box].size else 0
 
 
-def _accept_text_layer(
-    glyphs: list[Glyph], scan: Pixels, pictures: NDArray[numpy.bool_]
-) -> bool:
+def _accept_text_layer(glyphs: list[Glyph], scan: Pixels, pictures: NDArray[numpy.bool_]) -> bool:
     """Marks the undrawn characters that lie on ink as seen, if they transcribe a scan. Returns whether they do."""
-    undrawn = [
-        glyph for glyph in glyphs if not glyph.is_seen and pictures[glyph.box].any()
-    ]
-    inked = [
-        glyph for glyph in undrawn if _contrast(scan, glyph.box) >= MIN_INK_CONTRAST
-    ]
+    undrawn = [glyph for glyph in glyphs if not glyph.is_seen and pictures[glyph.box].any()]
+    inked = [glyph for glyph in undrawn if _contrast(scan, glyph.box) >= MIN_INK_CONTRAST]
     # Some programs put ordinary text behind the scan. Unlike covered text, nearly all of it coincides with ink.
     if pictures.mean() < 0.9 or len(inked) < 0.9 * len(undrawn):
         inked = [glyph for glyph in inked if glyph.is_unpainted]
@@ -308,8 +245,6 @@ def _accept_text_layer(
     if not is_paper or len(inked) <= sum(glyph.is_seen for glyph in glyphs):
         return False
     # OCR places small marks too roughly to be found.
-    for glyph in inked + [
-        glyph for glyph in undrawn if glyph.is_unpainted and not glyph.text.isalnum()
-    ]:
+    for glyph in inked + [glyph for glyph in undrawn if glyph.is_unpainted and not glyph.text.isalnum()]:
         glyph.is_seen = True
     return True

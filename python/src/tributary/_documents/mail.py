@@ -36,56 +36,29 @@ def read_mail(data: bytes, left_out: Counter[str]) -> str:
     if not message.keys():
         raise Refused(DAMAGED)
     subject = str(message.get("Subject", "")).lower()
-    is_reply = subject.startswith("re:") or (
-        "In-Reply-To" in message and not subject.startswith(("fw:", "fwd:"))
-    )
-    return "\n\n".join(
-        _read_body(part, is_reply, left_out) for part in _bodies(message, left_out)
-    )
+    is_reply = subject.startswith("re:") or ("In-Reply-To" in message and not subject.startswith(("fw:", "fwd:")))
+    return "\n\n".join(_read_body(part, is_reply, left_out) for part in _bodies(message, left_out))
 
 
 def _bodies(part: Any, left_out: Counter[str]) -> Iterator[Any]:
     """The parts that a mail program shows as the message. Some programs split it around each attachment."""
     kind = part.get_content_type()
-    if kind in (
-        "multipart/encrypted",
-        "application/pkcs7-mime",
-        "application/x-pkcs7-mime",
-    ):
+    if kind in ("multipart/encrypted", "application/pkcs7-mime", "application/x-pkcs7-mime"):
         raise Refused(_ENCRYPTED)
     # After a broken header or boundary, the remaining headers and the attachments would pass for the body.
-    broken = (
-        errors.MissingHeaderBodySeparatorDefect,
-        errors.MultipartInvariantViolationDefect,
-    )
-    if (
-        part.is_attachment()
-        or part.get_filename()
-        or not kind.startswith(("multipart/", "text/plain", "text/html"))
-    ):
+    broken = (errors.MissingHeaderBodySeparatorDefect, errors.MultipartInvariantViolationDefect)
+    if part.is_attachment() or part.get_filename() or not kind.startswith(("multipart/", "text/plain", "text/html")):
         left_out[ATTACHMENTS] += 1
     elif any(isinstance(defect, broken) for defect in part.defects):
         raise Refused(DAMAGED)
     elif kind == "multipart/alternative":
         choices = [list(_bodies(child, left_out)) for child in part.iter_parts()]
-        choices = [
-            choice
-            for choice in choices
-            if any(body.get_payload().strip() for body in choice)
-        ]
-        yield from max(
-            choices,
-            key=lambda choice: choice[0].get_content_subtype() == "html",
-            default=[],
-        )
+        choices = [choice for choice in choices if any(body.get_payload().strip() for body in choice)]
+        yield from max(choices, key=lambda choice: choice[0].get_content_subtype() == "html", default=[])
     elif kind == "multipart/related":
         children = list(part.iter_parts())
         left_out[ATTACHMENTS] += len(children) - 1
-        roots = [
-            child
-            for child in children
-            if child["Content-ID"] == part.get_param("start", "")
-        ]
+        roots = [child for child in children if child["Content-ID"] == part.get_param("start", "")]
         yield from _bodies((roots or children)[0], left_out)
     elif part.is_multipart():
         for child in part.iter_parts():
@@ -96,33 +69,21 @@ def _bodies(part: Any, left_out: Counter[str]) -> Iterator[Any]:
 
 def _read_body(part: Any, is_reply: bool, left_out: Counter[str]) -> str:
     data, charset = part.get_payload(decode=True), part.get_content_charset()
-    if any(
-        isinstance(defect, errors.InvalidBase64LengthDefect) for defect in part.defects
-    ):
+    if any(isinstance(defect, errors.InvalidBase64LengthDefect) for defect in part.defects):
         raise Refused(DAMAGED)
     if part.get_content_subtype() == "html":
         page = parse_html(decode_html(data, charset))
         if is_reply:
-            left_out[QUOTED] += remove_elements(
-                page, f"{_QUOTES}, #divRplyFwdMsg, #divRplyFwdMsg ~ *"
-            )
+            left_out[QUOTED] += remove_elements(page, f"{_QUOTES}, #divRplyFwdMsg, #divRplyFwdMsg ~ *")
         text = read_page(page, left_out)
     else:
         text = re.sub(r"\r\n?", "\n", decode(data, charset))
         if str(part.get_param("format")).lower() == "flowed":
-            text = re.sub(
-                r"(?<!--) \n(?![>\n])",
-                "" if str(part.get_param("delsp")).lower() == "yes" else " ",
-                text,
-            )
+            text = re.sub(r"(?<!--) \n(?![>\n])", "" if str(part.get_param("delsp")).lower() == "yes" else " ", text)
     if re.search(r"(?m)^-----BEGIN PGP MESSAGE-----", text):
         raise Refused(_ENCRYPTED)
     text, uuencoded = re.subn(r"(?ms)^begin [0-7]{3} .*?^end$", "", text)
     left_out[ATTACHMENTS] += uuencoded
-    own = (
-        _QUOTED_LINES.sub("", _COPIED_HEADERS.split(text)[0])
-        if is_reply
-        else _COPIED_HEADERS.sub("", text)
-    )
+    own = _QUOTED_LINES.sub("", _COPIED_HEADERS.split(text)[0]) if is_reply else _COPIED_HEADERS.sub("", text)
     left_out[QUOTED] += len(text.split()) - len(own.split())
     return own

@@ -34,36 +34,14 @@ from .text import (
 
 _APPENDED = ("footnote", "shptxt", "dptxbxtext")
 _COUNTED = {"annotation": COMMENTS, "object": ATTACHMENTS}
-_COUNTED.update(
-    {
-        place + pages: HEADERS
-        for place in ("header", "footer")
-        for pages in ("", "l", "r", "f")
-    }
-)
-_CHARACTER_FORMATS = (
-    "v",
-    "deleted",
-    "mvf",
-    "cf",
-    "cb",
-    "chcbpat",
-    "chcfpat",
-    "chshdng",
-    "highlight",
-    "fs",
-    "super",
-)
+_COUNTED.update({place + pages: HEADERS for place in ("header", "footer") for pages in ("", "l", "r", "f")})
+_CHARACTER_FORMATS = ("v", "deleted", "mvf", "cf", "cb", "chcbpat", "chcfpat", "chshdng", "highlight", "fs", "super")
 _PARAGRAPH_FORMATS = ("cbpat", "intbl")
 _CODE_PAGES = {"mac": "mac_roman", "pc": "cp437", "pca": "cp850"}
-_SYMBOL_FONT = re.compile(
-    r"\\f(\d+)[^;]*?(?:\\[a-z]+\d* |\})\s*(Symbol|Webdings|Wingdings(?: [23])?)\s*[;{]"
-)
+_SYMBOL_FONT = re.compile(r"\\f(\d+)[^;]*?(?:\\[a-z]+\d* |\})\s*(Symbol|Webdings|Wingdings(?: [23])?)\s*[;{]")
 _HIDDEN_SHAPE = re.compile(r"\{\\sp\s*\{\\sn fHidden\}\s*\{\\sv 1\}\s*\}")
 #: A form field's settings, up to the end of its empty result.
-_FORM_FIELD = re.compile(
-    r"\\formfield\s*\{((?:[^{}]|\{[^{}]*\})*)\}[\s}]*\{\\fldrslt\s*(?=\})"
-)
+_FORM_FIELD = re.compile(r"\\formfield\s*\{((?:[^{}]|\{[^{}]*\})*)\}[\s}]*\{\\fldrslt\s*(?=\})")
 
 
 @dataclass
@@ -83,15 +61,10 @@ class _Group:
 def read_rtf(data: bytes, left_out: Counter[str]) -> str:
     """Returns the body, followed by footnotes and text boxes."""
     source = data[data.index(b"{") :].decode("latin-1")
-    source = _FORM_FIELD.sub(
-        lambda found: f"{found[0]}{{{_form_value(found[1])}}}", source
-    )
+    source = _FORM_FIELD.sub(lambda found: f"{found[0]}{{{_form_value(found[1])}}}", source)
     source = _HIDDEN_SHAPE.sub(r"\\v ", source)
     table = font_table_group(source)  # type: ignore[no-untyped-call]
-    symbol_fonts, encoding = (
-        {int(number): name for number, name in _SYMBOL_FONT.findall(table)},
-        "cp1252",
-    )
+    symbol_fonts, encoding = ({int(number): name for number, name in _SYMBOL_FONT.findall(table)}, "cp1252")
     colours, notes = _colour_table(source), list[str]()
     body = group = _Group([])
     parents: list[_Group] = []
@@ -100,13 +73,7 @@ def read_rtf(data: bytes, left_out: Counter[str]) -> str:
     for token in _tokens(source):
         word, number, byte, symbol, brace, letter = token.groups()
         # The library applies the code page only to escaped bytes, and a control word must not merge with a later letter.
-        text = (
-            f"\\{word}{number or ''} "
-            if word
-            else f"\\'{ord(letter):x}"
-            if letter and letter > "\x7f"
-            else token[0]
-        )
+        text = f"\\{word}{number or ''} " if word else f"\\'{ord(letter):x}" if letter and letter > "\x7f" else token[0]
         if brace == "{":
             parents.append(group)
             group = replace(group, formats=dict(group.formats))
@@ -123,26 +90,14 @@ def read_rtf(data: bytes, left_out: Counter[str]) -> str:
         elif word in ("nosupersub", "sub"):
             group.formats.pop("super", None)
         elif word in ("plain", "pard"):
-            for name in (
-                (*_CHARACTER_FORMATS, "f") if word == "plain" else _PARAGRAPH_FORMATS
-            ):
+            for name in (*_CHARACTER_FORMATS, "f") if word == "plain" else _PARAGRAPH_FORMATS:
                 group.formats.pop(name, None)
         elif word in _APPENDED and not group.is_dropped:
-            text = "\\par " + "".join(
-                f"\\{name}{group.formats[name]} "
-                for name in ("f", "uc")
-                if name in group.formats
-            )
+            text = "\\par " + "".join(f"\\{name}{group.formats[name]} " for name in ("f", "uc") if name in group.formats)
             if group.tokens is not notes:
                 notes.append("{")
-            group.formats["anchor"] = any(
-                group.formats.get(name) for name in ("v", "deleted", "mvf", "anchor")
-            )
-            group.tokens, group.is_text, group.paper = (
-                notes,
-                True,
-                WHITE if word == "footnote" else None,
-            )
+            group.formats["anchor"] = any(group.formats.get(name) for name in ("v", "deleted", "mvf", "anchor"))
+            group.tokens, group.is_text, group.paper = (notes, True, WHITE if word == "footnote" else None)
         elif word in destinations or symbol == "*":
             group.is_text = False
             # A shape's result repeats its text for old programs.
@@ -159,36 +114,21 @@ def read_rtf(data: bytes, left_out: Counter[str]) -> str:
         elif word == "cellx":
             cell_fills.append(0)
         elif word in ("cell", "nestcell", "row"):
-            text, cell = (
-                (text, 0) if word == "row" else ("{ | }", cell + (word == "cell"))
-            )
-        elif group.is_text and (
-            letter or byte or symbol or word == "u" or word in specialchars
-        ):
-            fill = (
-                cell_fills[min(cell, len(cell_fills) - 1)]
-                if group.formats.get("intbl")
-                else 0
-            )
+            text, cell = (text, 0) if word == "row" else ("{ | }", cell + (word == "cell"))
+        elif group.is_text and (letter or byte or symbol or word == "u" or word in specialchars):
+            fill = cell_fills[min(cell, len(cell_fills) - 1)] if group.formats.get("intbl") else 0
             is_break = specialchars.get(word or symbol, "").isspace()
             text = _shown_character(token, group, symbol_fonts) or text
             if kind := _omission(group, colours, fill):
                 omitted[kind].append(" " if is_break else letter or "?")
                 text = text if is_break else ""
             elif omitted:
-                left_out.update(
-                    {
-                        kind: len("".join(letters).split())
-                        for kind, letters in omitted.items()
-                    }
-                )
+                left_out.update({kind: len("".join(letters).split()) for kind, letters in omitted.items()})
                 omitted.clear()
         group.tokens.append(text)
     if parents:
         raise Refused(DAMAGED)
-    left_out.update(
-        {kind: len("".join(letters).split()) for kind, letters in omitted.items()}
-    )
+    left_out.update({kind: len("".join(letters).split()) for kind, letters in omitted.items()})
     plain: str = rtf_to_text("".join([*body.tokens, "\\par ", *notes, "}"]), encoding)  # type: ignore[no-untyped-call]
     return plain.replace(" | \n", "\n")
 
@@ -208,21 +148,14 @@ def _tokens(source: str) -> Iterator[re.Match[str]]:
 
 def _form_value(settings: str) -> str:
     """The state of a check box, or the chosen entry of a list. The result 25 stands for the default."""
-    numbers = {
-        name: int(number)
-        for name, number in re.findall(r"\\ff(type|res|defres)(\d+)", settings)
-    }
-    chosen = (
-        numbers.get("defres", 0) if numbers.get("res", 25) == 25 else numbers["res"]
-    )
+    numbers = {name: int(number) for name, number in re.findall(r"\\ff(type|res|defres)(\d+)", settings)}
+    chosen = numbers.get("defres", 0) if numbers.get("res", 25) == 25 else numbers["res"]
     if numbers.get("type") == 1:
         return rf"\uc0\u{ord('☒' if chosen else '☐')}"
     return "".join(re.findall(r"\\ffl\b ?([^{}]*)", settings)[chosen : chosen + 1])
 
 
-def _shown_character(
-    token: re.Match[str], group: _Group, symbol_fonts: dict[int, str]
-) -> str | None:
+def _shown_character(token: re.Match[str], group: _Group, symbol_fonts: dict[int, str]) -> str | None:
     """The token that replaces a character in a symbol font, or a raised digit."""
     word, number, byte, _, _, letter = token.groups()
     if letter and group.formats.get("super") and ord(letter) in SUPERSCRIPTS:
@@ -237,15 +170,8 @@ def _shown_character(
 
 def _colour_table(source: str) -> dict[int, Colour]:
     table = re.search(r"\\colortbl([^}]*)", source)
-    entries = [
-        re.findall(r"\\(?:red|green|blue)(\d+)", entry)
-        for entry in (table[1] if table else "").split(";")
-    ]
-    return {
-        index: [int(channel) for channel in entry]
-        for index, entry in enumerate(entries)
-        if entry
-    }
+    entries = [re.findall(r"\\(?:red|green|blue)(\d+)", entry) for entry in (table[1] if table else "").split(";")]
+    return {index: [int(channel) for channel in entry] for index, entry in enumerate(entries) if entry}
 
 
 def _omission(group: _Group, colours: dict[int, Colour], cell_fill: int) -> str | None:
@@ -253,17 +179,10 @@ def _omission(group: _Group, colours: dict[int, Colour], cell_fill: int) -> str 
     formats = group.formats
     if formats.get("deleted") or formats.get("mvf"):
         return DELETED
-    fill = next(
-        filter(None, map(formats.get, ("highlight", "chcbpat", "cb", "cbpat"))),
-        cell_fill,
-    )
+    fill = next(filter(None, map(formats.get, ("highlight", "chcbpat", "cb", "cbpat"))), cell_fill)
     # The automatic colour adapts to shading, but not to highlighting.
     ink = colours.get(formats.get("cf", 0), BLACK if formats.get("highlight") else None)
-    is_hidden = (
-        formats.get("v")
-        or formats.get("anchor")
-        or 0 < formats.get("fs", 0) < 2 * MIN_POINTS
-    )
+    is_hidden = formats.get("v") or formats.get("anchor") or 0 < formats.get("fs", 0) < 2 * MIN_POINTS
     background = colours.get(fill) if fill else group.paper
     if formats.get("chshdng") == 10_000 and not formats.get("highlight"):
         # A solid pattern covers the fill.

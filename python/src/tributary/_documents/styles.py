@@ -23,17 +23,7 @@ _PROPERTIES = re.compile(
 _PLACEMENT = re.compile(
     r"(?<!\S)(none|(no-)?repeat(-[xy])?|scroll|fixed|left|right|top|bottom|center|0(%|px)?)(?!\S|[^(]*\))"
 )
-_POINTS_PER_UNIT = {
-    "": 0.75,
-    "px": 0.75,
-    "pt": 1,
-    "em": 12,
-    "rem": 12,
-    "%": 0.12,
-    "in": 72,
-    "cm": 28.3,
-    "mm": 2.83,
-}
+_POINTS_PER_UNIT = {"": 0.75, "px": 0.75, "pt": 1, "em": 12, "rem": 12, "%": 0.12, "in": 72, "cm": 28.3, "mm": 2.83}
 #: The window in which media queries are evaluated, and the offset that moves an element out of it.
 _WINDOW_POINTS, _OFF_SCREEN_POINTS = 960, -700
 #: Classes that the common frameworks hide. They stand in for linked style sheets.
@@ -54,12 +44,7 @@ class Look:
     @property
     def is_seen(self) -> bool:
         """Whether text with this look can be read."""
-        is_hidden = (
-            self.is_removed
-            or self.is_invisible
-            or self.is_transparent
-            or self.points < MIN_POINTS
-        )
+        is_hidden = self.is_removed or self.is_invisible or self.is_transparent or self.points < MIN_POINTS
         return not is_hidden and not is_indistinct(self.ink, self.background)
 
 
@@ -72,36 +57,21 @@ class Styles:
         self._matched: dict[int, list[tuple[tuple[int, ...], Any]]] = defaultdict(list)
         sheets = [f"{_FRAMEWORK_CLASSES} {{ display: none }}"] if has_links else []
         own = page.select("style:not(noscript *, template *)")
-        sheets += [
-            sheet.string or ""
-            for sheet in own
-            if _is_on_screen(str(sheet.get("media", "")))
-        ]
-        for selector, declarations in (
-            rule for sheet in sheets for rule in _rules(sheet)
-        ):
-            specificity = [
-                len(re.findall(part, selector))
-                for part in ("#", r"[.\[:]", r"(?:^|[\s>+~])[a-zA-Z]")
-            ]
+        sheets += [sheet.string or "" for sheet in own if _is_on_screen(str(sheet.get("media", "")))]
+        for selector, declarations in (rule for sheet in sheets for rule in _rules(sheet)):
+            specificity = [len(re.findall(part, selector)) for part in ("#", r"[.\[:]", r"(?:^|[\s>+~])[a-zA-Z]")]
             try:
                 elements = page.select(selector)
             except (SelectorSyntaxError, NotImplementedError):
                 # Invalid selectors and pseudo-elements match no element.
                 continue
             for element in elements:
-                self._matched[id(element)] += [
-                    ((each.important, 0, *specificity), each) for each in declarations
-                ]
+                self._matched[id(element)] += [((each.important, 0, *specificity), each) for each in declarations]
 
     def look(self, element: Tag, parent: Look) -> Look:
         """The look of an element within its parent."""
         style = self._cascade(element)
-        ink, background, is_transparent = (
-            parent.ink,
-            parent.background,
-            parent.is_transparent,
-        )
+        ink, background, is_transparent = (parent.ink, parent.background, parent.is_transparent)
         if style.get("color", "inherit") not in ("inherit", "currentcolor"):
             ink, alpha = _colour(style["color"])
             is_transparent = alpha < 0.05
@@ -117,111 +87,53 @@ class Styles:
         if background is not None and "-webkit-text-fill" in style:
             is_transparent = _colour(style["-webkit-text-fill"])[1] < 0.05
         # A linked style sheet hardly ever makes the words on a black bar legible.
-        is_bar = (
-            element.name in ("span", "mark", "font")
-            and "background" in style
-            and is_indistinct(BLACK, background)
-        )
+        is_bar = element.name in ("span", "mark", "font") and "background" in style and is_indistinct(BLACK, background)
         if is_bar and ink is None and "color" not in style:
             ink = BLACK
-        points = _points(
-            re.sub(r"^(([a-z-]+|[1-9]00)\s+)+", "", style.get("font", "")), 12
-        )
+        points = _points(re.sub(r"^(([a-z-]+|[1-9]00)\s+)+", "", style.get("font", "")), 12)
         if "font" not in style or re.fullmatch(r"[\d.]+(em|%)|inherit", style["font"]):
             points *= parent.points / 12
         visibility = style.get("visibility")
-        is_invisible = visibility in ("hidden", "collapse") or (
-            parent.is_invisible and visibility != "visible"
-        )
+        is_invisible = visibility in ("hidden", "collapse") or (parent.is_invisible and visibility != "visible")
         # A page that hides all of itself is revealed by a script once it has loaded.
         if element.name in ("html", "body"):
             return Look(ink, background, points)
-        return Look(
-            ink,
-            background,
-            points,
-            parent.is_removed or _is_removed(style),
-            is_invisible,
-            is_transparent,
-        )
+        return Look(ink, background, points, parent.is_removed or _is_removed(style), is_invisible, is_transparent)
 
     def _cascade(self, element: Tag) -> dict[str, str]:
-        attributes = {
-            "color": "color",
-            "text": "color",
-            "bgcolor": "background",
-            "background": "background-image",
-        }
+        attributes = {"color": "color", "text": "color", "bgcolor": "background", "background": "background-image"}
         attributes.update({name: name for name in ("display", "visibility", "opacity")})
-        style = {
-            name: str(element[key]).lower()
-            for key, name in attributes.items()
-            if element.get(key)
-        }
-        if element.has_attr("hidden") or (
-            element.name == "dialog" and not element.has_attr("open")
-        ):
+        style = {name: str(element[key]).lower() for key, name in attributes.items() if element.get(key)}
+        if element.has_attr("hidden") or (element.name == "dialog" and not element.has_attr("open")):
             style["display"] = "none"
-        inline = [
-            ((each.important, 1), each)
-            for each in _declarations(element.get("style", ""))
-        ]
-        for _, each in sorted(
-            [*self._matched.get(id(element), []), *inline], key=lambda ranked: ranked[0]
-        ):
-            name = (
-                each.lower_name.removesuffix("-color")
-                .removesuffix("-size")
-                .removesuffix("-y")
-            )
-            style[name] = (
-                tinycss2.serialize(
-                    token for token in each.value if token.type != "comment"
-                )
-                .strip()
-                .lower()
-            )
+        inline = [((each.important, 1), each) for each in _declarations(element.get("style", ""))]
+        for _, each in sorted([*self._matched.get(id(element), []), *inline], key=lambda ranked: ranked[0]):
+            name = each.lower_name.removesuffix("-color").removesuffix("-size").removesuffix("-y")
+            style[name] = tinycss2.serialize(token for token in each.value if token.type != "comment").strip().lower()
         return style
 
 
 def _rules(sheet: Any) -> Iterator[tuple[str, list[Any]]]:
     for rule in tinycss2.parse_stylesheet(sheet, skip_comments=True):
-        if rule.type == "qualified-rule" and (
-            declarations := _declarations(rule.content)
-        ):
-            selectors = "".join(
-                "\0" if token == "," else token.serialize() for token in rule.prelude
-            )
-            yield from (
-                (selector.strip(), declarations) for selector in selectors.split("\0")
-            )
+        if rule.type == "qualified-rule" and (declarations := _declarations(rule.content)):
+            selectors = "".join("\0" if token == "," else token.serialize() for token in rule.prelude)
+            yield from ((selector.strip(), declarations) for selector in selectors.split("\0"))
         elif rule.type == "at-rule" and rule.content:
             keyword = rule.lower_at_keyword
-            if keyword in ("layer", "supports") or (
-                keyword == "media" and _is_on_screen(tinycss2.serialize(rule.prelude))
-            ):
+            if keyword in ("layer", "supports") or (keyword == "media" and _is_on_screen(tinycss2.serialize(rule.prelude))):
                 yield from _rules(rule.content)
 
 
 def _declarations(block: Any) -> list[Any]:
     parsed = tinycss2.parse_blocks_contents(block)
-    return [
-        each
-        for each in parsed
-        if each.type == "declaration" and _PROPERTIES.fullmatch(each.lower_name)
-    ]
+    return [each for each in parsed if each.type == "declaration" and _PROPERTIES.fullmatch(each.lower_name)]
 
 
 def _is_on_screen(media: str) -> bool:
     for query in media.lower().split(","):
         bounds = re.findall(r"(min|max)-(?:device-)?width\s*:\s*([\w.]+)", query)
-        fits = all(
-            (_points(width, 0) <= _WINDOW_POINTS) == (side == "min")
-            for side, width in bounds
-        )
-        if (fits and not re.search("print|speech|dark", query)) != (
-            query.split()[:1] == ["not"]
-        ):
+        fits = all((_points(width, 0) <= _WINDOW_POINTS) == (side == "min") for side, width in bounds)
+        if (fits and not re.search("print|speech|dark", query)) != (query.split()[:1] == ["not"]):
             return True
     return False
 
@@ -235,37 +147,22 @@ def _is_removed(style: dict[str, str]) -> bool:
         style.get("display") == "none"
         or style.get("content-visibility") == "hidden"
         or re.fullmatch(r"0%?|0?\.0([0-4]\d*)?", style.get("opacity", ""))
-        or least("left", "top", "margin-left", "margin-top", "text-indent")
-        < _OFF_SCREEN_POINTS
+        or least("left", "top", "margin-left", "margin-top", "text-indent") < _OFF_SCREEN_POINTS
         or _points(style.get("right", ""), 0) > 2 * _WINDOW_POINTS
-        or any(
-            _points(shift, 0) < _OFF_SCREEN_POINTS
-            for shift in re.findall(r"translate[xy]?\(([^)]*)", shape)
-        )
-        or (
-            style.get("overflow") in ("hidden", "clip")
-            and least("height", "max-height", "width", "max-width") < 1
-        )
-        or re.search(
-            r"rect\(([01](px)?[, ]*){4}\)|inset\((50|100)%\)|scale[xy]?\(0\)", shape
-        )
+        or any(_points(shift, 0) < _OFF_SCREEN_POINTS for shift in re.findall(r"translate[xy]?\(([^)]*)", shape))
+        or (style.get("overflow") in ("hidden", "clip") and least("height", "max-height", "width", "max-width") < 1)
+        or re.search(r"rect\(([01](px)?[, ]*){4}\)|inset\((50|100)%\)|scale[xy]?\(0\)", shape)
     )
 
 
 def _points(length: str, default: float) -> float:
     found = re.match(r"(-?\d*\.?\d+)([a-z%]*)", length)
-    return (
-        float(found[1]) * _POINTS_PER_UNIT[found[2]]
-        if found and found[2] in _POINTS_PER_UNIT
-        else default
-    )
+    return float(found[1]) * _POINTS_PER_UNIT[found[2]] if found and found[2] in _POINTS_PER_UNIT else default
 
 
 def _colour(value: str) -> tuple[Colour | None, float]:
     """A colour and its opacity. Word writes ``windowtext``, and old pages omit the ``#``."""
-    colour = parse_color(value.replace("windowtext", "black")) or parse_color(
-        f"#{value}"
-    )
+    colour = parse_color(value.replace("windowtext", "black")) or parse_color(f"#{value}")
     if not isinstance(colour, Color) or colour.space not in ("srgb", "hsl", "hwb"):
         return None, 1
     return [255 * channel for channel in colour.to("srgb").coordinates], colour.alpha

@@ -34,9 +34,7 @@ SUPERSCRIPTS = str.maketrans("0123456789-\u2212", "⁰¹²³⁴⁵⁶⁷⁸⁹�
 DAMAGED = "is damaged or incomplete: copy or export it again"
 _UNKNOWN_ENCODING = "is in an unknown text encoding: save it as UTF-8"
 # Control characters, soft hyphens, zero-width spaces and Unicode tags. Joiners stay, because scripts need them.
-_INVISIBLE = re.compile(
-    r"[\x00-\x08\x0e-\x1f\x7f-\x9f\xad\u200b\u2060\ufeff\ufffe\uffff\U000e0000-\U000e007f]"
-)
+_INVISIBLE = re.compile(r"[\x00-\x08\x0e-\x1f\x7f-\x9f\xad\u200b\u2060\ufeff\ufffe\uffff\U000e0000-\U000e007f]")
 
 
 class Refused(Exception):
@@ -45,11 +43,7 @@ class Refused(Exception):
 
 def is_indistinct(ink: Colour | None, background: Colour | None) -> bool:
     """Whether both colours are known and look the same."""
-    return (
-        ink is not None
-        and background is not None
-        and all(abs(a - b) < MIN_CONTRAST for a, b in zip(ink, background))
-    )
+    return ink is not None and background is not None and all(abs(a - b) < MIN_CONTRAST for a, b in zip(ink, background))
 
 
 def find_symbol(font: str, code: int) -> str | None:
@@ -67,9 +61,7 @@ def decode(data: bytes, declared: str | None = None) -> str:
     known = webencodings.lookup(declared or "")
     encoding = known.codec_info.name if known else declared or "utf-8"
     # Other bytes are hardly ever valid UTF-8 by chance, whereas declarations are often out of date.
-    is_ambiguous = b"\0" in data or (
-        data.isascii() and not encoding.startswith("utf-16")
-    )
+    is_ambiguous = b"\0" in data or (data.isascii() and not encoding.startswith("utf-16"))
     for name in [encoding, "utf-8"] if is_ambiguous else ["utf-8-sig", encoding]:
         try:
             return data.decode(name)
@@ -84,15 +76,7 @@ def decode(data: bytes, declared: str | None = None) -> str:
 
 def tidy(text: str) -> str:
     """Joins surrogate pairs, expands ligatures, and removes invisible characters and surplus white space."""
-    text = (
-        text.encode("utf-16-le", "surrogatepass")
-        .decode("utf-16-le", "replace")
-        .replace("\xa0", " ")
-    )
-    text = re.sub(
-        r"[\ufb00-\ufb06]",
-        lambda ligature: unicodedata.normalize("NFKC", ligature[0]),
-        text,
-    )
+    text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace").replace("\xa0", " ")
+    text = re.sub(r"[\ufb00-\ufb06]", lambda ligature: unicodedata.normalize("NFKC", ligature[0]), text)
     text = "\n".join(_INVISIBLE.sub("", line).rstrip() for line in text.splitlines())
     return unicodedata.normalize("NFC", re.sub(r"\n{3,}", "\n\n", text)).strip() + "\n"

@@ -28,11 +28,7 @@ from .text import (
 )
 from .web import read_page, remove_elements
 
-_COUNTED = {
-    "commentReference": COMMENTS,
-    "headerReference": HEADERS,
-    "footerReference": HEADERS,
-}
+_COUNTED = {"commentReference": COMMENTS, "headerReference": HEADERS, "footerReference": HEADERS}
 _COUNTED.update(dict.fromkeys(("object", "oMath"), ATTACHMENTS))
 #: Elements that mammoth would skip with their content.
 _WRAPPERS = ("fldSimple", "dir", "bdo", "ruby", "rubyBase")
@@ -68,24 +64,10 @@ class _Context:
 def read_word(data: bytes, left_out: Counter[str]) -> str:
     """Returns the text with all tracked changes accepted, followed by the notes."""
     filtered = io.BytesIO()
-    with (
-        zipfile.ZipFile(io.BytesIO(data)) as archive,
-        zipfile.ZipFile(filtered, "w") as copy,
-    ):
-        names = [
-            name
-            for name in archive.namelist()
-            if name.lower().endswith((".xml", ".rels"))
-        ]
-        parts = {
-            name: fromstring(archive.read(name))
-            for name in names
-            if not re.search("glossary/|customXml/", name)
-        }
-        styles = next(
-            (parts[name] for name in sorted(parts) if _name(parts[name]) == "styles"),
-            Element("styles"),
-        )
+    with zipfile.ZipFile(io.BytesIO(data)) as archive, zipfile.ZipFile(filtered, "w") as copy:
+        names = [name for name in archive.namelist() if name.lower().endswith((".xml", ".rels"))]
+        parts = {name: fromstring(archive.read(name)) for name in names if not re.search("glossary/|customXml/", name)}
+        styles = next((parts[name] for name in sorted(parts) if _name(parts[name]) == "styles"), Element("styles"))
         for name, root in parts.items():
             if _name(root) in ("document", "footnotes", "endnotes"):
                 paper = _colour(_value(root.find("{*}background"), "color")) or WHITE
@@ -102,14 +84,10 @@ class _Filter:
 
     def __init__(self, root: Element, styles: Element, left_out: Counter[str]) -> None:
         self._namespace, self._left_out = root.tag.removesuffix(_name(root)), left_out
-        self._styles = {
-            _value(style, "styleId"): style for style in styles.findall("{*}style")
-        }
+        self._styles = {_value(style, "styleId"): style for style in styles.findall("{*}style")}
         self._defaults = styles.findall("{*}docDefaults/{*}rPrDefault")
         defaults = {
-            _value(style, "type"): key
-            for key, style in self._styles.items()
-            if _value(style, "default") in ("1", "true")
+            _value(style, "type"): key for key, style in self._styles.items() if _value(style, "default") in ("1", "true")
         }
         self._default_paragraph = defaults.get("paragraph")
 
@@ -117,9 +95,7 @@ class _Filter:
         """Removes what a reader does not see from an element, and rewrites what mammoth would lose."""
         name = _name(element)
         if name == "altChunk":
-            raise Refused(
-                "has imported content that only Word can display: open it in Word, and save it again"
-            )
+            raise Refused("has imported content that only Word can display: open it in Word, and save it again")
         if name in _COUNTED:
             self._left_out[_COUNTED[name]] += 1
         if kind := self._omission(element, context):
@@ -129,19 +105,12 @@ class _Filter:
                 if _name(each) in ("p", "t", "delText")
             ]
             self._left_out[kind] += len("".join(letters).split())
-            element[:] = [
-                child
-                for child in element
-                if _name(child) in ("trPr", "tcPr", "fldChar")
-            ]
+            element[:] = [child for child in element if _name(child) in ("trPr", "tcPr", "fldChar")]
             return
         if name == "r":
             font = _value(self._formats(element, context).get("rFonts"), "ascii")
             for text in element.findall("{*}t"):
-                text.text = "".join(
-                    find_symbol(font, ord(letter)) or letter
-                    for letter in text.text or ""
-                )
+                text.text = "".join(find_symbol(font, ord(letter)) or letter for letter in text.text or "")
         self._rewrite(element)
         context = self._enter(element, context)
         for child in element:
@@ -159,97 +128,51 @@ class _Filter:
 
     def _formats(self, run: Element, context: _Context) -> dict[str, Element]:
         own = self._chain(_value(run.find("{*}rPr/{*}rStyle")))
-        layers = (
-            run,
-            *own,
-            *context.paragraph_styles,
-            *context.table_styles,
-            *self._defaults,
-        )
-        return {
-            _name(each): each
-            for layer in reversed(layers)
-            for each in layer.findall("{*}rPr/*")
-        }
+        layers = (run, *own, *context.paragraph_styles, *context.table_styles, *self._defaults)
+        return {_name(each): each for layer in reversed(layers) for each in layer.findall("{*}rPr/*")}
 
     def _is_hidden(self, run: Element, context: _Context) -> bool:
         formats = self._formats(run, context)
-        if "vanish" in formats and _value(formats["vanish"]) not in (
-            "0",
-            "false",
-            "off",
-        ):
+        if "vanish" in formats and _value(formats["vanish"]) not in ("0", "false", "off"):
             return True
         if run.find("{*}t") is None or not "".join(run.itertext()).strip():
             return False
-        is_unfilled = (
-            "textFill" in formats and formats["textFill"].find("{*}noFill") is not None
-        )
-        if is_unfilled and (
-            "textOutline" not in formats
-            or formats["textOutline"].find("{*}noFill") is not None
-        ):
+        is_unfilled = "textFill" in formats and formats["textFill"].find("{*}noFill") is not None
+        if is_unfilled and ("textOutline" not in formats or formats["textOutline"].find("{*}noFill") is not None):
             return True
-        ink, background = (
-            _colour(_value(formats.get("color"))),
-            _shade(formats.get("shd"), context.background),
-        )
+        ink, background = (_colour(_value(formats.get("color"))), _shade(formats.get("shd"), context.background))
         if (highlight := _value(formats.get("highlight"))) not in ("", "none"):
             # The automatic colour adapts to shading, but not to highlighting.
             ink, background = ink or BLACK, _colour(_HIGHLIGHTS.get(highlight, ""))
         half_points = _value(formats.get("sz"))
-        return is_indistinct(ink, background) or (
-            half_points.isdecimal() and 0 < int(half_points) < 2 * MIN_POINTS
-        )
+        return is_indistinct(ink, background) or (half_points.isdecimal() and 0 < int(half_points) < 2 * MIN_POINTS)
 
     def _enter(self, element: Element, context: _Context) -> _Context:
         name, styles = _name(element), tuple[Element, ...]()
         if name == "txbxContent":
             return _Context(_colour(element.get("fill", "")))
         if name == "p":
-            styles = self._chain(
-                _value(element.find("{*}pPr/{*}pStyle")) or self._default_paragraph
-            )
+            styles = self._chain(_value(element.find("{*}pPr/{*}pStyle")) or self._default_paragraph)
             context = replace(context, paragraph_styles=styles)
         elif name == "tbl":
             styles = self._chain(_value(element.find("{*}tblPr/{*}tblStyle")))
             # Such a style shades only some rows or columns.
-            has_bands = any(
-                style.find(".//{*}tcPr/{*}shd") is not None for style in styles
-            )
-            context = _Context(
-                None if has_bands else context.background, table_styles=styles
-            )
+            has_bands = any(style.find(".//{*}tcPr/{*}shd") is not None for style in styles)
+            context = _Context(None if has_bands else context.background, table_styles=styles)
         elif name != "tc":
             return context
-        shadings = (
-            shading
-            for layer in (element, *styles)
-            for shading in layer.findall(f"{{*}}{name}Pr/{{*}}shd")
-        )
-        return replace(
-            context, background=_shade(next(shadings, None), context.background)
-        )
+        shadings = (shading for layer in (element, *styles) for shading in layer.findall(f"{{*}}{name}Pr/{{*}}shd"))
+        return replace(context, background=_shade(next(shadings, None), context.background))
 
     def _rewrite(self, element: Element) -> None:
         name = _name(element)
         if name == "AlternateContent":
             # Word shows the first choice. The others repeat it for older programs.
-            has_text = [
-                choice for choice in element if choice.find(".//{*}t") is not None
-            ]
-            element.tag, element[:] = (
-                self._namespace + "smartTag",
-                list((has_text or list(element))[0]),
-            )
+            has_text = [choice for choice in element if choice.find(".//{*}t") is not None]
+            element.tag, element[:] = (self._namespace + "smartTag", list((has_text or list(element))[0]))
         elif name in ("drawing", "pict", "object"):
-            self._left_out[ATTACHMENTS] += sum(
-                _name(each) in ("chart", "relIds") for each in element.iter()
-            )
-            element.tag, element[:] = (
-                self._namespace + "pict",
-                self._text_boxes(element, {}),
-            )
+            self._left_out[ATTACHMENTS] += sum(_name(each) in ("chart", "relIds") for each in element.iter())
+            element.tag, element[:] = (self._namespace + "pict", self._text_boxes(element, {}))
         elif name == "p":
             _remove_field_arguments(element)
         elif name in ("body", "tc", "txbxContent", "footnote", "endnote"):
@@ -261,15 +184,8 @@ class _Filter:
             element.tag = self._namespace + "smartTag"
         elif name in ("br", "cr", "ptab"):
             element.tag, element.attrib = self._namespace + "br", {}
-        elif (
-            name == "r"
-            and (choices := element.find("{*}fldChar/{*}ffData/{*}ddList")) is not None
-        ):
-            chosen = int(
-                _value(choices.find("{*}result"))
-                or _value(choices.find("{*}default"))
-                or 0
-            )
+        elif name == "r" and (choices := element.find("{*}fldChar/{*}ffData/{*}ddList")) is not None:
+            chosen = int(_value(choices.find("{*}result")) or _value(choices.find("{*}default")) or 0)
             for entry in choices.findall("{*}listEntry")[chosen : chosen + 1]:
                 SubElement(element, self._namespace + "t").text = _value(entry)
 
@@ -291,10 +207,7 @@ class _Filter:
         if _name(shape) == "txbxContent":
             shape.attrib.update(traits)
             return [shape]
-        is_hidden = any(
-            _name(each) in ("docPr", "cNvPr") and each.get("hidden") in ("1", "true")
-            for each in shape
-        )
+        is_hidden = any(_name(each) in ("docPr", "cNvPr") and each.get("hidden") in ("1", "true") for each in shape)
         if is_hidden or re.search(r"visibility:\s*hidden", shape.get("style", "")):
             traits = {**traits, "hidden": "1"}
         if fill := _plain_fill(shape):
@@ -333,18 +246,12 @@ def _name(element: Element) -> str:
 
 
 def _value(element: Element | None, attribute: str = "val") -> str:
-    values = (
-        {}
-        if element is None
-        else {key.rpartition("}")[2]: value for key, value in element.items()}
-    )
+    values = {} if element is None else {key.rpartition("}")[2]: value for key, value in element.items()}
     return values.get(attribute, "")
 
 
 def _colour(digits: str) -> Colour | None:
-    return (
-        tuple(bytes.fromhex(digits)) if re.fullmatch("[0-9a-fA-F]{6}", digits) else None
-    )
+    return tuple(bytes.fromhex(digits)) if re.fullmatch("[0-9a-fA-F]{6}", digits) else None
 
 
 def _shade(shading: Element | None, background: Colour | None) -> Colour | None:
