@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, expect_words};
-use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
+use tributary_tests::{Federation, Job, Node, SHORT_TIMEOUT, eventually, table};
 
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
@@ -169,12 +169,16 @@ fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
 #[test]
 fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
     let mut federation = Federation::enrolled(&AGENCIES[..3]);
+    let records = table::table(0, 3000);
     for node in &federation.nodes {
+        node.add_dataset("visits", &records, &[]);
+        node.write_policy(&["visits"], 3);
         node.edit("policy.toml", |text| format!("max_training_jobs = 1\n{text}"));
     }
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
-    let text = format!("{}\n[evaluation]\n", federation.job(ROUNDS).to_toml());
+    let spec = Job { epsilon: "2.0".into(), dataset: "visits".into(), ..federation.job(ROUNDS) };
+    let text = format!("{}\n[evaluation]\nholdout = 0.5\n", spec.to_toml());
     let job = aggregator.try_submit(&text).last_line();
     aggregator.wait_for_round(&job, 3);
     aggregator.call(&["job", "hold", &job]).ok();
@@ -182,10 +186,10 @@ fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
     aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_held);
 
     // One agency deletes its last record, and its node keeps running.
-    let table = federation.nodes[0].dir().join("toy.csv");
-    let records = std::fs::read_to_string(&table).unwrap();
-    std::fs::write(&table, records.trim_end().rsplit_once('\n').unwrap().0).unwrap();
-    let other = aggregator.submit(&federation.job(2));
+    let partial = federation.nodes[0].dir().join("visits.new");
+    std::fs::write(&partial, records.trim_end().rsplit_once('\n').unwrap().0).unwrap();
+    std::fs::rename(&partial, partial.with_extension("csv")).unwrap();
+    let other = aggregator.submit(&Job { dataset: "visits".into(), ..federation.job(2) });
     aggregator.wait_until_done(&other);
     aggregator.call(&["job", "resume", &job]).ok();
     aggregator.wait_until_done(&job);
@@ -194,7 +198,9 @@ fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
     let model = evidence.join("model.safetensors");
     aggregator.call(&["model", "export", &job, "--out", model.to_str().unwrap()]).ok();
     let card = std::fs::read_to_string(evidence.join("model-card.json")).unwrap();
-    assert!(serde_json::from_str::<Value>(&card).unwrap()["quality"].is_object(), "{card}");
+    // Three agencies hold out 4,500 records, and two only 3,000. The count has a standard deviation of 85.
+    let evaluated = serde_json::from_str::<Value>(&card).unwrap()["quality"]["records"].as_f64();
+    assert!(evaluated.is_some_and(|count| count > 3750.0), "{card}");
     let mut verify = Command::new(binaries::path(Program::Simulate));
     call(verify.arg("verify").arg("--run").arg(evidence)).ok();
 }
