@@ -193,10 +193,12 @@ fn revoked_approval_stops_the_agency_before_its_next_charge() {
     assert!(charges < 120);
     // The other agencies continue. The status names the cause, but nothing has the reason given for the
     // revocation ("a person withdrew").
-    let excludes_west = |s: &Value| !s["survivors_last"].to_string().contains("west");
-    federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, excludes_west);
-    let status = federation.aggregator.status(&job).to_string();
-    assert!(status.contains("was revoked") && !status.contains("withdrew"), "{status}");
+    let excludes_west = |s: &Value| {
+        !s["survivors_last"].to_string().contains("west") && s.to_string().contains("was revoked")
+    };
+    let status =
+        federation.aggregator.wait_until(&job, "without west", SHORT_TIMEOUT, excludes_west);
+    assert!(!status.to_string().contains("withdrew"), "{status}");
     federation.aggregator.cancel_after_progress(&job);
     assert_eq!(
         federation.node("west").charges().len(),
