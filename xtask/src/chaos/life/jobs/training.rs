@@ -316,6 +316,7 @@ pub(super) fn simulate(federation: &Federation, words: &str) -> Result<String> {
 fn write_base(repository: &Path, federation: &Federation) -> Result<()> {
     let mut python = Command::new("python3");
     python.arg(repository.join("tests/guides/model_inputs.py")).args(["0", "tiny"]);
+    python.env("PYTHONPATH", repository.join("python/tests"));
     call(python.current_dir(&federation.work), &federation.logs.join("researcher.log"))?;
     let revision = federation.work.join("hub/tiny/resolve").join("a".repeat(40));
     files::rename(&revision, &federation.work.join("base"))
