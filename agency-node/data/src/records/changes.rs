@@ -99,6 +99,16 @@ impl Records {
         FormatChanges { changed, outliers }
     }
 
+    /// Describes the first column in which one file of a table in parts has another decimal mark. New parts often come
+    /// last, so all rows are read.
+    pub(super) fn find_misread_part(&self) -> Option<String> {
+        if source::part_files(&self.path, &self.read_options()).is_empty() {
+            return None;
+        }
+        let outliers = self.format_changes(Extent::Full).outliers;
+        outliers.into_iter().find(|remark| remark.ends_with(Findings::PARTS_DIFFER))
+    }
+
     /// Returns the first problem in a Parquet folder, such as an unreadable file, or a column whose name was stored at
     /// registration but that most rows no longer have.
     fn changed_folder(&self, options: ReadOptions) -> Option<String> {

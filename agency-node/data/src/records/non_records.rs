@@ -67,6 +67,7 @@ impl Records {
             rows.merged_cells_warning(),
             part_encoding_problem(&self.path, &options),
             missing_key_warning(&self.path, &options),
+            self.find_misread_part(),
         ];
         problems.into_iter().flatten().collect()
     }

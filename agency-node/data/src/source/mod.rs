@@ -54,8 +54,8 @@ pub use format::folder::{
     Appearance, CONVERSION_LOG, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON,
     Pattern, Shape, entry_paths, missing_key_warning, table_files,
 };
-use format::folder::{LINES_PER_PART, Parts, locate_line, part_files};
-pub(crate) use format::folder::{is_stray, part_encoding_problem};
+use format::folder::{LINES_PER_PART, Parts, locate_line};
+pub(crate) use format::folder::{is_stray, part_encoding_problem, part_files};
 pub use format::json::JsonLines;
 pub use format::parquet::{
     EMBEDDED_CARD_KEY, ParquetFolder, ParquetTable, embedded_card, list_of_field, parquet_parts,

@@ -6,7 +6,9 @@ use tributary_value::matching::is_missing;
 use tributary_value::number::{parse_with_decimal_comma, parse_with_decimal_point};
 
 use super::classes::{Class, Counts, Order};
-use super::inference::{FileEvidence, Inferred, UnresolvedSetting, consists_of, has_thousands};
+use super::inference::{
+    FileEvidence, Inferred, UnresolvedSetting, consists_of, has_thousands, misreads_part,
+};
 use super::{Ambiguity, Setting};
 use crate::source::restored::DATE_ORDERS;
 use crate::source::{ColumnType, Zone};
@@ -62,6 +64,13 @@ impl ColumnStats {
             self.month_first |= second > 12;
             self.short_years.get_or_insert((pattern, 0)).1 += 1;
         }
+    }
+
+    /// Whether the table's format suits only some of its files that have numbers.
+    pub(super) fn has_misread_part(&self, inferred: Inferred) -> bool {
+        let is_misread = |part: &Counts| misreads_part(inferred, part);
+        self.parts.iter().any(is_misread)
+            && self.parts.iter().any(|part| part.numbers() > 0 && !is_misread(part))
     }
 
     fn count(&mut self, class: Class) {

@@ -7,15 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::column_stats::ColumnStats;
 use super::inference::{
     FileEvidence, Inferred, UnresolvedSetting, infer, is_format_sensitive, own_decimal_mark,
-    unresolved_for_part, unresolved_for_persons,
+    unresolved_for_persons,
 };
 use crate::source::column_format::ColumnFormat;
 use crate::source::{
     ColumnType, CsvDialect, Inventory, Positions, Structure, TextRule, column_key,
 };
-
-/// Introduces the problem of a column that is ambiguous in one file of a table.
-const PARTS_MAY_DIFFER: &str = "the folder's files may differ in their notation, and must then be exported alike. In one of them, ";
 
 /// The detected formats of a table and its columns.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -123,6 +120,10 @@ impl Findings {
         Declare the meaning on the table's card: for \"or less\", list the texts as in number.coded = { \"2,500-\" = 2500 }; \
         for \"negative\", give the column bounds that begin below zero";
 
+    /// The problem of a column in a table of parts, as a phrase that follows the column's name.
+    pub(crate) const PARTS_DIFFER: &'static str = "one of the folder's files seems to have another decimal mark than the \
+        others, so that its 1.234 or 1,234 is read as 1234: export all files alike";
+
     /// Infers the formats of the columns. `semicolons` is true if the file's delimiter is a semicolon.
     pub(super) fn from_columns(
         columns: &[ColumnStats],
@@ -139,15 +140,6 @@ impl Findings {
                 formats_by_key.entry(column_key(name)).or_default().push(stored);
             }
         }
-        let part_count = columns.first().map_or(0, |stats| stats.parts.len());
-        let part_evidence: Vec<FileEvidence> = (0..part_count)
-            .map(|at| {
-                FileEvidence::new(
-                    columns.iter().filter_map(|stats| stats.parts.get(at)),
-                    semicolons,
-                )
-            })
-            .collect();
         let mut findings = Self::default();
         for ((stats, name), result) in columns.iter().zip(names).zip(results) {
             findings.instants.extend(stats.instants.then(|| name.clone()));
@@ -174,21 +166,19 @@ impl Findings {
                 _ => result,
             };
             match result {
+                Ok(inferred) if stats.has_misread_part(inferred) => {
+                    // A format that is stored already resolves the ambiguity, but may not suit a part that came later.
+                    findings.outliers.push((name.clone(), Self::PARTS_DIFFER.to_owned()));
+                    let problem = format!(
+                        "{}. Only if 1234 is meant, {}",
+                        Self::PARTS_DIFFER,
+                        Ambiguity::SET_DECIMAL
+                    );
+                    let ambiguity =
+                        stats.ambiguity(name, UnresolvedSetting::Decimal, file.suggests_comma());
+                    findings.ambiguous.push(Ambiguity { problem, ..ambiguity });
+                }
                 Ok(inferred) => {
-                    let in_part =
-                        stats.parts.iter().zip(&part_evidence).find_map(|(counts, part)| {
-                            unresolved_for_part(inferred, counts, *part)
-                        });
-                    if let Some(unresolved) = in_part {
-                        let mut ambiguity =
-                            stats.ambiguity(name, unresolved, file.suggests_comma());
-                        ambiguity.problem.insert_str(0, PARTS_MAY_DIFFER);
-                        // A format that is stored already resolves the ambiguity, but may not suit a part that came later.
-                        let remark = "a file of the folder does not show the notation of the others: check that all are exported alike";
-                        findings.outliers.push((name.clone(), remark.to_owned()));
-                        findings.ambiguous.push(ambiguity);
-                        continue;
-                    }
                     findings.add(name, stats, inferred);
                     if let Some(doubt) = stats.possible_thousands(inferred, file) {
                         let remark = format!("{doubt}, set decimal = \",\" for this column");

@@ -191,26 +191,19 @@ pub(super) fn unresolved_for_persons(
         .map(UnresolvedSetting::for_class)
 }
 
-/// Returns the setting that must be declared if one file of a table has ambiguous cells that it would not read as
-/// `inferred` does if it were alone. This only refuses more tables, so the invariant holds.
-pub(super) fn unresolved_for_part(
-    inferred: Inferred,
-    counts: &Counts,
-    file: FileEvidence,
-) -> Option<UnresolvedSetting> {
-    let alone = propose(counts, file);
-    let is_ambiguous = |class: Class| match inferred {
-        Inferred::Numbers(_) => matches!(class, Class::AmbiguousPoint | Class::AmbiguousComma),
-        Inferred::Dates(_) => matches!(class, Class::OrderedDate(_, Order::Ambiguous)),
-        Inferred::Text | Inferred::BooleanLetters => false,
+/// Whether `inferred` would read thousands separators in one file of a table that seems to use them as its decimal mark.
+/// Such a table is refused, so the invariant holds.
+pub(super) fn misreads_part(inferred: Inferred, part: &Counts) -> bool {
+    let (ambiguous, contrary) = match inferred {
+        Inferred::Numbers(Some(',')) => {
+            (part[Class::AmbiguousPoint], part.points() > part.commas())
+        }
+        Inferred::Numbers(Some(_)) => (part[Class::AmbiguousComma], part.commas() > part.points()),
+        _ => return false,
     };
-    let agrees = |class: Class| {
-        alone.is_ok_and(|own| own.interpretation_tag(class) == inferred.interpretation_tag(class))
-    };
-    Class::ALL
-        .into_iter()
-        .find(|class| counts[*class] > 0 && is_ambiguous(*class) && !agrees(*class))
-        .map(UnresolvedSetting::for_class)
+    // An export with three decimals has no other form of number.
+    let has_fixed_decimals = ambiguous >= MIN_EVIDENCE && ambiguous == part.numbers();
+    ambiguous > 0 && (contrary || has_fixed_decimals)
 }
 
 /// Whether the column has a text whose value depends on the column's format.

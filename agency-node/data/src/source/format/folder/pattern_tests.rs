@@ -244,12 +244,10 @@ fn table_of(parts: &[&[u8]], format: Format, settings: &str) -> (TempDir, Record
 }
 
 #[test]
-fn no_part_decides_the_notation_of_another() {
-    for (clear, unclear, setting) in [
-        ("100,5", "200.500", "decimal = ','"),
-        ("100.5", "200,500", "decimal = '.'"),
-        ("25/3/2020", "3/4/2020", "date = 'D/M/YYYY'"),
-    ] {
+fn no_part_decides_the_decimal_mark_of_another() {
+    for (clear, unclear, setting) in
+        [("100,5", "200.500", "decimal = ','"), ("100.5", "200,500", "decimal = '.'")]
+    {
         let (clear, unclear) =
             (format!("a;{clear}\n").repeat(40), format!("b;{unclear}\n").repeat(10));
         let register = |second: &str, settings: &str| {
@@ -259,10 +257,21 @@ fn no_part_decides_the_notation_of_another() {
             records.register()
         };
         let error = register(&unclear, "").unwrap_err().to_string();
-        assert!(error.contains("x: the folder's files may differ"), "{error}");
+        assert!(error.contains("x: one of the folder's files seems"), "{error}");
         register(&unclear, &format!("[written.x]\n{setting}")).unwrap();
         register(&format!("{clear}{unclear}"), "").unwrap();
     }
+}
+
+#[test]
+fn daily_parts_share_their_order_of_dates_and_a_later_decimal_mark_is_reported() {
+    let part = |row: &str, count| format!("day;x\n{}", format!("{row}\n").repeat(count));
+    let parts = [part("25/3/2020;100,5", 40), part("3/4/2020;200,5", 10)];
+    let (dir, records) = table_of(&[parts[0].as_bytes(), parts[1].as_bytes()], Format::Csv, "");
+    records.register().unwrap();
+    assert_eq!(records.suspicious_rows(Depth::Bounded).concat(), "");
+    write(dir.path(), "new.csv", part("4/4/2020;200.500", 10).as_bytes());
+    assert!(records.suspicious_rows(Depth::Bounded).concat().contains("another decimal mark"));
 }
 
 #[test]
