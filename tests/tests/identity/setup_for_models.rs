@@ -210,6 +210,11 @@ fn changed_documents_fail_the_checks_until_they_are_converted() {
     run_with_python(refusal.rsplit('`').nth(1).unwrap());
     fixture.run(check).ok();
 
+    let texts = refusal.rsplit('`').nth(1).unwrap().rsplit_once("--out ").unwrap().1;
+    fixture.run(&format!("echo Redacted > {texts}/g.html.txt && rm reports/g.html")).ok();
+    run_with_python(refusal.rsplit('`').nth(1).unwrap());
+    fixture.run(check).refused(&["have no document (1)"]);
+
     let unmounted = fixture.run(&format!("mv reports elsewhere && {check} 2>&1")).ok();
     expect_words("check", &unmounted, &["may be out of date"]);
     let withdraw = "tributary node dataset withdraw reports --reason ended --yes --data-dir a";

@@ -47,8 +47,7 @@ impl Conversion {
         let (mut new, mut changed, mut deleted) = (0_usize, 0_usize, self.hashes.len());
         let mut failure = None;
         for path in entry_paths(&self.documents).with_context(unknown)? {
-            let Some(logged) = self.hashes.get(&hex::encode(path.as_os_str().as_encoded_bytes()))
-            else {
+            let Some(logged) = self.logged_hash(&path) else {
                 new += 1;
                 continue;
             };
@@ -69,10 +68,29 @@ impl Conversion {
                  {deleted} deleted)"
             )));
         }
+        if let orphans @ 1.. = self.count_orphans() {
+            return Ok(Some(format!(
+                "jobs read edited or added texts that have no document ({orphans}). Delete them. The conversion names them"
+            )));
+        }
         match failure {
             Some(error) => Err(anyhow::Error::new(error).context(unknown())),
             None => Ok(None),
         }
+    }
+
+    /// Counts the texts such as `a.pdf.txt` without a document. The conversion deletes only those that it has written.
+    fn count_orphans(&self) -> usize {
+        let is_orphan = |text: &&PathBuf| {
+            let document = text.with_extension("");
+            document.extension().is_some()
+                && self.logged_hash(&document).or(self.logged_hash(text)).is_none()
+        };
+        entry_paths(&self.texts).unwrap_or_default().iter().filter(is_orphan).count()
+    }
+
+    fn logged_hash(&self, document: &Path) -> Option<&String> {
+        self.hashes.get(&hex::encode(document.as_os_str().as_encoded_bytes()))
     }
 }
 
