@@ -66,9 +66,10 @@ impl Plan {
             epsilon.map(|epsilon| format!(", or an epsilon of about {:.0}", epsilon.ceil()))
         };
         let remedy = remedy.unwrap_or_default();
+        let weighted = spec.training.max_agency_weight.map_or("", |_| "weighted ");
         // An aggregator's note has at most 256 characters.
         Some(format!(
-            "an agency of average size will probably do better alone: with this noise, {records:.0} records are worth about \
+            "an agency of average size will probably do better alone: with this noise, {records:.0} {weighted}records are worth about \
              {equivalent:.0} without it, and that agency has {:.0}. Matching it takes {:.0} such agencies{remedy}",
             records / agencies,
             (agencies * shortfall).ceil(),

@@ -241,6 +241,7 @@ impl JobSpec {
     /// are unchanged.
     pub fn resolve_defaults(&mut self, declared: &[u64]) -> Option<String> {
         let omits_centring = self.training.centring_rounds.is_none();
+        let omits_weight = self.training.max_agency_weight.is_none();
         if self.gets_defaults_of_version_14() {
             fourteen::fill(self);
             fifteen::fill(self, declared);
@@ -253,7 +254,7 @@ impl JobSpec {
             self.fill_recount();
             sixteen::count_unusable_files(self);
         }
-        let chosen = self.describe_defaults(omits_centring);
+        let chosen = self.describe_defaults(omits_centring, omits_weight);
         (self.open, self.passes) = (OmittedSettings::default(), None);
         chosen
     }
@@ -399,7 +400,7 @@ impl JobSpec {
     }
 
     /// Describes the chosen defaults in job file syntax.
-    fn describe_defaults(&self, omits_centring: bool) -> Option<String> {
+    fn describe_defaults(&self, omits_centring: bool, omits_weight: bool) -> Option<String> {
         let (training, privacy) = (&self.training, &self.privacy);
         let value = |(_, name): (&str, &str)| match name {
             "rounds" => Some(format!("rounds = {}", training.rounds)),
@@ -432,7 +433,7 @@ impl JobSpec {
         values.extend(centring.map(|rounds| format!("centring_rounds = {rounds}")));
         let windows = self.data.max_windows_per_text.filter(|_| self.open.has_recipe);
         values.extend(windows.map(|windows| format!("max_windows_per_text = {windows}")));
-        let weight = training.max_agency_weight.filter(|_| self.open.corpus.is_some());
+        let weight = training.max_agency_weight.filter(|_| omits_weight);
         values.extend(weight.map(|weight| format!("max_agency_weight = {weight}")));
         let reason = "(chosen by default for this model, privacy setting and number of records)";
         (!values.is_empty()).then(|| format!("{} {reason}", values.join(", ")))
