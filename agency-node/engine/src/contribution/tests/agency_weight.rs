@@ -47,12 +47,12 @@ fn only_agencies_that_declare_more_than_the_limit_use_fewer_texts() {
     let agencies = manifest.spec.agencies.clone();
     manifest.spec = JobSpec::from_toml(&with_limit(text, 100)).unwrap();
     (manifest.spec.agencies, manifest.version) = (agencies, Version::SIXTEEN.number());
-    for (entry, records) in manifest.roster.iter_mut().zip([400, 100, 10]) {
+    for (entry, records) in manifest.roster.iter_mut().zip([400, 100, 10, 10, 10]) {
         entry.declared_records = records;
     }
     let job = Job::new(manifest).unwrap();
     let training_share = 1.0 - job.plan().main().holdout;
-    assert_eq!(job.plan().batch, job.spec().privacy.sampling_rate * 210.0 * training_share);
+    assert_eq!(job.plan().batch, job.spec().privacy.sampling_rate * 230.0 * training_share);
     let rows: Vec<_> = (0..400).map(|speaker| format!("{speaker},text")).collect();
     let table = format!("speaker,text\n{}\n", rows.join("\n"));
     let data = Dataset::read_csv(table.as_bytes(), &job.spec().data).unwrap();

@@ -209,16 +209,16 @@ fn a_part_beside_its_compressed_copy_is_read_once() {
 
 #[test]
 fn links_and_stray_files_add_no_person_to_the_noisy_account() {
-    for (pattern, names, link) in [
-        ("{person}.txt", "7.txt 7.txt.bak", "latest.txt"),
-        ("**/{person}/*.txt", "7/a.txt 7/old/a.tif", "7/old/a.txt"),
+    for (pattern, names, link, scan) in [
+        ("{person}.txt", "7.txt 7.txt.bak", "latest.txt", "7/scans/b.pdf"),
+        ("**/{person}/*.txt", "7/a.txt 7/old/a.tif", "7/old/a.txt", "b.pdf"),
     ] {
         let dir = folder_with(names);
         std::os::unix::fs::symlink("elsewhere", dir.path().join(link)).unwrap();
         write(
             dir.path(),
             ".conversion.jsonl",
-            br#"{"file": "7/scans/b.pdf", "problem": "is a scan"}"#,
+            format!(r#"{{"file": "{scan}", "problem": "is a scan"}}"#).as_bytes(),
         );
         let records = register(dir.path(), Format::Texts, pattern).unwrap();
         let text = "text = { column = 'text', context = 8, tokenizer = { kind = 'bytes' } }";
@@ -297,7 +297,8 @@ fn the_total_of_a_later_part_is_no_record() {
         "{error}"
     );
     let (_dir, records) = table_of(&[first, later], Format::Csv, "skip_rows = 'g=Total'");
-    records.register().unwrap();
+    let settings = format!("skip_rows = 'g=Total'\n{}", records.register().unwrap().stored);
+    let (_dir, records) = table_of(&[first, later], Format::Csv, &settings);
     assert_eq!(cells(&records, "x"), "911 523 737 341 1013 2027 1531 1142");
 }
 
