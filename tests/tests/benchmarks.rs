@@ -319,7 +319,8 @@ fn a_shared_model_of_documents_is_scored_at_every_site() {
     }
     fs::write(scripts.path("corpus.csv"), corpus).unwrap();
     let line = r#"training/documents.py corpus.csv --tune {"rounds":2} --local --local-passes 1 --out out"#;
-    scripts.run(line, "Without template paragraphs: 30 test pages with 120 words");
+    // A page has 11 scored tokens, of which 6 are in its first paragraph.
+    scripts.run(line, "24 test pages with 264 tokens, of which 144 are outside templates");
 
     scripts.run("training/generation.py out/shared --trainer transformers --turns 1", "seconds");
 
