@@ -267,8 +267,8 @@ fn no_part_decides_the_decimal_mark_of_another() {
 fn daily_parts_share_their_order_of_dates_and_a_later_decimal_mark_is_reported() {
     let part = |row: &str, count| format!("day;x\n{}", format!("{row}\n").repeat(count));
     let parts = [part("25/3/2020;100,5", 40), part("3/4/2020;200,5", 10)];
-    let (dir, records) = table_of(&[parts[0].as_bytes(), parts[1].as_bytes()], Format::Csv, "");
-    records.register().unwrap();
+    let (dir, _) = table_of(&[parts[0].as_bytes(), parts[1].as_bytes()], Format::Csv, "");
+    let records = register(dir.path(), Format::Csv, "*").unwrap();
     assert_eq!(records.suspicious_rows(Depth::Bounded).concat(), "");
     write(dir.path(), "new.csv", part("4/4/2020;200.500", 10).as_bytes());
     assert!(records.suspicious_rows(Depth::Bounded).concat().contains("another decimal mark"));
