@@ -107,7 +107,7 @@ class Comparison:
         train, validation = pages_of(self.train, site), pages_of(self.validation, site)
         while len(validation) > VALIDATION_PAGES and count_words(validation[:-1]) >= VALIDATION_WORDS:
             validation.pop()
-        options = {"passes": self.max_passes(site), "strength": 0 if kind == "alone" else None}
+        options: dict[str, Any] = {"passes": self.max_passes(site), "strength": 0 if kind == "alone" else None}
 
         def adapt(out: Path) -> None:
             # The command's own scores are not used. Without test texts, it would hold out training pages for them.
