@@ -24,8 +24,11 @@ const LANGUAGE_MODELS: &str = "## Generate text";
 const MAPPING: &str = "[columns.x1]\nfrom = 'quarters'\nscale = 0.25\n\
     [columns.kind]\nfrom = 'colour'\nvalues = { R = 'red', G = 'green' }\n";
 
-/// Number of rows in each table.
-const ROWS: usize = 60;
+/// Number of rows in each table. With far fewer, noise can switch off all hidden units, so that predictions are equal.
+const ROWS: usize = 600;
+
+/// Number of texts at each agency.
+const TEXTS: usize = 60;
 
 /// Returns the records of [`shared_table`] as an agency stores them.
 fn own_table() -> String {
@@ -178,7 +181,7 @@ fn an_agency_generates_adapts_and_merges_with_the_files_of_its_node() {
     write_base_model(&base);
     fs::write(base.join("LICENSE"), "A licence.").unwrap();
     fs::write(&mapping, "columns.question.from = 'asked'\ncolumns.answer.from = 'said'\n").unwrap();
-    let rows: String = (0..ROWS).map(|at| format!("What hit {at}?,A gull.\n")).collect();
+    let rows: String = (0..TEXTS).map(|at| format!("What hit {at}?,A gull.\n")).collect();
     for node in &federation.nodes {
         let options = ["--mapping", mapping.to_str().unwrap()];
         node.add_dataset("notes", &format!("asked,said\n{rows}"), &options);
