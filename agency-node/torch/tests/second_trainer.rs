@@ -303,7 +303,9 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
         let job = fixture.job(name, None);
         let [without_checkpointing, with_checkpointing] = [false, true].map(|checkpointing| {
             let compute = Compute { checkpointing: Some(checkpointing), ..Compute::default() };
-            let network = fixture.network(name, &job, &compute);
+            let mut network = fixture.network(name, &job, &compute);
+            // A simulation's positions are not random, so its sums can be compared exactly.
+            network.adapters.as_mut().unwrap().may_batch = true;
             let opened = RemoteTrainer::open_network(process.clone(), network);
             clipped_sum(&mut opened.map_err(|error| format!("{name}: {error}")).unwrap(), &job, 1e9)
         });
@@ -311,16 +313,10 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
             without_checkpointing, with_checkpointing,
             "{name}: gradient checkpointing must give bit-identical results"
         );
-        if architecture["task"] == "causal" {
-            let mut network = fixture.network(name, &job, &Compute::default());
-            network.adapters.as_mut().unwrap().may_batch = true;
-            let mut batched = RemoteTrainer::open_network(process.clone(), network).unwrap();
-            let error = relative_error(&clipped_sum(&mut batched, &job, 1e9), &with_checkpointing);
-            assert!(error < 1e-4, "{name} in batches: {error}");
-            // Batches round differently. Granite scales its logits and VaultGemma caps them, so they get none.
-            let is_unbatched = ["granite", "vaultgemma"].contains(&name.as_str());
-            assert_eq!(error == 0.0, is_unbatched, "{name} in batches: {error}");
-        }
+        let network = fixture.network(name, &job, &Compute::default());
+        let mut at_node = RemoteTrainer::open_network(process.clone(), network).unwrap();
+        let error = relative_error(&clipped_sum(&mut at_node, &job, 1e9), &with_checkpointing);
+        assert!(error < 1e-4, "{name} at a node: {error}");
         let (layout, (rows, labels), parameters) =
             (layout(&job), records(&job.1), parameters(&job));
         let (model, data) = job;
@@ -403,7 +399,9 @@ impl Trainer for ShiftedTrainer {
 #[ignore = "slow: it needs PyTorch"]
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
-    let process = fixture.process(Compute::default());
+    // The suite expects the same bits at every position. The Python tests compare neighbouring samples in batches.
+    let microbatch = Some(std::num::NonZeroUsize::MIN);
+    let process = fixture.process(Compute { microbatch, ..Compute::default() });
     // The suite computes on the order of 100,000 gradients, which takes a quarter of an hour or more with adapters. By
     // default, only the head is trained (0 adapted layers); `TRIBUTARY_ALL` adds a run with 1 adapted layer.
     let with_adapters = std::env::var_os("TRIBUTARY_ALL").map(|_| 1);

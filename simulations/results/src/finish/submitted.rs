@@ -24,6 +24,7 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     }
     if job.version().predates_release_0_7() {
         spec.unpin_chat_traits();
+        spec.model.clear_stored_names();
     }
     spec.data.inherit_first_separator(&submitted_spec.data);
     spec.take_open_from(submitted_spec);

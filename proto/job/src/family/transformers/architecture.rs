@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::data::MAX_VOCABULARY;
 use crate::family::pretrained::AdaptedLinearLayer;
-use crate::family::{LoraSpec, LoraTarget, check_bounded};
+use crate::family::{LoraSpec, LoraTarget, ModelSpec, check_bounded};
 use crate::serde_defaults::is_default;
 use crate::validation::{SpecError, require};
 
@@ -79,6 +79,10 @@ pub struct Architecture {
 pub struct MapGroup {
     /// The layer's name in the base model, with `{}` for the block index.
     pub name: String,
+    /// The layer's name in the weight files, if transformers renames the layer when it loads them. It identifies the
+    /// layer in every version of transformers. Needs manifest version 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_name: Option<String>,
     /// The layer gets an adapter if `model.lora.targets` contains any of these values. If this list is empty, the layer
     /// gets an adapter only if `model.lora.targets` lists every possible target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -101,6 +105,22 @@ impl Task {
 impl MapGroup {
     fn name_in(&self, block: u32) -> String {
         self.name.replacen(BLOCK_PLACEHOLDER, &block.to_string(), 1)
+    }
+}
+
+impl ModelSpec {
+    /// Returns whether any layer has a [`MapGroup::stored_name`].
+    pub(crate) fn has_stored_names(&self) -> bool {
+        let Self::Transformers(model) = self else { return false };
+        model.resolved.architecture.maps.iter().any(|group| group.stored_name.is_some())
+    }
+
+    /// Removes every [`MapGroup::stored_name`]. The trainer then finds the layers as it does for jobs of release 0.6.0.
+    pub fn clear_stored_names(&mut self) {
+        let Self::Transformers(model) = self else { return };
+        for group in &mut model.resolved.architecture.maps {
+            group.stored_name = None;
+        }
     }
 }
 
@@ -154,6 +174,10 @@ impl Architecture {
         for group in &self.maps {
             check_bounded(&format!("{FIELD}.maps.inputs"), group.inputs, MAX_LAYER_WIDTH)?;
             check_bounded(&format!("{FIELD}.maps.outputs"), group.outputs, MAX_LAYER_WIDTH)?;
+            if let Some(name) = &group.stored_name {
+                let is_valid = is_valid_name(&name.replacen(BLOCK_PLACEHOLDER, "0", 1));
+                require(is_valid, FIELD, format!("{name:?} is not a valid layer name"))?;
+            }
             for block in &group.blocks {
                 let name = group.name_in(*block);
                 let problem = format!("{name:?} is not a valid layer name, or is listed twice");

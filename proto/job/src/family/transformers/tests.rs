@@ -1,7 +1,7 @@
 //! Tests of the parameter layout and validation of jobs for the transformers trainer.
 
 use super::*;
-use crate::spec::{JobSpec, ModelSpec};
+use crate::spec::{JobSpec, ModelSpec, Party};
 use crate::version::Version;
 
 const JOB: &str = include_str!("llama-8b.toml");
@@ -60,4 +60,17 @@ fn jobs_incompatible_with_their_base_model_are_refused() {
         let error = parse_with_replacement(from, to).unwrap_err();
         assert!(error.contains(expected), "{to}: {error}");
     }
+}
+
+#[test]
+fn stored_names_need_version_16_and_are_left_out_for_older_nodes() {
+    let with_name = |name: &str| {
+        parse_with_replacement("q_proj\"\n", &format!("q_proj\"\nstored_name = \"{name}\"\n"))
+    };
+    assert!(with_name("layer {}").unwrap_err().contains("not a valid layer name"));
+    let mut job = with_name("layer.{}.query").unwrap();
+    assert_eq!(Version::minimum_for(&job), Version::SIXTEEN);
+    let older = Party { name: "a", version: Some(Version::FIFTEEN), can_be_awaited: true };
+    job.downgrade(&[older], |names| names.join(", "));
+    assert_eq!(job.model, JobSpec::from_toml(JOB).unwrap().model);
 }

@@ -275,6 +275,7 @@ fn comparable_model(model: &ModelSpec, is_tuning_stage: bool) -> Option<Value> {
     // The hashes of the files that training reads identify a base model, whatever else has been recorded about it.
     let mut model = model.clone();
     model.clear_companions();
+    model.clear_stored_names();
     let mut section = serde_json::to_value(model).ok()?;
     for part in ["resolved", "origin"] {
         if let Some(part) = section.get_mut(part).and_then(Value::as_object_mut) {

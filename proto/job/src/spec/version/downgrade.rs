@@ -72,6 +72,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         version: Version::SIXTEEN,
         features: sixteen::ALL,
         fall_back: |before, job| {
+            job.model.clear_stored_names();
             [
                 assume_unchanged_tables(before, job),
                 ignore_text_marks(before, job),

@@ -64,4 +64,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "a count of unusable files",
         outdated_message: "the installed version cannot count the unusable files of a folder",
     },
+    Feature {
+        is_used_by: |spec| spec.model.has_stored_names(),
+        field: "model",
+        name: "the names of layers in a base model's weight files",
+        outdated_message: "the installed version cannot find layers by their names in a base model's weight files",
+    },
 ];
