@@ -36,4 +36,5 @@ pub use language::tokens::{PADDING, input_only_token, read_token};
 pub use persons::Persons;
 pub use structure::{check_counted, check_structure, check_table};
 pub use table::bad_rows::Skipped;
+pub use table::classes::Classes;
 pub use table::date_parts::DatePartsTable;

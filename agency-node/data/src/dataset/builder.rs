@@ -17,6 +17,7 @@ use crate::chunked::ChunkedRows;
 use crate::holdout::{ContentHash, SplitSecret};
 use crate::persons::{Grouping, Groups, WindowGrouping};
 use crate::table::cells::TypedRow;
+use crate::table::classes::UNLISTED_INDICES;
 use crate::table::omissions::Omissions;
 
 /// Builds a dataset row by row.
@@ -83,13 +84,14 @@ impl Builder {
         let has_key = spec.key_column.is_some();
         let hashes_cells =
             has_key || spec.person_column.is_some() || (spec.secret_split && spec.text.is_some());
+        let unlisted_indices = if spec.score_unlisted { UNLISTED_INDICES as usize } else { 0 };
         let dataset = Dataset {
             id: TableId::next(),
             input_width: spec.input_width(),
             numeric_count: spec.numeric_count(),
             category_count,
             features,
-            labels: Codes::new(spec.output_width().max(2)),
+            labels: Codes::new(spec.output_width().max(2) + unlisted_indices),
             durations: ChunkedRows::new(usize::from(times_to_event)),
             numerics: ChunkedRows::new(spec.numeric_count()),
             categories: Codes::new(max_categories),

@@ -1,20 +1,33 @@
 //! Maps label cells to class indices.
 
-use tributary_job::spec::{LabelSpec, LabelValues};
+use tributary_job::spec::{DataSpec, LabelSpec, LabelValues};
 
 use tributary_value::matching::{ValueIndex, is_missing};
 
+use crate::holdout::ContentHash;
+
+/// Number of class indices for the unlisted labels of a table that is scored. All indices are exact in f32.
+pub(crate) const UNLISTED_INDICES: u32 = 1 << 23;
+
 /// The values that a label may have.
 #[derive(Debug)]
-pub(crate) struct Classes {
+pub struct Classes {
     listed: ValueIndex,
     /// The class of all unlisted values. It is set only for a binary label without an explicit negative value.
     unlisted_class: Option<u32>,
+    /// With [`DataSpec::score_unlisted`]: the lowest index that an unlisted label can get.
+    first_unlisted: Option<u32>,
 }
 
 impl Classes {
-    /// Builds the lookup from a label specification.
-    pub(crate) fn from_spec(label: &LabelSpec) -> Self {
+    /// Builds the lookup of a job's label.
+    #[must_use]
+    pub fn new(spec: &DataSpec) -> Self {
+        let count = spec.class_count().filter(|_| spec.score_unlisted);
+        Self { first_unlisted: count.map(|count| count as u32), ..Self::from_spec(&spec.label) }
+    }
+
+    fn from_spec(label: &LabelSpec) -> Self {
         let (values, unlisted_class): (Vec<(u32, &str)>, _) = match &label.values {
             // If the positive and negative values differ only in white space, a matching cell is positive.
             LabelValues::Binary { positive, negative } => {
@@ -31,15 +44,26 @@ impl Classes {
                 (Vec::new(), None)
             }
         };
-        Self { listed: ValueIndex::new(values), unlisted_class }
+        Self { listed: ValueIndex::new(values), unlisted_class, first_unlisted: None }
     }
 
     /// Returns the class of a cell's text. Equivalent spellings match too: a positive value of `1` matches `TRUE`.
     pub(crate) fn find(&self, text: &[u8]) -> Option<u32> {
-        // An empty cell or a missing-value marker never falls into the class of unlisted values.
-        let unlisted_class = self.unlisted_class.filter(|_| !text.is_empty() && !is_missing(text));
-        self.listed.find(text).or(unlisted_class)
+        // A hash keeps unlisted labels apart, as macro-F1 needs, and depends on no other row.
+        let scored = || Some(self.first_unlisted? + ContentHash::digest(text) % UNLISTED_INDICES);
+        let unlisted = || self.unlisted_class.or_else(scored).filter(|_| is_present(text));
+        self.listed.find(text).or_else(unlisted)
     }
+
+    /// Whether a cell has a label, but gets no class.
+    #[must_use]
+    pub fn is_unlisted(&self, text: &[u8]) -> bool {
+        is_present(text) && self.find(text).is_none()
+    }
+}
+
+fn is_present(text: &[u8]) -> bool {
+    !text.is_empty() && !is_missing(text)
 }
 
 /// Describes why a label cell is invalid, as the end of an error message, such as `neither "yes" nor "no"`.
@@ -63,6 +87,19 @@ pub(crate) fn describe_expected_label(label: &LabelSpec) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scored_table_keeps_unlisted_labels_apart_and_skips_missing_ones() {
+        for label in [LabelSpec::classes("y", ["a", "b"]), LabelSpec::binary("y", "b", "a")] {
+            let spec = DataSpec::new(label, Vec::new());
+            let table = "x,y\n1,b\n1,new\n1,NA\n1,\n1,newer\n1,new\n".as_bytes();
+            let read = |spec: &DataSpec| crate::Dataset::read_tolerant(table, spec).unwrap().0;
+            let scored = read(&spec.for_scoring());
+            assert_eq!((read(&spec).len(), scored.len()), (1, 4));
+            assert_eq!((scored.label(0), scored.label(1)), (1.0, scored.label(3)));
+            assert_eq!(scored.classes().range(2..).count(), 2);
+        }
+    }
 
     #[test]
     fn unlisted_labels_are_negative_if_no_negative_value_is_set() {

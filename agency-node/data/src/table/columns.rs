@@ -175,7 +175,7 @@ impl<'a> Columns<'a> {
         let exposure =
             spec.label.exposure.as_ref().map(|column| push_column(&mut selected, column));
         let (classes, numeric_label) =
-            (Classes::from_spec(&spec.label), NumericLabel::from_spec(&spec.label, exposure));
+            (Classes::new(spec), NumericLabel::from_spec(&spec.label, exposure));
         let groups = GroupColumns::new(&spec.groups, &mut selected);
         let key = spec.record_key().map(|column| push_column(&mut selected, column));
         table.select(&selected)?;

@@ -5,6 +5,23 @@
 
 use crate::numerics::softmax;
 
+/// Whether a label is beyond the classes of a model with so many outputs: see
+/// [`DataSpec::for_scoring`](tributary_job::spec::DataSpec::for_scoring). Accuracy counts such a record as an error. The
+/// loss and the AUC, which are undefined for it, leave it out.
+pub fn is_unlisted(label: f32, outputs: usize) -> bool {
+    label >= outputs.max(2) as f32
+}
+
+/// Returns the predicted class and its probability, or `None` if a probability is NaN. A single probability is that of
+/// class 1, which is predicted from 0.5 on. Of several, the first wins a tie.
+pub fn predicted_class(probabilities: &[f32]) -> Option<(usize, f32)> {
+    match *probabilities {
+        _ if probabilities.iter().any(|p| p.is_nan()) => None,
+        [p] => Some(if p >= 0.5 { (1, p) } else { (0, 1.0 - p) }),
+        _ => probabilities.iter().copied().enumerate().rev().max_by(|a, b| a.1.total_cmp(&b.1)),
+    }
+}
+
 /// Area under the ROC curve: the probability that a positive scores above a negative, ties counting
 /// one half (Mann-Whitney U, exact, with averaged ranks). `None` if either class is absent, the
 /// lengths differ, or a score is NaN. Labels above 0.5 are positive.
@@ -12,8 +29,8 @@ pub fn auc(scores: &[f32], labels: &[f32]) -> Option<f64> {
     if scores.len() != labels.len() || scores.iter().any(|s| s.is_nan()) {
         return None;
     }
-    let mut pairs: Vec<(f32, bool)> =
-        scores.iter().zip(labels).map(|(s, y)| (*s, *y > 0.5)).collect();
+    let listed = scores.iter().zip(labels).filter(|(_, y)| !is_unlisted(**y, 1));
+    let mut pairs: Vec<(f32, bool)> = listed.map(|(s, y)| (*s, *y > 0.5)).collect();
     pairs.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     let positives = pairs.iter().filter(|(_, y)| *y).count() as u64;
     let negatives = pairs.len() as u64 - positives;
@@ -38,7 +55,8 @@ pub fn accuracy(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
     if probabilities.len() != labels.len() || labels.is_empty() {
         return None;
     }
-    let is_correct = |(p, y): &(&f32, &f32)| !p.is_nan() && (**p >= 0.5) == (**y > 0.5);
+    let is_correct =
+        |(p, y): &(&f32, &f32)| !p.is_nan() && !is_unlisted(**y, 1) && (**p >= 0.5) == (**y > 0.5);
     let count = probabilities.iter().zip(labels).filter(is_correct).count();
     Some(count as f64 / labels.len() as f64)
 }
@@ -53,7 +71,8 @@ pub fn log_loss(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
         let (p, y) = (f64::from(*p).clamp(1e-7, 1.0 - 1e-7), f64::from(*y));
         -(y * p.ln() + (1.0 - y) * (1.0 - p).ln())
     };
-    let mean = probabilities.iter().zip(labels).map(loss).sum::<f64>() / labels.len() as f64;
+    let listed = probabilities.iter().zip(labels).filter(|(_, y)| !is_unlisted(**y, 1));
+    let mean = listed.clone().map(loss).sum::<f64>() / listed.count() as f64;
     (!mean.is_nan()).then_some(mean)
 }
 
@@ -62,9 +81,7 @@ pub fn log_loss(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
 /// or a label that is not a class, counts as incorrect.
 pub fn class_accuracy(probabilities: &[f32], classes: usize, labels: &[f32]) -> Option<f64> {
     let is_correct = |(row, y): (&[f32], &f32)| {
-        let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
-        let has_no_nan = row.iter().all(|p| !p.is_nan());
-        has_no_nan && best.is_some_and(|(i, _)| softmax::class(*y, classes) == Some(i))
+        predicted_class(row).is_some_and(|(class, _)| softmax::class(*y, classes) == Some(class))
     };
     let count =
         labelled_rows(probabilities, classes, labels)?.filter(|pair| is_correct(*pair)).count();
@@ -72,14 +89,16 @@ pub fn class_accuracy(probabilities: &[f32], classes: usize, labels: &[f32]) -> 
 }
 
 /// Returns the mean cross-entropy in nats from rows of `classes` probabilities, each clamped to at least 1e-7. Returns
-/// `None` for no records, mismatched lengths, a label that is not a class, or a NaN.
+/// `None` for no records of a listed class, mismatched lengths, an invalid label, or a NaN.
 pub fn class_log_loss(probabilities: &[f32], classes: usize, labels: &[f32]) -> Option<f64> {
-    let mut total = 0.0;
-    for (row, y) in labelled_rows(probabilities, classes, labels)? {
+    let (mut total, mut records) = (0.0, 0.0);
+    let rows = labelled_rows(probabilities, classes, labels)?;
+    for (row, y) in rows.filter(|(_, y)| !is_unlisted(**y, classes)) {
+        records += 1.0;
         let p = f64::from(row[softmax::class(*y, classes)?]);
         total -= if p.is_nan() { p } else { p.max(1e-7).ln() };
     }
-    let mean = total / labels.len() as f64;
+    let mean: f64 = total / records;
     (!mean.is_nan()).then_some(mean)
 }
 
@@ -135,6 +154,16 @@ mod tests {
             assert_eq!(class_log_loss(p, 2, labels), None);
         }
         assert_eq!(class_log_loss(&[0.5, 0.5], 2, &[2.0]), None);
+    }
+
+    #[test]
+    fn an_unlisted_label_is_an_error_and_has_no_loss() {
+        let (p, labels) = ([0.7, 0.9, 0.6], [0.0, 1.0, 77.0]);
+        assert_eq!((accuracy(&p, &labels), auc(&p, &labels)), (Some(1.0 / 3.0), Some(1.0)));
+        assert_eq!(log_loss(&p, &labels), log_loss(&p[..2], &labels[..2]));
+        let p = [0.8, 0.2, 0.3, 0.7];
+        assert_eq!(class_accuracy(&p, 2, &[0.0, 2.0]), Some(0.5));
+        assert_eq!(class_log_loss(&p, 2, &[0.0, 2.0]), class_log_loss(&p[..2], 2, &[0.0]));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Quality metrics of a model, and an agency's sums for evaluation and calibration rounds.
 
 pub mod calibration;
+pub mod classes;
 pub mod concordance;
 pub mod evaluation;
 pub mod metrics;

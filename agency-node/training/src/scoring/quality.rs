@@ -13,6 +13,7 @@ use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 use crate::batch::Rows;
 use crate::numerics::softmax;
 use crate::scoring::evaluation::predict;
+use crate::scoring::metrics::{is_unlisted, predicted_class};
 use crate::scoring::numeric_targets;
 use crate::scoring::units::{divisor, sum_scored_units, write_rows};
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
@@ -28,7 +29,7 @@ use tributary_data::dataset::Dataset;
 /// weight. The noise is the same, but the sum of means is only a quarter to a half as large as the sum of clipped vectors
 /// (a test below compares the errors).
 ///
-/// A record contributes zeros if its prediction is not finite or its label is not a class.
+/// A record contributes zeros if its prediction is not finite.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -103,10 +104,14 @@ fn coordinate_and_loss(
 ) -> Option<(usize, f64)> {
     let (probability, in_second_half, true_class_probability) = match row {
         [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
+        // The sum cannot leave a record out of the loss alone, so it gets the loss of guessing.
+        _ if is_unlisted(label, row.len()) => {
+            (predicted_class(row)?.1, false, 1.0 / row.len() as f32)
+        }
         _ => {
-            let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
-            let ((best, confidence), class) = (best?, softmax::class(label, row.len())?);
-            (*confidence, best == class, *row.get(class)?)
+            let ((best, confidence), class) =
+                (predicted_class(row)?, softmax::class(label, row.len())?);
+            (confidence, best == class, *row.get(class)?)
         }
     };
     if row.iter().any(|p| !p.is_finite()) || !(0.0..=1.0).contains(&probability) {
@@ -173,6 +178,13 @@ mod tests {
             assert!((found.log_loss - direct.log_loss.unwrap()).abs() < 1e-6);
             assert!((found.auc.unwrap() - direct.auc.unwrap()).abs() < 0.01);
         }
+    }
+
+    #[test]
+    fn an_unlisted_label_adds_one_wrong_prediction() {
+        let score =
+            |label| coordinate_and_loss(&[0.5, 0.25, 0.125, 0.125], label, (Bins::Confidence, 10));
+        assert_eq!(score(4321.0).unwrap(), score(1.0).unwrap());
     }
 
     fn add_clipped(unit_vector: &[f64], total: &mut [f64]) {

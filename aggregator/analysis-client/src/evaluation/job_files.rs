@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use toml::{Table, Value};
-use tributary_job::spec::{DataSpec, epsilon_per_evaluation};
+use tributary_job::spec::{DataSpec, LabelValues, epsilon_per_evaluation};
 
 use super::{Evaluation, PlannedJob};
 
@@ -36,7 +36,8 @@ impl Evaluation {
                 Value::from(job.candidate.base.as_str()),
                 job.holdout
             ))?;
-            let data = DataSpec { row_account: true, ..job.data.clone() };
+            let score_unlisted = matches!(job.data.label.values, LabelValues::Classes(_));
+            let data = DataSpec { row_account: true, score_unlisted, ..job.data.clone() };
             file.insert("data".into(), Value::try_from(data)?);
             Ok(toml::to_string(&file)?)
         };

@@ -128,6 +128,10 @@ pub struct DataSpec {
     /// parties have version 0.7.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text_marks: Option<bool>,
+    /// For a job that only evaluates a model with `data.label.classes`: whether a row whose label is none of the classes
+    /// counts as an error. Otherwise it is left out. `tributary evaluate` sets it if all parties have version 0.7.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub score_unlisted: bool,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.
@@ -186,8 +190,26 @@ impl DataSpec {
             groups: Vec::new(),
             max_windows_per_text: None,
             row_account: false,
+            score_unlisted: false,
             balance_exposures: None,
             ..self.clone()
+        }
+    }
+
+    /// Returns the specification with which a table is read to be scored. A classifier's rows with an unlisted label are
+    /// then kept, with a class index beyond the listed ones. Such a table must not be trained on.
+    #[must_use]
+    pub fn for_scoring(&self) -> Self {
+        Self { score_unlisted: self.class_count().is_some(), ..self.clone() }
+    }
+
+    /// Returns the number of classes if the model is a classifier.
+    #[must_use]
+    pub fn class_count(&self) -> Option<usize> {
+        match &self.label.values {
+            LabelValues::Binary { .. } if self.label.duration.is_none() => Some(2),
+            LabelValues::Classes(classes) => Some(classes.len()),
+            _ => None,
         }
     }
 

@@ -270,6 +270,10 @@ impl JobSpec {
     }
 
     fn validate_evaluation(&self) -> Result<(), SpecError> {
+        let has_classes = matches!(self.data.label.values, LabelValues::Classes(_));
+        let is_allowed = !self.data.score_unlisted || (has_classes && self.only_evaluates());
+        let problem = "needs data.label.classes and a job that only evaluates: remove this setting";
+        require(is_allowed, "data.score_unlisted", problem)?;
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
         let problem = "counts correct and incorrect predictions, which are undefined for censored records: remove \
             [evaluation]";

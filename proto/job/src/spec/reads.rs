@@ -143,6 +143,7 @@ impl DataSpec {
             secret_split: _,
             skip_missing_targets: _,
             text_marks: _,
+            score_unlisted: _,
             balance_exposures: _,
             groups,
             bounds_from: _,

@@ -146,7 +146,7 @@ impl<'a> Reader<'a> {
         let person = spec.person_column.as_ref().map(|column| push_column(&mut columns, column));
         let label =
             (!spec.is_language_model()).then(|| push_column(&mut columns, &spec.label.column));
-        let label = label.map(|at| (at, Classes::from_spec(&spec.label)));
+        let label = label.map(|at| (at, Classes::new(spec)));
         let groups = GroupColumns::new(&spec.groups, &mut columns);
         let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
         let prompt_columns =

@@ -77,6 +77,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
                 assume_unchanged_tables(before, job),
                 ignore_text_marks(before, job),
                 lift_limit_of_persons(job),
+                omit_unlisted_labels(job),
                 omit_unusable_files(before),
                 weight_all_records(before),
             ]
@@ -170,6 +171,12 @@ fn ignore_text_marks(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
         "the job ignores any weights of messages, and reads the names of special tokens as plain text",
     );
     marks.into_iter().chain(job.unpin_chat_traits()).map(str::to_owned).collect()
+}
+
+fn omit_unlisted_labels(job: &mut JobSpec) -> Vec<String> {
+    let loss =
+        "rows whose label is none of the model's classes are left out, and do not count as errors";
+    Vec::from_iter(std::mem::take(&mut job.data.score_unlisted).then(|| loss.to_owned()))
 }
 
 fn weight_all_records(before: &JobSpec) -> Vec<String> {

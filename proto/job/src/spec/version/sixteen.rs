@@ -70,4 +70,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "the names of layers in a base model's weight files",
         outdated_message: "the installed version cannot find layers by their names in a base model's weight files",
     },
+    Feature {
+        is_used_by: |spec| spec.data.score_unlisted,
+        field: "data.score_unlisted",
+        name: "an evaluation of rows with unlisted labels",
+        outdated_message: "the installed version cannot count unlisted labels as errors",
+    },
 ];
