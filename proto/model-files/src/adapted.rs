@@ -20,7 +20,7 @@ use crate::card::{self, Origin};
 use crate::description::{KEY_ADAPTED, KEY_FROM_JOB, KEY_JOB, KEY_SIMULATION};
 use crate::export::{ExportError, ModelFile, encode_model};
 use crate::provenance::{MODEL, sha256};
-use crate::{ModelDescription, hugging_face, merged};
+use crate::{ModelDescription, hugging_face, merged, readme};
 
 /// Format identifier and version of an adapted model's card.
 pub const FORMAT: &str = "tributary-adapted-model-card/1";
@@ -231,6 +231,7 @@ pub fn write(
     let mut files =
         vec![(card::JSON, card.to_json()?.into()), (card::MARKDOWN, card.to_string().into())];
     files.extend(hugging_face::companion_files(&model, &description.model, &description.data)?);
+    files.push((readme::FILE, readme::render(description, &card.to_string(), false).into()));
     files.push((MODEL, model));
     for (name, content) in files {
         let path = out.join(name);

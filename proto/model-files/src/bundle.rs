@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::export::{ExportError, read_description, read_file, write_with_permissions_of};
 use crate::merged::{MergeError, TunedModel};
-use crate::provenance::PRIVACY_STATEMENT;
-use crate::{card, hugging_face};
+use crate::provenance::{PRIVACY_STATEMENT, SIGNATURE};
+use crate::{card, hugging_face, readme};
 
 /// The documents that lie beside a model file.
 pub const DOCUMENTS: [&str; 3] = [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT];
@@ -75,6 +75,11 @@ pub fn export(model: &Path, form: Form<'_>, out: &Path) -> Result<Vec<String>, M
             tributary_files::replace(&to, &read_file(&from)?, None)
                 .map_err(ExportError::io(&to))?;
         }
+    }
+    // A signed release may hold only the files that its signature covers.
+    if !beside.with_file_name(SIGNATURE).exists() {
+        let is_merged = matches!(form, Form::Merged { .. });
+        warnings.extend(readme::write(model, is_merged, &beside.with_file_name(readme::FILE))?);
     }
     Ok(warnings)
 }

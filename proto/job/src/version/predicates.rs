@@ -162,6 +162,13 @@ impl Version {
         self >= Self::FIFTEEN
     }
 
+    /// Whether the card states the base's size, the context, the privacy unit and the effect of unlisted labels, and the
+    /// signed release has a README. Earlier software refuses both.
+    #[must_use]
+    pub fn states_model_details(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether every aggregator that can run the job warns in its card that agencies withheld their records.
     #[must_use]
     pub fn warns_of_withheld_records(self) -> bool {

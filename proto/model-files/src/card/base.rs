@@ -26,19 +26,25 @@ pub struct Base {
     pub pooling: Option<String>,
 }
 
+/// Returns the name, commit and licence of a model's base.
+pub(crate) fn base_origin(
+    model: &ModelSpec,
+) -> Option<(&String, &Option<String>, &Option<String>)> {
+    match model {
+        ModelSpec::Encoder(model) => {
+            model.origin.as_ref().map(|origin| (&origin.name, &origin.revision, &origin.licence))
+        }
+        other => other.base_files().map(|base| (base.name, base.revision, base.licence)),
+    }
+}
+
 impl Base {
     /// Returns `None` if the job has no base model or the job's manifest version is below 13.
     pub(super) fn from_job(job: &Job) -> Option<Self> {
         if !job.version().names_base() {
             return None;
         }
-        let (name, revision, licence) = match &job.spec().model {
-            ModelSpec::Encoder(model) => {
-                let origin = model.origin.as_ref()?;
-                (&origin.name, &origin.revision, &origin.licence)
-            }
-            other => other.base_files().map(|base| (base.name, base.revision, base.licence))?,
-        };
+        let (name, revision, licence) = base_origin(&job.spec().model)?;
         let text = job.spec().data.text.as_ref();
         let (name, revision, licence) = (name.clone(), revision.clone(), licence.clone());
         Some(Self {

@@ -8,6 +8,7 @@
 mod base;
 pub mod calibration;
 pub mod comparison;
+mod details;
 mod difference;
 pub mod fairness;
 mod metrics;
@@ -20,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tributary_job::EvaluationPoint;
-use tributary_job::account::RowAccount;
+use tributary_job::account::{Omission, RowAccount};
 use tributary_job::calibration::MeanCheck;
 use tributary_job::catalogue::InheritedTerms;
 use tributary_job::family::graph::Target;
@@ -33,7 +34,9 @@ use crate::export::ExportError;
 use crate::legacy;
 
 pub use base::Base;
+pub(crate) use base::base_origin;
 pub use calibration::CardCalibration;
+pub use details::Details;
 pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use metrics::{Figure, Quality};
@@ -67,6 +70,9 @@ pub struct ModelCard {
     pub warning: Option<String>,
     /// Model family, size, inputs and target.
     pub model: Model,
+    /// The base's size, the context and the privacy unit; absent before manifest version 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Details>,
     /// Training rounds and model selection.
     pub training: Training,
     /// Evaluation metrics; absent if the job has no evaluation or no usable result.
@@ -122,7 +128,7 @@ pub struct Means {
 pub struct Model {
     /// The model family, as named in the job file.
     pub family: String,
-    /// Number of parameters.
+    /// Number of trained parameters. [`Details::base_parameters`] counts the others.
     pub parameters: u64,
     /// Names of the personalised tensors, which stay at the agencies and are not in the released file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -252,6 +258,12 @@ impl ModelCard {
         let row_account = plan.row_account(spec, state);
         let mut row_warnings = plan.row_warnings(spec, state, declared);
         row_warnings.extend(job.evaluation_count_warning(state, sums.iter().copied()));
+        let quality = metrics::quality((job, state), &choice, &evaluations, &sums);
+        if job.version().states_model_details()
+            && let Some((quality, account)) = quality.as_ref().zip(row_account.as_ref())
+        {
+            row_warnings.extend(describe_unlisted_labels(quality, account));
+        }
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {
@@ -272,6 +284,7 @@ impl ModelCard {
                 target: target(spec),
                 base: Base::from_job(job),
             },
+            details: Details::from_job(job),
             training: Training {
                 rounds: choice.trained,
                 rounds_run: plan.schedule.training_rounds_in(state.completed),
@@ -282,7 +295,7 @@ impl ModelCard {
                 choice: text::describe_choice(plan, &choice, wording),
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
-            quality: metrics::quality((job, state), &choice, &evaluations, &sums),
+            quality,
             calibration: CardCalibration::new((job, state), &choice, &sums),
             means: plan
                 .mean_check(spec, Some(state))
@@ -373,6 +386,22 @@ impl ModelCard {
         }
         Ok(model_path.with_file_name(MARKDOWN))
     }
+}
+
+/// States the accuracy on all labelled rows, if the row account shows unlisted labels beyond its noise. A job that trains
+/// leaves these rows out of its evaluation too.
+fn describe_unlisted_labels(quality: &Quality, account: &RowAccount) -> Option<String> {
+    let accuracy = quality.figures.iter().find(|figure| figure.name == "accuracy")?.interval.value;
+    let unlisted = account.left_out.iter().find(|entry| entry.reason == Omission::Unlisted)?.rows;
+    let share = unlisted.count / (unlisted.count + account.used.count.max(0.0));
+    (unlisted.count > 4.0 * unlisted.sd).then(|| {
+        format!(
+            "about {:.1} % of the labels are none of the model's classes; with these rows as errors, its accuracy is \
+             about {:.3} instead of {accuracy:.3}",
+            100.0 * share,
+            accuracy * (1.0 - share)
+        )
+    })
 }
 
 /// See [`Training::holdout`].

@@ -329,3 +329,36 @@ fn weights_that_name_a_job_bring_its_cost_to_the_next_card() {
     assert!(card.to_string().contains(&format!("with all its stages: {}", stages.total())));
     assert!(stages.agree_with(&[&card.job_hash], card.privacy.epsilon));
 }
+
+#[test]
+fn only_cards_from_version_16_on_have_details() {
+    let card_of = |version| {
+        let job = Job::new(Manifest { version, ..manifest(JOB) }).unwrap();
+        ModelCard::from_state(&job, &job.initial_state(), []).unwrap()
+    };
+    let released = card_of(15);
+    assert!(!released.to_json().unwrap().contains("details"));
+    assert!(!released.to_string().contains("privacy unit"));
+    let mut card = card_of(16);
+    let details = card.details.as_mut().unwrap();
+    (details.base_parameters, details.context, details.max_agency_weight) =
+        (Some(9000), Some(512), Some(700));
+    for fact in ["a record: one row", "9000 parameters in the base", "512 tokens", "700 records"] {
+        assert!(card.to_string().contains(fact), "{card}");
+    }
+}
+
+#[test]
+fn unlisted_labels_lower_the_stated_accuracy_unless_noise_explains_them() {
+    use tributary_job::account::RowCounter;
+    let quality = card(JOB, &[(700, 80), (800, 60), (750, 70)]).quality.unwrap();
+    let mut counter = RowCounter::new(vec!["y".to_owned()]);
+    counter.count_read(1000);
+    counter.count_used(900);
+    counter.count_left_out(Omission::Unlisted, Some(0), 100);
+    let mut account = counter.account();
+    let text = describe_unlisted_labels(&quality, &account).unwrap();
+    assert!(text.ends_with("about 0.720 instead of 0.800"), "{text}");
+    account.left_out[0].rows.sd = 50.0;
+    assert_eq!(describe_unlisted_labels(&quality, &account), None);
+}

@@ -126,11 +126,10 @@ impl ModelCard {
             training.rounds, training.rounds_run, training.rounds_planned
         );
         let predecessor = training.from_job.as_ref().map(|job| format!("the model of job `{job}`"));
+        let details = self.details.clone().unwrap_or_default();
+        let size = details.describe_size(model.parameters);
         let facts = [
-            (
-                "family",
-                Text::from_markdown(format!("{}, {} parameters", model.family, model.parameters)),
-            ),
+            ("family", Text::from_markdown(format!("{}, {size}", model.family))),
             (wording.pick("personalised tensors", legacy::PERSONALISED), personal),
             (wording.pick("inputs", legacy::INPUTS), Text::from(model.inputs.join(", "))),
             ("predicts", Text::from(&model.label)),
@@ -146,7 +145,7 @@ impl ModelCard {
             ("job", Text::from_markdown(format!("`{}`", self.job_hash))),
         ];
         let base = model.base.iter().flat_map(super::Base::facts);
-        Section::new("The model").facts(facts.into_iter().chain(base))
+        Section::new("The model").facts(facts.into_iter().chain(details.facts()).chain(base))
     }
 
     fn quality_section(&self, quality: &Quality, wording: Wording) -> Section {

@@ -18,7 +18,7 @@ use super::{Lineage, PRIVACY_STATEMENT, Verify, bom, documents_version, prov, sh
 use crate::card::{self, Fairness, ModelCard, Stages, first_difference};
 use crate::description::{KEY_FROM_JOB, KEY_JOB, ModelDescription};
 use crate::export::{ExportError, Files, metadata};
-use crate::hugging_face;
+use crate::{hugging_face, readme};
 
 /// The result of checking a release.
 #[derive(Debug)]
@@ -280,10 +280,15 @@ impl ReleaseChecker<'_> {
     /// is unverifiable and is reported even if it is signed, or is returned if the release has another version.
     fn check_other_files(&mut self, same_documents_version: bool) -> Vec<String> {
         let files = self.files;
-        let regenerated = files
+        let mut regenerated = files
             .get(MODEL)
             .and_then(|model| regenerate_companion_files(model).ok())
             .unwrap_or_default();
+        if let Some((model, page)) = files.get(MODEL).zip(files.get(card::MARKDOWN))
+            && let Ok(text) = readme::from_model_file(model, &String::from_utf8_lossy(page))
+        {
+            regenerated.push((readme::FILE, text.into_bytes()));
+        }
         // Skip the standard files, which are checked separately, and files that already have a finding.
         let has_finding = |name: &str| self.findings.iter().any(|finding| finding.file == name);
         let others = files.iter().filter(|(name, _)| !is_standard_file(name) && !has_finding(name));
@@ -293,6 +298,12 @@ impl ReleaseChecker<'_> {
         for (name, content) in others.collect::<Vec<_>>() {
             match regenerated.iter().find(|(file, _)| file == name) {
                 Some((_, expected)) if content == expected => {}
+                // The README repeats the card, whose defects are reported once. Another version may word it differently.
+                _ if name == readme::FILE
+                    && !(same_documents_version && self.findings.is_empty()) =>
+                {
+                    unverified.push(name.clone())
+                }
                 Some(_) if !may_differ => self.report(name, format!("does not match {MODEL}")),
                 None if same_documents_version => {
                     self.report(name, "not part of a release: its content cannot be verified");

@@ -25,6 +25,7 @@ use tributary_job::source::SourceError;
 
 use crate::card::ModelCard;
 use crate::export::ExportError;
+use crate::readme;
 
 pub use anonymise::MergedDatasets;
 pub use check::{Finding, ReleaseReport, check, is_standard_file};
@@ -139,7 +140,13 @@ pub fn release_files(
     let lineage = &lineage.clone().into_released();
     let card = card.clone().with_lineage(lineage);
     let mut files: BTreeMap<String, Vec<u8>> = files.into_iter().collect();
-    let model_hash = sha256(files.get(MODEL).ok_or(ProvenanceError::NoModel)?);
+    let model = files.get(MODEL).ok_or(ProvenanceError::NoModel)?;
+    let model_hash = sha256(model);
+    // Software that cannot read a card's details also refuses a release with a README.
+    if card.details.is_some() {
+        let text = readme::from_model_file(model, &card.to_string())?;
+        files.insert(readme::FILE.to_owned(), text.into_bytes());
+    }
     let statement = in_toto::statement(lineage, &model_hash, at, documents_version(&files));
     let envelope = in_toto::Envelope::seal(&statement, signer)?;
     let documents = [

@@ -95,7 +95,7 @@ async fn local_and_remote_exports_include_the_same_companion_files() {
         as_remote_download(files).save_model(&remote.join(MODEL)).await.unwrap();
         let files = files_in(&remote);
         let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!((rounds, names), (0, [&companion_files[..], &card].concat()));
+        assert_eq!((rounds, names), (0, [&["README.md"][..], &companion_files, &card].concat()));
         assert_eq!(files, files_in(&local));
         // The export is recorded with its recipient and the model's hash.
         let hash = provenance::sha256(&fs::read(local.join(MODEL)).unwrap());
