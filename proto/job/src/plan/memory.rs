@@ -83,8 +83,14 @@ impl Plan {
             .saturating_add(values_per_row(spec).saturating_mul(column_bytes))
             .saturating_add(trainer.microbatch.unwrap_or(0))
             .saturating_add(trainer.frozen)
-            .saturating_add(trainer.cached_per_record.saturating_mul(rows).min(MAX_CACHE_BYTES))
+            .saturating_add(self.cache_bytes(spec, table, trainer))
             .saturating_add(BASE_BYTES)
+    }
+
+    /// Estimates the bytes to which the trainer's cache of frozen outputs grows.
+    #[must_use]
+    pub fn cache_bytes(&self, spec: &JobSpec, table: &TableSize, trainer: &Memory) -> u64 {
+        trainer.cached_per_record.saturating_mul(self.stored_rows(spec, table)).min(MAX_CACHE_BYTES)
     }
 
     /// Returns the rows that a node keeps. A text of unknown length is assumed to reach `data.max_windows_per_text`. That

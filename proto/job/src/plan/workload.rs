@@ -55,7 +55,8 @@ impl OperationPlan {
     }
 
     /// Returns the most rows that a round uses of one privacy unit.
-    fn rows_per_unit(&self, spec: &JobSpec) -> u32 {
+    #[must_use]
+    pub fn rows_per_unit(&self, spec: &JobSpec) -> u32 {
         let largest = self.largest_unit(spec);
         if self.draws_windows() { largest.min(spec.data.windows_per_text()) } else { largest }
     }
