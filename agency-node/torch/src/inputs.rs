@@ -5,6 +5,7 @@
 
 use tch::{Device, TchError, Tensor};
 use tributary_training::Batch;
+use tributary_training::positions::{arrange_rows, draws_of};
 
 /// The target value that the loss ignores.
 pub(crate) const IGNORED: i64 = -100;
@@ -15,6 +16,10 @@ pub struct Inputs {
     columns: Vec<Column>,
     units: Option<Vec<usize>>,
     bad: Vec<bool>,
+    /// See [`Batch::draws`]. Without them, the rows are packed in order.
+    draws: Option<Vec<u32>>,
+    /// See [`Batch::padding`].
+    padding: usize,
 }
 
 /// One tensor's values, row major.
@@ -43,6 +48,11 @@ impl Inputs {
     pub(crate) fn with_units_of(mut self, batch: &Batch<'_>) -> Self {
         self.units = batch.units().map(|lengths| lengths.iter().map(|n| *n as usize).collect());
         self
+    }
+
+    /// Takes the draws and the padding of `batch`.
+    pub(crate) fn with_positions_of(self, batch: &Batch<'_>) -> Self {
+        Self { draws: Some(draws_of(batch).into_owned()), padding: batch.padding(), ..self }
     }
 
     /// Makes each row a privacy unit with its own backward pass.
@@ -79,6 +89,19 @@ impl Inputs {
         self.units.as_deref()
     }
 
+    /// Whether a unit only hides the sample's size, and must not count.
+    pub(crate) fn is_padding(&self, unit: usize) -> bool {
+        unit + self.padding >= self.units().map_or(self.len(), <[usize]>::len)
+    }
+
+    /// Returns the row at each position of each microbatch, or `None` for a gap.
+    pub(crate) fn microbatches(&self, width: usize) -> Vec<Vec<Option<usize>>> {
+        match &self.draws {
+            Some(draws) => arrange_rows(draws, width),
+            None => arrange_rows(&Vec::from_iter(0..self.len() as u32), width),
+        }
+    }
+
     /// Whether a row is invalid.
     pub(crate) fn is_bad(&self, row: usize) -> bool {
         self.bad.get(row).copied().unwrap_or(true)
@@ -90,7 +113,7 @@ impl Inputs {
     }
 
     /// Returns rows `start..end` as one tensor per column, padded to `rows` rows. The padding rows do not affect the
-    /// loss. Every pass of training or evaluation begins here, so this also reports progress.
+    /// loss.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -101,20 +124,30 @@ impl Inputs {
         rows: usize,
         device: Device,
     ) -> Result<Vec<Tensor>, TchError> {
+        let rows: Vec<_> = (start..start + rows).map(|row| (row < end).then_some(row)).collect();
+        self.gather_rows(&rows, device)
+    }
+
+    /// Returns these rows as one tensor per column, with a padding row for each `None`. Every pass of training or evaluation
+    /// begins here, so this also reports progress.
+    pub(crate) fn gather_rows(
+        &self,
+        rows: &[Option<usize>],
+        device: Device,
+    ) -> Result<Vec<Tensor>, TchError> {
         tributary_training::remote::report_progress();
         let tensor = |column: &Column| {
             let width = column.width.unwrap_or(1);
-            let (range, padded_length) = (start * width..end * width, rows * width);
             let tensor = match &column.values {
                 Values::Integer(values, filler) => {
-                    Tensor::f_from_slice(&padded(&values[range], padded_length, *filler))?
+                    Tensor::f_from_slice(&gather_values(values, width, rows, *filler))?
                 }
                 Values::Float(values) => {
-                    Tensor::f_from_slice(&padded(&values[range], padded_length, 0.0))?
+                    Tensor::f_from_slice(&gather_values(values, width, rows, 0.0))?
                 }
             };
             let tensor = match column.width {
-                Some(width) => tensor.f_view([rows as i64, width as i64])?,
+                Some(width) => tensor.f_view([rows.len() as i64, width as i64])?,
                 None => tensor,
             };
             tensor.f_to(device)
@@ -123,18 +156,15 @@ impl Inputs {
     }
 }
 
-fn padded<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
-    let mut padded_values = Vec::with_capacity(length.max(values.len()));
-    padded_values.extend_from_slice(values);
-    padded_values.resize(length, filler);
-    padded_values
-}
-
-/// Returns element `i` of the golden-ratio sequence, which covers `[0, 1)` evenly with numbers that use all mantissa
-/// bits. It generates distinct rows for the independence probe, which checks that a row's gradient does not depend on
-/// other rows.
-pub(crate) fn quasi_random(i: usize) -> f64 {
-    ((i + 1) as f64 * 0.618_033_988_749_894_9).fract()
+fn gather_values<T: Copy>(values: &[T], width: usize, rows: &[Option<usize>], filler: T) -> Vec<T> {
+    let mut gathered = Vec::with_capacity(rows.len() * width);
+    for row in rows {
+        match row {
+            Some(row) => gathered.extend_from_slice(&values[row * width..][..width]),
+            None => gathered.resize(gathered.len() + width, filler),
+        }
+    }
+    gathered
 }
 
 #[cfg(test)]

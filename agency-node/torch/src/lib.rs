@@ -13,6 +13,7 @@ pub mod language;
 pub mod private;
 pub mod sandbox;
 mod shared_base;
+mod subnormals;
 mod tensors;
 mod unit_sums;
 mod unit_trainer;
@@ -36,8 +37,7 @@ const NAME: &str = "torch";
 ///
 /// # Errors
 /// A model that does not fit the data or the job's parameter layout, a base model that is missing or has a different
-/// shape, a machine whose kernels do not compute rows independently ([`TrainerError::PositionDependent`]), or a failure
-/// of libtorch.
+/// shape, or a failure of libtorch.
 pub fn trainer(
     model: &ModelSpec,
     inputs: usize,

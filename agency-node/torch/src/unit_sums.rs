@@ -1,32 +1,34 @@
 //! A network with its parameters, and gradient sums over batches of any kind of input.
 //!
-//! The gradient of an input row (one example) must be bit-identical regardless of the other rows in its microbatch and
-//! of its position among them. libtorch guarantees neither, so the independence probe ([`probe_independence`]) tests
-//! both on this machine, once per network. If the probe fails, rows are computed one at a time, which guarantees
-//! independence.
-
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+//! At a node, the rows of a clipped sum have the [positions](tributary_training::positions) that they have drawn, in
+//! microbatches whose width depends only on the job and the settings. Evaluations compute one row at a time.
 
 use tch::{Device, Tensor, no_grad};
 use tributary_job::ParameterLayout;
 use tributary_training::numerics::clipping::ClipNorm;
 use tributary_training::{ClippedSum, TrainerError};
 
-use crate::compute::ComputeSettings;
 use crate::frozen_cache::FrozenCache;
 use crate::inputs::Inputs;
 use crate::private::kernels::add_row;
-use crate::private::nn::SIMD_BLOCK;
 use crate::private::step::{clipped_sum, read_gradient};
-use crate::private::{
-    Network, Parameters, PerSampleError, Tape, plain_gradient, probe_independence,
-};
+use crate::private::{Network, Parameters, PerSampleError, Tape, plain_gradient};
+use crate::subnormals::Flushing;
 use crate::workers::{fold, sum_vectors};
 
 /// With batching, a pass may exceed the microbatch while it has at most this many activations, and at most this many rows.
 /// The time of a small network goes to starting its operations, whatever the number of rows.
 const BATCHED_PASS: (usize, usize) = (1 << 20, 256);
+
+/// A wider microbatch shares the fixed cost of a pass among more rows, but has more gaps. On the CPU, the best width is about
+/// the square root of this number divided by the activations of one row.
+const BALANCED_ACTIVATIONS: usize = 1 << 22;
+
+/// The widest microbatch with gaps on the CPU. At this width, 256 rows fill a little over half of the positions.
+const MAX_POSITIONS: usize = 32;
+
+/// The width for the predefined families, whose rows are costly.
+const DEFAULT_POSITIONS: usize = 8;
 
 /// A network with its parameters.
 #[derive(Debug)]
@@ -35,23 +37,12 @@ pub struct TrainerCore<N> {
     pub(crate) parameters: Parameters,
     /// Number of rows that are computed at a time.
     microbatch: usize,
-    batching: BatchingSpec,
+    /// See [`Trainer::allow_packing`](tributary_training::Trainer::allow_packing).
+    pub(crate) may_pack: bool,
     /// See [`Trainer::allow_batching`](tributary_training::Trainer::allow_batching).
     pub(crate) may_batch: bool,
     /// Number of activations of one row, if it is known.
     pub(crate) row_activations: Option<usize>,
-}
-
-/// Metadata that determines how a network's rows are batched.
-#[derive(Debug)]
-pub struct BatchingSpec {
-    /// The network's name in the key under which the result of the independence probe is cached.
-    pub(crate) name: String,
-    /// The job's microbatch size.
-    pub(crate) microbatch: u32,
-    /// A common divisor of the per-row sizes of all tensors that pass through transcendental functions such as `exp`; 0
-    /// if there are none.
-    pub(crate) row_size_divisor: usize,
 }
 
 impl<N: Network> TrainerCore<N> {
@@ -59,7 +50,7 @@ impl<N: Network> TrainerCore<N> {
     pub(crate) fn new(
         network: N,
         parameters: Parameters,
-        batching_spec: BatchingSpec,
+        microbatch: u32,
         layout: &ParameterLayout,
     ) -> Result<Self, TrainerError> {
         let actual = parameters.trainable().map(|(_, name, value)| (name, value.size()));
@@ -73,12 +64,12 @@ impl<N: Network> TrainerCore<N> {
             ));
         }
         let configured = crate::compute::settings().microbatch;
-        let microbatch = configured.unwrap_or(batching_spec.microbatch as usize).max(1);
+        let microbatch = configured.unwrap_or(microbatch as usize).max(1);
         Ok(Self {
             network,
             parameters,
             microbatch,
-            batching: batching_spec,
+            may_pack: false,
             may_batch: false,
             row_activations: None,
         })
@@ -94,6 +85,7 @@ impl<N: Network> TrainerCore<N> {
         &self,
         forward: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PerSampleError>,
     ) -> Result<T, TrainerError> {
+        let _flushing = Flushing::start();
         let parameters = &self.parameters;
         let pass = || forward(&self.network, &mut Tape::plain(parameters), parameters.device());
         no_grad(pass).map_err(crate::backend_error)
@@ -150,21 +142,19 @@ impl<N: Network> TrainerCore<N> {
         Ok(results.into_iter().map(|(_, value)| value).collect())
     }
 
-    /// Returns the sum of the privacy units' clipped gradients. `probe` generates distinct rows for the independence
-    /// probe.
+    /// Returns the sum of the privacy units' clipped gradients.
     pub(crate) fn clipped_gradient_sum(
         &self,
         inputs: &Inputs,
         clip_norm: f64,
-        probe: impl FnOnce() -> Result<Inputs, TrainerError>,
     ) -> Result<ClippedSum, TrainerError> {
         let clip_norm = ClipNorm::new(clip_norm)?;
-        // If `inputs` groups its rows into privacy units, such as persons, no microbatch mixes two units, so the probe
-        // is not needed.
+        // If `inputs` groups its rows into privacy units, such as persons, no microbatch mixes two units.
         let microbatch = match inputs.units() {
             Some(_) => self.microbatch,
             None if self.may_batch => self.batched_rows(inputs),
-            None => self.private_microbatch(probe)?,
+            None if self.may_pack => self.microbatch,
+            None => self.position_count(),
         };
         clipped_sum(&self.network, &self.parameters, inputs, clip_norm, microbatch)
             .map_err(crate::backend_error)
@@ -202,6 +192,7 @@ impl<N: Network> TrainerCore<N> {
         if inputs.any_bad() {
             return Err(TrainerError::NonFinite);
         }
+        let _flushing = Flushing::start();
         let factor = -f64::from(learning_rate) / inputs.len().max(1) as f64;
         let device = self.parameters.device();
         let mut sums: Vec<Tensor> = Vec::new();
@@ -231,48 +222,15 @@ impl<N: Network> TrainerCore<N> {
         inputs.len().div_ceil(passes).max(1)
     }
 
-    /// Returns the microbatch size for per-record clipping: at most the configured size, or 1 unless the probe shows
-    /// that this machine's kernels compute rows independently.
-    ///
-    /// # Errors
-    /// As [`probe_independence`].
-    fn private_microbatch(
-        &self,
-        probe: impl FnOnce() -> Result<Inputs, TrainerError>,
-    ) -> Result<usize, TrainerError> {
-        static PROBED_SIZES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
-        let mut probed_sizes = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
-        let ComputeSettings { device, matmul_kind, .. } = crate::compute::settings();
-        let cache_key =
-            format!("{} {} {device:?} {matmul_kind:?}", self.batching.name, self.microbatch);
-        if let Some(microbatch) = probed_sizes.get(&cache_key) {
-            return Ok(*microbatch);
+    /// Returns the width of microbatches whose rows draw their positions. It must not depend on the rows.
+    fn position_count(&self) -> usize {
+        if self.parameters.device() != Device::Cpu {
+            return self.microbatch;
         }
-        // Elements after a tensor's last whole SIMD block are rounded differently, and the probe may miss that. Allow
-        // only microbatch sizes that leave no such elements.
-        let fills_simd_blocks = |size: &usize| {
-            (size * self.batching.row_size_divisor).is_multiple_of(SIMD_BLOCK as usize)
-        };
-        let microbatch = match (2..=self.microbatch).rev().find(fills_simd_blocks) {
-            None => 1,
-            Some(size) => {
-                let rows = probe()?;
-                let run_probe = || {
-                    // Probe with perturbed parameters, because LoRA adapters start at zero, which would hide most
-                    // dependence between rows.
-                    let parameters = self.parameters.perturbed()?;
-                    let rows = rows.tensors(0, rows.len(), rows.len(), parameters.device())?;
-                    probe_independence(&self.network, &parameters, &rows, size)
-                };
-                let found = run_probe().map_err(crate::backend_error)?;
-                if found.is_conclusive && found.of_other_rows && found.of_position {
-                    size
-                } else {
-                    1
-                }
-            }
-        };
-        probed_sizes.insert(cache_key, microbatch);
-        Ok(microbatch)
+        let balanced = |row: usize| (BALANCED_ACTIVATIONS / row.max(1)).isqrt().next_power_of_two();
+        self.row_activations
+            .map_or(DEFAULT_POSITIONS, balanced)
+            .min(MAX_POSITIONS)
+            .min(self.microbatch)
     }
 }

@@ -46,10 +46,6 @@ pub trait Family: Debug + Send {
     /// Tells the network of [`Trainer::allow_batching`].
     fn allow_batching(_network: &mut Self::Network, _allowed: bool) {}
 
-    /// Returns a few distinct rows for the independence probe, which checks that a row's gradient does not depend on
-    /// other rows.
-    fn probe_inputs(&self) -> Result<Inputs, TrainerError>;
-
     /// As [`Trainer::predict`], with the parameters already loaded.
     fn predict(
         &self,
@@ -176,6 +172,14 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         F::allow_batching(&mut self.core.network, allowed);
     }
 
+    fn allow_packing(&mut self, allowed: bool) {
+        self.core.may_pack = allowed;
+    }
+
+    fn uses_positions(&self) -> bool {
+        !(self.core.may_pack || self.core.may_batch)
+    }
+
     fn network_values(
         &mut self,
         parameters: &[f32],
@@ -193,7 +197,8 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
         let inputs = self.prepare_sum(parameters, batch)?;
-        self.core.clipped_gradient_sum(&inputs, clip_norm, || self.family.probe_inputs())
+        let inputs = if self.uses_positions() { inputs.with_positions_of(batch) } else { inputs };
+        self.core.clipped_gradient_sum(&inputs, clip_norm)
     }
 
     fn gradient_sum(

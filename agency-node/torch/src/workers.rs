@@ -5,6 +5,7 @@
 
 use crate::compute::settings;
 use crate::private::gradient::MIN_UNITS;
+use crate::subnormals::Flushing;
 
 /// Memory per model parameter that each thread needs: a sum in f64, and the gradients of a few privacy units in f32.
 const BYTES_PER_COORDINATE: usize = size_of::<f64>() + MIN_UNITS * size_of::<f32>();
@@ -35,6 +36,7 @@ fn fold_with_threads<S: Send, E: Send>(
 ) -> Result<Vec<S>, E> {
     let threads = threads.min(count).max(1);
     let run = |first: usize, mut state: S| {
+        let _flushing = Flushing::start();
         for index in (first..count).step_by(threads) {
             work(&mut state, index)?;
         }
@@ -102,6 +104,21 @@ mod tests {
             let fail = |_: &mut (), index| if index == 4 { Err(index) } else { Ok(()) };
             assert_eq!(fold_with_threads(threads, 5, || (), fail), Err(4));
         }
+    }
+
+    #[test]
+    fn every_thread_flushes_subnormal_numbers_while_it_computes() {
+        let product = |a: f32, b: f32| {
+            (tch::Tensor::from_slice(&[a]) * tch::Tensor::from_slice(&[b])).double_value(&[0])
+        };
+        // The first product has a subnormal result, and the second a subnormal operand.
+        let are_zero = || [product(1e-20, 1e-20) == 0.0, product(1e-40, 1e20) == 0.0];
+        let work = |found: &mut [bool; 2], _| {
+            *found = are_zero();
+            Ok::<_, ()>(())
+        };
+        assert_eq!(fold_with_threads(3, 3, || [false; 2], work).unwrap(), [[true; 2]; 3]);
+        assert_eq!(are_zero(), [false; 2]);
     }
 
     #[test]

@@ -157,7 +157,7 @@ fn training_and_evaluation_report_progress_before_their_answer() {
             .spawn()
             .unwrap();
         let started =
-            exchange(&mut stream, &json!({"version": 6, "compute": Compute::default()}), 0);
+            exchange(&mut stream, &json!({"version": 7, "compute": Compute::default()}), 0);
         let call = json!({"network": network, "method": method, "writes_cache": false,
             "parameters": parameters, "values": inputs, "width": inputs, "labels": 1});
         let first = exchange(&mut stream, &call, parameters + inputs + 1);

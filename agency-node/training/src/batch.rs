@@ -30,6 +30,8 @@ pub struct Batch<'a> {
     labels: &'a [f32],
     units: Option<&'a [u32]>,
     centre: Option<&'a Centre>,
+    draws: Option<&'a [u32]>,
+    padding: usize,
 }
 
 /// Iterator over the microbatches of a batch. Each holds as many whole consecutive units as fit.
@@ -86,7 +88,7 @@ impl<'a> Batch<'a> {
         if rows.len() != labels.len() && rows.len() * MAX_LABELS != labels.len() {
             return Err(TrainerError::LabelCount { rows: rows.len(), labels: labels.len() });
         }
-        Ok(Self { rows, labels, units: None, centre: None })
+        Ok(Self { rows, labels, units: None, centre: None, draws: None, padding: 0 })
     }
 
     /// Rows with their labels, where unit i is the next `lengths[i]` rows.
@@ -118,6 +120,34 @@ impl<'a> Batch<'a> {
     /// The map to apply to the input of the model's only trained layer, if any.
     pub fn centre(&self) -> Option<&'a Centre> {
         self.centre
+    }
+
+    /// Gives each row the draw that decides its [position](crate::positions), and marks the last `padding` units as
+    /// padding. Only a trainer that [uses positions](crate::Trainer::uses_positions) may receive such a batch.
+    ///
+    /// # Errors
+    /// [`TrainerError::Positions`] unless there is one draw per row, and at least `padding` units.
+    pub fn with_draws(self, draws: &'a [u32], padding: usize) -> Result<Self, TrainerError> {
+        if draws.len() != self.len() || padding > self.unit_count() {
+            return Err(TrainerError::Positions);
+        }
+        Ok(Self { draws: Some(draws), padding, ..self })
+    }
+
+    /// The draws from [`Batch::with_draws`].
+    pub fn draws(&self) -> Option<&'a [u32]> {
+        self.draws
+    }
+
+    /// Number of units at the end that only hide the sample's size. A clipped sum computes them like any other, and leaves
+    /// them out of its result and its counts.
+    pub fn padding(&self) -> usize {
+        self.padding
+    }
+
+    /// Number of units, including the padding.
+    pub fn unit_count(&self) -> usize {
+        self.units.map_or(self.len(), <[u32]>::len)
     }
 
     /// Applies the centre to the rows themselves, for a model whose layer reads them. `buffer` holds the new rows.
@@ -153,7 +183,7 @@ impl<'a> Batch<'a> {
 
     /// The rows of each unit, in order.
     pub fn unit_ranges(&self) -> impl Iterator<Item = Range<usize>> + use<'a> {
-        let (units, count) = (self.units, self.units.map_or(self.len(), <[u32]>::len));
+        let (units, count) = (self.units, self.unit_count());
         let mut next = 0;
         (0..count).map(move |i| {
             let start = next;
@@ -175,7 +205,7 @@ impl<'a> Batch<'a> {
     /// Splits the batch into microbatches of at most [`MICROBATCH`] records, each with as many whole units as fit. If
     /// each record is a unit, all microbatches but the last are full.
     pub fn microbatches(&self) -> impl Iterator<Item = Batch<'a>> + use<'a> {
-        Microbatches { rest: *self }
+        Microbatches { rest: Self { draws: None, padding: 0, ..*self } }
     }
 }
 
@@ -184,7 +214,7 @@ impl<'a> Iterator for Microbatches<'a> {
 
     fn next(&mut self) -> Option<Batch<'a>> {
         let (label_width, records) = (self.rest.label_width(), self.rest.len());
-        let Batch { rows, labels, units, centre } = self.rest;
+        let Batch { rows, labels, units, .. } = self.rest;
         if labels.is_empty() {
             return None;
         }
@@ -206,10 +236,10 @@ impl<'a> Iterator for Microbatches<'a> {
             rows: Rows { values: other_values, width },
             labels: other_labels,
             units: units.map(|lengths| &lengths[unit_count..]),
-            centre,
+            ..self.rest
         };
         let units = units.map(|lengths| &lengths[..unit_count]);
-        Some(Batch { rows: Rows { values, width }, labels, units, centre })
+        Some(Batch { rows: Rows { values, width }, labels, units, ..self.rest })
     }
 }
 

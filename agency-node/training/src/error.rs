@@ -73,15 +73,9 @@ pub enum TrainerError {
         /// The requested operation, as a verb phrase.
         what: &'static str,
     },
-    /// This machine's matrix kernels give results that depend on a row's position in the batch.
-    #[error(
-        "trainer {trainer}: on this machine a record's gradient depends on its position in the batch, which breaks \
-         the privacy bound; use the built-in trainer"
-    )]
-    PositionDependent {
-        /// [`Trainer::name`](crate::Trainer::name) of the implementation.
-        trainer: &'static str,
-    },
+    /// The arguments of [`Batch::with_draws`](crate::Batch::with_draws) do not fit.
+    #[error("the positions or the padding of a batch do not match its rows or its trainer")]
+    Positions,
     /// The tensor library failed.
     #[error("trainer {trainer}: {message}")]
     Backend {

@@ -16,6 +16,7 @@ mod explainable;
 pub mod generation;
 pub mod local;
 pub mod numerics;
+pub mod positions;
 pub mod remote;
 pub mod scoring;
 mod selected_units;

@@ -34,10 +34,10 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 /// * If a batch has a [centre](Batch::with_centre), gradient sums apply it to the input of the model's only trained
 ///   layer. Only linear classifiers on rows or on a frozen encoder get such a batch.
 /// * Clipping applies to a privacy unit (see [`Batch`]): the sum of its records' gradients.
-/// * A record's gradient and its unit's clip factor depend, bit for bit, only on that unit and the parameters, not on
-///   other units or on the position in the batch. The sensitivity bound relies on this. (The order in which a unit's
-///   records are added may depend on the unit's position; [`unit_float_error`](crate::unit_float_error()) holds for any
-///   order.)
+/// * A record's gradient and its unit's clip factor depend, bit for bit, only on that unit, its
+///   [draws](crate::positions) and the parameters, not on other units or on their order. The sensitivity bound relies on
+///   this. (The order in which a unit's records are added may depend on the unit's position;
+///   [`unit_float_error`](crate::unit_float_error()) holds for any order.)
 /// * A whole unit contributes exact zeros if one of its records has a non-finite gradient or a label that is not a
 ///   class.
 /// * Sums are accumulated as [`float_error`](crate::float_error()) assumes: in f64, per [`crate::MICROBATCH`], then
@@ -89,6 +89,15 @@ pub trait Trainer: Send {
     /// Lets a custom network compute any number of rows together. The last bits of a row's results then depend on the other rows,
     /// so a node never allows this.
     fn allow_batching(&mut self, _allowed: bool) {}
+
+    /// Lets clipped sums pack the rows in order, without gaps. An added record then moves the others, which may change
+    /// their gradients, so a node never allows this.
+    fn allow_packing(&mut self, _allowed: bool) {}
+
+    /// Whether clipped sums follow [`Batch::draws`] and [`Batch::padding`].
+    fn uses_positions(&self) -> bool {
+        false
+    }
 
     /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.
     fn supports_table_sums(&self) -> bool {

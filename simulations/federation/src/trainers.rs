@@ -194,6 +194,7 @@ fn make_with(
         })?;
         // A frozen base runs one record at a time in any case.
         let network = model.0.family().custom_network().filter(|network| network.base.is_none());
+        trainer.allow_packing(may_batch);
         trainer.allow_batching(may_batch && network.is_some() && !has_own_microbatch());
         return Ok(trainer);
     };
@@ -202,7 +203,9 @@ fn make_with(
         request.may_batch = may_batch && machine.compute.microbatch != Some(NonZeroUsize::MIN);
     }
     let trainer = RemoteTrainer::open_network(program(TRANSFORMERS, assets.folder()), network);
-    Ok(Box::new(trainer.map_err(|error| error.to_string())?))
+    let mut trainer = trainer.map_err(|error| error.to_string())?;
+    trainer.allow_packing(may_batch);
+    Ok(Box::new(trainer))
 }
 
 /// Whether the user has chosen how many rows trainers compute at a time.

@@ -52,6 +52,31 @@ data.text.end = "."
 
 const DOCUMENTS: &str = "training.rounds = 1\n";
 
+/// A custom network that turns the last bits of a matrix product into the direction of its gradient. Kernels round such a
+/// product differently in the last rows of a batch of seven.
+const MAGNIFIER: &str = r#"
+training.rounds = 2
+data.label = { column = "y", positive = "1", negative = "0" }
+data.features = [{ kind = "array", column = "x", shape = [32], min = -3.3, max = 7.7 }]
+model.family = "graph"
+model.microbatch = 7
+model.inputs = [{ shape = [1, 32] }]
+model.steps = [
+    { op = "linear", x = 0, weight = "inner" },
+    { op = "linear", x = 1, weight = "spread" },
+    { op = "combine", x = 2, f = "mul", number = 1e9 },
+    { op = "map", x = 3, f = "sin" },
+    { op = "map", x = 4, f = "detach" },
+    { op = "dropout", x = 5, share = 0.1 },
+    { op = "linear", x = 6, weight = "head" },
+]
+model.tensors = [
+    { name = "inner", shape = [1, 32], initial = { uniform = 0.5 } },
+    { name = "spread", shape = [16, 1], initial = { uniform = 0.5 } },
+    { name = "head", shape = [1, 16], initial = { uniform = 0.1 } },
+]
+"#;
+
 fn job(mode: &str, settings: [&str; 2]) -> JobSpec {
     let person = if mode == "person" { "data.person_column = \"who\"" } else { "" };
     let text = format!(
@@ -161,6 +186,39 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
             "no unit moved {name}: {largest:?}"
         );
     }
+}
+
+#[test]
+fn a_network_that_magnifies_rounding_stays_within_its_sensitivity() {
+    if !trainers::trainer_is_built() {
+        return;
+    }
+    for mode in ["record", "person"] {
+        let mut job = job(mode, [MAGNIFIER, ""]);
+        job.data.max_records_per_person = (mode == "person").then_some(3);
+        let subject = Subject::new(&job, &DECLARED, TrainerKind::Auto).unwrap();
+        let shifts = measure_rounds(job, &subject, 1).unwrap();
+        assert!(shifts.values().all(|shift| *shift <= 1.0), "{mode}: {shifts:?}");
+        assert!(shifts["training"] > 0.5 && shifts["evaluation"] > 0.1, "{mode}: {shifts:?}");
+    }
+}
+
+/// The libraries choose their kernels once, so the test above runs again in a process whose trainer inherits the limits.
+#[cfg(target_arch = "x86_64")]
+#[test]
+fn a_network_that_magnifies_rounding_is_bounded_with_avx2_kernels() {
+    if !std::arch::is_x86_feature_detected!("avx2") {
+        return println!("skipped: this processor has no AVX2");
+    }
+    let output = std::process::Command::new(std::env::current_exe().unwrap())
+        .arg("a_network_that_magnifies_rounding_stays_within_its_sensitivity")
+        .env("ATEN_CPU_CAPABILITY", "avx2")
+        .env("MKL_ENABLE_INSTRUCTIONS", "AVX2")
+        .env("ONEDNN_MAX_CPU_ISA", "AVX2")
+        .output()
+        .unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
 }
 
 /// The audit gives every record of such a job new values between rounds.

@@ -29,8 +29,13 @@ impl Salt {
         Self([0; 32])
     }
 
+    /// Uses a random key as the salt.
+    pub fn from_key(key: [u8; 32]) -> Self {
+        Self(key)
+    }
+
     /// Derives a random seed for a row. `purpose` is a domain separator.
-    pub(crate) fn row_seed(&self, purpose: &str, row: &[f32]) -> [u8; 32] {
+    pub fn row_seed(&self, purpose: &str, row: &[f32]) -> [u8; 32] {
         let mut hash = Hash::new(purpose);
         hash.context.update(&self.0);
         hash.add(row);

@@ -8,6 +8,7 @@ use tributary_dp::SecretRng;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::{Centre, ModelState, OperationPlan};
 use tributary_training::batch::SUM_GROUP_ROWS;
+use tributary_training::positions::Positions;
 use tributary_training::{Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer};
 
 use super::ContributionError;
@@ -28,7 +29,7 @@ pub(crate) fn clipped_gradients(
     state: &ModelState,
     sample: &[u32],
 ) -> Result<LocalSum, ContributionError> {
-    sum_chunks(operation, data, trainer, state, chunk_units(persons, sample))
+    sum_chunks(operation, data, trainer, state, chunk_units(persons, sample), None)
 }
 
 /// Like [`clipped_gradients`], for privacy units that are given as lists of rows.
@@ -37,12 +38,27 @@ pub(crate) fn clipped_gradients(
 /// Returns errors of the trainer.
 pub(crate) fn clipped_gradients_of_units(
     operation: &OperationPlan,
+    persons: Option<&Persons>,
     data: &Dataset,
     trainer: &mut dyn Trainer,
     state: &ModelState,
     units: &[Vec<u32>],
 ) -> Result<LocalSum, ContributionError> {
-    sum_chunks(operation, data, trainer, state, chunk_persons(units.iter()))
+    sum_chunks(
+        operation,
+        data,
+        trainer,
+        state,
+        chunk_rows(persons, units.iter().map(Vec::as_slice)),
+        None,
+    )
+}
+
+/// What a trainer that [uses positions](Trainer::uses_positions) needs besides the rows of a sum.
+pub(super) struct Placement {
+    pub(super) positions: Positions,
+    /// Number of units, from the first on, that belong to the sample. All later ones are padding.
+    pub(super) sampled_units: usize,
 }
 
 /// Where a round takes its gradients, which is at the state's model unless the job has [centring](tributary_job::Centring).
@@ -76,6 +92,7 @@ pub(super) fn sum_chunks(
     trainer: &mut dyn Trainer,
     state: &ModelState,
     chunks: Vec<UnitChunk>,
+    mut placement: Option<Placement>,
 ) -> Result<LocalSum, ContributionError> {
     let clip_norm = operation.clip_norm_at(state);
     let mut selected = SelectedUnits::default();
@@ -107,7 +124,14 @@ pub(super) fn sum_chunks(
                 None => Batch::new(rows, &labels),
                 Some(lengths) => Batch::with_units(rows, &labels, lengths),
             };
-            let batch = batch?.with_centre(point.centre.as_ref());
+            let draws;
+            let mut batch = batch?.with_centre(point.centre.as_ref());
+            if let Some(Placement { positions, sampled_units }) = &mut placement {
+                let sampled = part.unit_count().min(*sampled_units);
+                *sampled_units -= sampled;
+                draws = positions.draw(&batch);
+                batch = batch.with_draws(&draws, part.unit_count() - sampled)?;
+            }
             let clipped = trainer.clipped_gradient_sum(&point.parameters, &batch, clip_norm)?;
             if clipped.sum.len() != trainer.sum_len() {
                 return Err(ContributionError::GradientLength);
@@ -117,7 +141,7 @@ pub(super) fn sum_chunks(
             // Such a unit adds 0 to the centred count, which is within the ±1/2 of any other.
             let ignored = if operation.ignores_zero_gradients { clipped.zero } else { 0 };
             unclipped += clipped.unclipped - ignored;
-            units += part.unit_count() - ignored;
+            units += part.unit_count() - batch.padding() - ignored;
         }
         chunk_sum.into_iter().for_each(|sum| add_to(&mut total, sum));
     }
@@ -141,7 +165,7 @@ pub(super) struct UnitChunk {
 }
 
 impl UnitChunk {
-    fn unit_count(&self) -> usize {
+    pub(super) fn unit_count(&self) -> usize {
         self.lengths.as_ref().map_or(self.rows.len(), Vec::len)
     }
 
@@ -217,6 +241,17 @@ pub(super) fn draw_chunks(
         let first_window = persons.rows_of(*text).first().copied().unwrap_or_default();
         persons.draw_rows(*text, data.window_draws(first_window, key))
     }))
+}
+
+/// Like [`chunk_units`], for privacy units that are given as lists of rows.
+pub(super) fn chunk_rows<'a>(
+    persons: Option<&Persons>,
+    units: impl Iterator<Item = &'a [u32]>,
+) -> Vec<UnitChunk> {
+    match persons {
+        Some(_) => chunk_persons(units),
+        None => chunk_units(None, &units.flatten().copied().collect::<Vec<_>>()),
+    }
 }
 
 fn chunk_persons(units: impl Iterator<Item = impl AsRef<[u32]>>) -> Vec<UnitChunk> {

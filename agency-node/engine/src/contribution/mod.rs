@@ -74,12 +74,20 @@ pub(crate) struct AttemptContext<'a> {
     /// Number of leading table rows that the trainer has cached. If the trainer needs the same time for every row, all
     /// rows count as cached, and this number is at least the number of rows in the table.
     pub(crate) cached_rows: usize,
+    /// Whether the round is [padded](padding) to hide the sample's size.
+    pub(crate) is_padded: bool,
 }
 
 impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
     /// Creates a context whose `job` field is `None`, for rounds that do not compare groups.
     fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
-        Self { operation, training_rounds_before, job: None, cached_rows: usize::MAX }
+        Self {
+            operation,
+            training_rounds_before,
+            job: None,
+            cached_rows: usize::MAX,
+            is_padded: false,
+        }
     }
 }
 
@@ -90,6 +98,7 @@ pub(crate) struct RoundInput<'a> {
     job: Option<(&'a Job, usize)>,
     /// Number of leading table rows that the trainer has cached; see [`AttemptContext`].
     cached_rows: usize,
+    is_padded: bool,
     data: &'a Dataset,
     /// The grouping of records into privacy units, or `None` if each record is its own unit.
     persons: Option<&'a Persons>,
@@ -222,6 +231,7 @@ pub(crate) fn compute_vector(
         operation,
         job,
         cached_rows,
+        is_padded: attempt.is_padded,
         data,
         persons,
         unit_count: units,

@@ -6,7 +6,9 @@
 
 use std::ops::Range;
 
-use tributary_data::Dataset;
+use rand_core::RngCore as _;
+use tributary_data::{Dataset, Persons};
+use tributary_dp::SecretRng;
 use tributary_job::{JobSpec, OperationPlan};
 
 /// The numbers of rows for which a round has computed gradients or scores.
@@ -70,6 +72,49 @@ pub(crate) fn missing_rows(
         (first, cached.saturating_sub(computed.cached)),
         (second, uncached.saturating_sub(computed.uncached)),
     ]
+}
+
+/// Draws `rows` rows of a stratum at random, grouped into privacy units as in a real sample.
+pub(crate) fn draw_padding(
+    persons: Option<&Persons>,
+    (stratum, rows): (&Range<usize>, usize),
+    rng: &mut SecretRng,
+) -> Vec<Vec<u32>> {
+    if stratum.is_empty() {
+        return Vec::new();
+    }
+    if let Some(persons) = persons {
+        return draw_units(persons, (stratum, rows), rng);
+    }
+    let random_row = |_| stratum.start as u64 + rng.next_u64() % stratum.len() as u64;
+    let mut rows: Vec<u64> = (0..rows).map(random_row).collect();
+    rows.sort_unstable();
+    rows.into_iter().map(|row| vec![row as u32]).collect()
+}
+
+/// Draws privacy units until they have `rows` rows in a stratum, and returns these rows of each. A unit supplies as
+/// many rows as in a real sample, except for the last. In a table that is sorted by date, most persons have
+/// rows in both strata.
+fn draw_units(
+    persons: &Persons,
+    (stratum, rows): (&Range<usize>, usize),
+    rng: &mut SecretRng,
+) -> Vec<Vec<u32>> {
+    let within = |unit: u32| {
+        persons.rows_of(unit).iter().copied().filter(|row| stratum.contains(&(*row as usize)))
+    };
+    let candidates: Vec<u32> =
+        (0..persons.len() as u32).filter(|unit| within(*unit).next().is_some()).collect();
+    let (mut units, mut count) = (Vec::new(), 0);
+    while count < rows && !candidates.is_empty() {
+        let unit = candidates[(rng.next_u64() % candidates.len() as u64) as usize];
+        let mut drawn = persons.draw_from(within(unit).collect(), || rng.next_u64());
+        drawn.truncate(rows - count);
+        count += drawn.len();
+        units.push(drawn);
+    }
+    units.sort_unstable();
+    units
 }
 
 /// Returns the most rows of a stratum that a round can use, which it does if it samples every privacy unit. The windows of a
@@ -170,5 +215,18 @@ mod tests {
         let mut lengths = [1; 10_000];
         lengths[17] = 5000;
         assert_eq!(padding_rows(PLAIN, Some(1), &lengths), 149);
+    }
+
+    #[test]
+    fn padding_draws_windows_as_a_real_sample_does() {
+        let (data, mut rng) =
+            (read_texts(&[5; 4], Some(2)), SecretRng::danger_deterministic([1; 32]));
+        let units = draw_units(data.texts().unwrap(), (&(5..20), 400), &mut rng);
+        assert!(units.len() == 200 && units.iter().all(|rows| rows.len() == 2));
+        let mut rows = units.concat();
+        rows.sort_unstable();
+        rows.dedup();
+        assert_eq!(rows, (5..20).collect::<Vec<_>>());
+        assert_eq!(draw_units(data.texts().unwrap(), (&(5..20), 7), &mut rng).concat().len(), 7);
     }
 }

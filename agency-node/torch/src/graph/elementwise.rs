@@ -1,6 +1,6 @@
 //! Elementwise steps of custom networks.
 //!
-//! A record's result must be bit-identical, whatever its position in the batch.
+//! A record's result must be bit-identical, whatever the other records of its batch are.
 
 use tch::{TchError, Tensor};
 use tributary_job::family::graph::{Function, Map, Operator};

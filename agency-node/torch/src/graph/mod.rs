@@ -26,9 +26,9 @@ use tributary_training::trainer::NetworkValues;
 use tributary_training::{Batch, EventLosses, Rows, TokenLosses, Trainer as _, TrainerError};
 
 use crate::compute;
-use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::inputs::{IGNORED, Inputs};
 use crate::private::step::try_first_row;
-use crate::unit_sums::{BatchingSpec, TrainerCore};
+use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error};
 use elementwise::Padding;
@@ -101,16 +101,13 @@ impl GraphTrainer {
             needs_seeds: network.needs_seeds(),
             separate_passes: gradient_strategy::needs_separate_passes(model),
         };
-        let batching = BatchingSpec {
-            name: format!("{model:?}"),
-            microbatch: model.microbatch,
-            // The value 0 disables the check that a microbatch fills whole SIMD blocks. The check is unnecessary here,
-            // because the interpreter pads each record's values to whole blocks.
-            row_size_divisor: 0,
-        };
         let row_activations = Some(network.row_activations());
-        let mut core =
-            TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;
+        let mut core = TrainerCore::new(
+            network,
+            parameters,
+            model.microbatch,
+            &model.layout(inputs, outputs),
+        )?;
         core.row_activations = row_activations;
         let mut trainer = Self { core, family };
         trainer.try_synthetic_row()?;
@@ -120,7 +117,12 @@ impl GraphTrainer {
     /// Computes the gradient of a made-up row. A network that cannot be trained thus fails before it reads any record, and
     /// not in the first round whose sample has a usable one.
     fn try_synthetic_row(&mut self) -> Result<(), TrainerError> {
-        let rows = self.family.probe_inputs()?;
+        let zeros = vec![0.0; self.family.width()];
+        let rows = self.family.inputs_with_targets(
+            Rows::new(&zeros, zeros.len())?,
+            &[0.0],
+            &Salt::fixed(),
+        );
         let rows = if self.family.separate_passes { rows.with_separate_passes() } else { rows };
         self.allow_cache_writes(false);
         let result = try_first_row(&self.core.network, &self.core.parameters, &rows);
@@ -207,21 +209,6 @@ impl Family for GraphFamily {
 
     fn allow_batching(network: &mut Interpreter, allowed: bool) {
         network.padding = if allowed { Padding::Omitted } else { Padding::PerRecord };
-    }
-
-    fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        const ROWS: usize = 7;
-        let label = |i: usize| match &self.intervals {
-            None => (i % self.outputs.max(2)) as f32,
-            // Alternate between events (positive labels) and censored records (negative labels).
-            Some(intervals) => {
-                let time = (quasi_random(i) * intervals.last_end()) as f32;
-                if i.is_multiple_of(2) { time } else { -time }
-            }
-        };
-        let (values, labels) = (self.reader.probe_rows(ROWS), (0..ROWS).map(label));
-        let rows = Rows::new(&values, self.reader.width())?;
-        Ok(self.inputs_with_targets(rows, &labels.collect::<Vec<f32>>(), &Salt::fixed()))
     }
 
     fn predict(

@@ -101,9 +101,11 @@ impl Interpreter {
         self.graph.steps.iter().any(|step| matches!(step, Step::Dropout(_) | Step::Random(_)))
     }
 
-    /// Number of elements of all values of one record.
+    /// Number of elements of all values of one record, except for the frozen ones, which are not computed in batches.
     pub(super) fn row_activations(&self) -> usize {
-        self.shapes.iter().map(|shape| shape.iter().product::<i64>() as usize).sum()
+        let batched =
+            self.shapes.iter().zip(&self.frozen.is_frozen).filter(|(_, is_frozen)| !**is_frozen);
+        batched.map(|(shape, _)| shape.iter().product::<i64>() as usize).sum()
     }
 
     /// Number of outputs per record.

@@ -10,7 +10,7 @@ use tributary_data::language::masking::Salt;
 use tributary_job::family::graph::{Graph, GraphInput, InputKind, Step, Target};
 use tributary_training::Rows;
 
-use crate::inputs::{Inputs, quasi_random};
+use crate::inputs::Inputs;
 
 /// The layout of a row.
 #[derive(Debug)]
@@ -127,24 +127,6 @@ impl RowReader {
             Some(target_width) => inputs.with_floats(targets, target_width),
         }
     }
-
-    /// Returns distinct rows for the independence probe, which checks that a row's gradient does not depend on other
-    /// rows.
-    ///
-    /// Fractions expose differences in rounding, but a network with its own loss may read classes, counts or positions. The
-    /// rows therefore take turns to have whole numbers in their targets, nowhere, and everywhere.
-    pub(super) fn probe_rows(&self, rows: usize) -> Vec<f32> {
-        let width = self.width();
-        let value = |(i, kind): (usize, &ValueKind)| {
-            let is_whole = match (i / width) % 3 {
-                0 => self.first_target > 0 && i % width >= self.first_target,
-                1 => false,
-                _ => true,
-            };
-            kind.synthetic_value(quasi_random(i), is_whole)
-        };
-        self.value_kinds.iter().cycle().take(rows * width).enumerate().map(value).collect()
-    }
 }
 
 impl ValueKind {
@@ -165,20 +147,6 @@ impl ValueKind {
         let is_valid_index =
             index >= 0.0 && index.fract() == 0.0 && f64::from(index) < f64::from(table_size);
         is_valid_index.then_some(index)
-    }
-
-    /// Maps a number in `[0, 1)` to a valid value, encoded as in a row. `is_whole` rounds an optional number.
-    fn synthetic_value(self, fraction: f64, is_whole: bool) -> f32 {
-        let row = |table_size: u32| (fraction * f64::from(table_size)).floor();
-        match self {
-            Self::Real => (fraction * 2.0 - 1.0) as f32,
-            Self::Optional if is_whole => fraction.round() as f32,
-            Self::Optional => fraction as f32,
-            Self::Token(table_size) => row(table_size) as f32,
-            Self::Index(table_size) => {
-                (row(table_size) / f64::from(table_size.saturating_sub(1).max(1))) as f32
-            }
-        }
     }
 }
 

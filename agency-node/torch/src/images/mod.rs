@@ -9,7 +9,7 @@ use tributary_training::{Batch, Rows, TrainerError};
 
 use crate::inputs::Inputs;
 use crate::private::convolutional::{Convolutional, ConvolutionalOptions};
-use crate::unit_sums::{BatchingSpec, TrainerCore};
+use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{backend_error, compute};
 
@@ -45,13 +45,8 @@ impl ImageTrainer {
         let mut parameters = compute::empty_parameters();
         let network =
             Convolutional::new(&mut parameters, &blocks, options).map_err(backend_error)?;
-        let batching = BatchingSpec {
-            name: format!("{model:?} {inputs} {outputs}"),
-            microbatch: model.microbatch,
-            row_size_divisor: 0,
-        };
         let layout = model.layout(inputs, outputs);
-        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        let core = TrainerCore::new(network, parameters, model.microbatch, &layout)?;
         Ok(Self { core, family: ImageFamily { width: inputs, outputs } })
     }
 }
@@ -69,10 +64,6 @@ impl Family for ImageFamily {
 
     fn inputs(&self, batch: &Batch<'_>, _: &[f32]) -> Inputs {
         pixels::make_inputs(batch.rows(), batch.labels(), self.outputs).with_units_of(batch)
-    }
-
-    fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        Ok(pixels::probe_inputs(self.width, self.outputs))
     }
 
     fn predict(

@@ -6,7 +6,7 @@
 use tributary_training::Rows;
 use tributary_training::numerics::softmax;
 
-use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::inputs::{IGNORED, Inputs};
 
 /// Converts pixels `[rows, width]` and class labels to network inputs.
 pub(super) fn make_inputs(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inputs {
@@ -23,15 +23,6 @@ pub(super) fn make_inputs(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inp
         classes.push(class.map_or(IGNORED, |class| class as i64));
     }
     Inputs::new(bad).with_floats(values, rows.width()).with_labels(classes)
-}
-
-/// Returns a few distinct images for the independence probe, which checks that one image's gradient does not depend on
-/// the other images of its batch.
-pub(super) fn probe_inputs(width: usize, outputs: usize) -> Inputs {
-    const ROWS: usize = 7;
-    let values = (0..ROWS * width).map(|i| (quasi_random(i) * 2.0 - 1.0) as f32).collect();
-    let labels = (0..ROWS).map(|i| (i % outputs.max(2)) as i64).collect();
-    Inputs::new(vec![false; ROWS]).with_floats(values, width).with_labels(labels)
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::inputs::Inputs;
 use crate::private::encoder::{Encoder, EncoderBlock, EncoderOptions};
 use crate::private::nn::Linear;
 use crate::private::{Parameters, PerSampleError, Tape};
-use crate::unit_sums::{BatchingSpec, TrainerCore};
+use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error, shared_base};
 
@@ -81,13 +81,8 @@ impl ClassifierTrainer {
         let cache_name = format!("{base:?} {options:?} {device:?} {matmul_kind:?}");
         let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks)
             .with_embedding(model.pooling, model.head_input_norm());
-        let batching = BatchingSpec {
-            name: format!("{model:?} {inputs} {outputs}"),
-            microbatch: model.microbatch,
-            row_size_divisor: inputs,
-        };
         let layout = model.layout(inputs, outputs);
-        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        let core = TrainerCore::new(network, parameters, model.microbatch, &layout)?;
         let vocabulary_size = options.tokens as usize;
         Ok(Self {
             core,
@@ -167,10 +162,6 @@ impl Family for ClassifierFamily {
 
     fn set_centre(network: &mut EncoderClassifier, centre: Option<&tributary_job::Centre>) {
         network.centre = centre.cloned();
-    }
-
-    fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        Ok(texts::probe_inputs(self.context, self.vocabulary_size, self.outputs, self.pairs))
     }
 
     fn predict(

@@ -14,7 +14,7 @@ use crate::inputs::Inputs;
 use crate::private::models::{Decoder, decoder};
 use crate::private::nn::{AttentionOptions, BlockOptions, cross_entropy};
 use crate::private::{Network, PerSampleError, Tape, expect_inputs};
-use crate::unit_sums::{BatchingSpec, TrainerCore};
+use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{backend_error, compute};
 
@@ -148,13 +148,8 @@ impl LanguageTrainer {
         let network = network.map_err(backend_error)?;
         let context = inputs.saturating_sub(1).max(1);
         let network = LengthNormalised { network, context: context as f64 };
-        let batching = BatchingSpec {
-            name: format!("{model:?} {inputs} {outputs}"),
-            microbatch: model.microbatch,
-            row_size_divisor: context,
-        };
         let layout = model.layout(inputs, outputs);
-        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        let core = TrainerCore::new(network, parameters, model.microbatch, &layout)?;
         Ok(Self { core, family: Decoders::new(context, outputs) })
     }
 }
@@ -187,10 +182,6 @@ impl<N: CausalNetwork> Family for Decoders<N> {
 
     fn inputs(&self, batch: &Batch<'_>, _: &[f32]) -> Inputs {
         windows::make_inputs(batch.rows(), self.vocabulary_size).with_units_of(batch)
-    }
-
-    fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        Ok(windows::probe_inputs(self.context, self.vocabulary_size))
     }
 
     fn window_losses(

@@ -14,7 +14,7 @@ use super::token_losses;
 use crate::inputs::Inputs;
 use crate::private::expect_inputs;
 use crate::private::masked::MaskedEncoder;
-use crate::unit_sums::{BatchingSpec, TrainerCore};
+use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error, compute};
 
@@ -42,16 +42,8 @@ impl MaskedTrainer {
         let masking = Masking { vocabulary, mask_rate, context };
         let mut parameters = compute::empty_parameters();
         let network = MaskedEncoder::new(&mut parameters, options).map_err(backend_error)?;
-        let batching = BatchingSpec {
-            name: format!("{model:?} {inputs}"),
-            microbatch: model.microbatch,
-            row_size_divisor: common_divisor(
-                context * options.hidden as usize,
-                masking.max_masked() * options.width as usize,
-            ),
-        };
         let layout = model.layout(inputs, vocabulary);
-        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        let core = TrainerCore::new(network, parameters, model.microbatch, &layout)?;
         Ok(Self { core, family: MaskedLanguageModels(masking) })
     }
 
@@ -98,10 +90,6 @@ impl Family for MaskedLanguageModels {
         self.0.mask_windows(batch.rows(), &Salt::from_parameters(parameters)).with_units_of(batch)
     }
 
-    fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        self.0.probe_inputs()
-    }
-
     fn window_losses(
         &self,
         core: &TrainerCore<MaskedEncoder>,
@@ -117,9 +105,4 @@ impl Family for MaskedLanguageModels {
     fn window_tokens(&self) -> usize {
         self.0.max_masked()
     }
-}
-
-/// Returns the greatest common divisor.
-fn common_divisor(a: usize, b: usize) -> usize {
-    if b == 0 { a } else { common_divisor(b, a % b) }
 }

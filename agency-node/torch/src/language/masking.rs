@@ -5,12 +5,11 @@
 //! contributes exact zeros. A window without maskable tokens has zero loss. This module is independent of the network
 //! architectures.
 
-use tributary_data::PADDING;
 use tributary_data::language::masking::{MaskedWindow, Salt, mask};
 use tributary_job::spec::masked_token_count;
-use tributary_training::{Rows, TrainerError};
+use tributary_training::Rows;
 
-use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::inputs::{IGNORED, Inputs};
 
 /// How tokens are masked.
 #[derive(Debug, Clone, Copy)]
@@ -52,33 +51,13 @@ impl Masking {
         let inputs = Inputs::new(bad).with_integers(token_ids, context, -1);
         inputs.with_integers(positions, max_masked, 0).with_integers(targets, max_masked, IGNORED)
     }
-
-    /// Returns a few distinct windows of different lengths for the independence probe, which checks that a window's
-    /// gradient does not depend on the other windows of the batch.
-    pub(super) fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        const ROWS: usize = 7;
-        let context = self.context;
-        let last_token = self.vocabulary.saturating_sub(1) as f32;
-        let value = |i: usize| {
-            let (row, position) = (i / (context + 1), i % (context + 1));
-            // A row ends with its mask token.
-            if position == context {
-                return last_token;
-            }
-            // Tokens span the whole vocabulary, and later rows have more padding.
-            let token = (quasi_random(i) * self.vocabulary as f64).floor() as f32;
-            let is_token = position < context - row * context / (2 * ROWS);
-            if is_token { token.min(last_token) } else { PADDING }
-        };
-        let values: Vec<f32> = (0..ROWS * (context + 1)).map(value).collect();
-        Ok(self.mask_windows(Rows::new(&values, context + 1)?, &Salt::fixed()))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use tch::{Device, Tensor};
+    use tributary_data::PADDING;
 
     #[test]
     fn masked_positions_are_padded_and_invalid_windows_are_bad() {
@@ -109,7 +88,5 @@ mod tests {
             "the target must be the original token at the masked position"
         );
         assert_eq!(targets[1..], [IGNORED; 7]);
-        let probe_inputs = masking.probe_inputs().unwrap();
-        assert!(probe_inputs.len() == 7 && !probe_inputs.any_bad());
     }
 }

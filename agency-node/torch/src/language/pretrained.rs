@@ -18,7 +18,7 @@ use super::decoder::{CausalNetwork, Decoders, LengthNormalised};
 use crate::frozen_cache::FrozenCache;
 use crate::private::pretrained::PretrainedDecoder;
 use crate::private::{ParameterId, Parameters, PerSampleError, Tape};
-use crate::unit_sums::{BatchingSpec, TrainerCore};
+use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::UnitTrainer;
 use crate::{backend_error, compute, shared_base};
 
@@ -63,14 +63,10 @@ impl PretrainedTrainer {
         decoder.enable_cache(&model.lora, &cache_name);
         let context = inputs.saturating_sub(1).max(1);
         let on_cpu = parameters.device() == Device::Cpu;
-        let batching = BatchingSpec {
-            name: format!("{model:?} {inputs} {outputs}"),
-            microbatch: if on_cpu { 1 } else { model.microbatch_size() },
-            row_size_divisor: context,
-        };
+        let microbatch = if on_cpu { 1 } else { model.microbatch_size() };
         let layout = model.layout(inputs, outputs);
         let network = LengthNormalised { network: decoder, context: context as f64 };
-        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        let core = TrainerCore::new(network, parameters, microbatch, &layout)?;
         Ok(Self { core, family: Decoders::new(context, outputs) })
     }
 }

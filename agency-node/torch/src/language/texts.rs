@@ -7,7 +7,7 @@ use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
 use tributary_training::numerics::softmax;
 
-use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::inputs::{IGNORED, Inputs};
 
 /// Returns token indices `[rows, context]` (-1 for padding) and, if given, the class labels.
 pub(super) fn make_inputs(
@@ -79,37 +79,6 @@ pub(super) fn make_pair_inputs(
         Some(classes) => inputs.with_labels(classes),
         None => inputs,
     }
-}
-
-/// Returns a few distinct texts of different lengths for the independence probe, which checks that one text's gradient
-/// does not depend on the other texts of its batch.
-pub(super) fn probe_inputs(
-    context: usize,
-    vocabulary_size: usize,
-    outputs: usize,
-    pairs: bool,
-) -> Inputs {
-    const ROWS: usize = 7;
-    let context = if pairs { context / 2 } else { context };
-    let token = |i: usize| {
-        // Tokens span the whole vocabulary, and the rows' lengths fall from `context` to about half of `context`.
-        let (row, position) = (i / context, i % context);
-        let is_token = position < context - row * context / (2 * ROWS);
-        if is_token {
-            ((quasi_random(i) * vocabulary_size as f64) as i64).min(vocabulary_size as i64 - 1)
-        } else {
-            -1
-        }
-    };
-    let labels = (0..ROWS).map(|i| (i % outputs.max(2)) as i64).collect();
-    let token_ids: Vec<i64> = (0..ROWS * context).map(token).collect();
-    let mut inputs = Inputs::new(vec![false; ROWS]);
-    if pairs {
-        let paired_text =
-            token_ids.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
-        inputs = inputs.with_integers(paired_text, context, -1);
-    }
-    inputs.with_integers(token_ids, context, -1).with_labels(labels)
 }
 
 #[cfg(test)]

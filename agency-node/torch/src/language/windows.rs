@@ -6,7 +6,7 @@
 use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
 
-use crate::inputs::{IGNORED, Inputs, quasi_random};
+use crate::inputs::{IGNORED, Inputs};
 
 /// Returns token indices (0 for padding) and next-token targets, `[rows, context]` each.
 pub(super) fn make_inputs(rows: Rows<'_>, vocabulary_size: usize) -> Inputs {
@@ -30,19 +30,6 @@ pub(super) fn make_inputs(rows: Rows<'_>, vocabulary_size: usize) -> Inputs {
         targets.resize(rows_done * context, IGNORED);
     }
     Inputs::new(bad).with_integers(token_ids, context, 0).with_integers(targets, context, IGNORED)
-}
-
-/// Returns a few distinct windows for the independence probe, which checks that one window's gradient does not depend
-/// on the other windows in the batch.
-pub(super) fn probe_inputs(context: usize, vocabulary_size: usize) -> Inputs {
-    const ROWS: usize = 7;
-    let values = |offset: usize| {
-        // Tokens span the whole vocabulary.
-        let value = |i: usize| (quasi_random(i + offset) * vocabulary_size as f64) as i64;
-        (0..ROWS * context).map(|i| value(i).min(vocabulary_size as i64 - 1)).collect()
-    };
-    let inputs = Inputs::new(vec![false; ROWS]);
-    inputs.with_integers(values(0), context, 0).with_integers(values(1), context, IGNORED)
 }
 
 #[cfg(test)]

@@ -21,12 +21,12 @@ pub(super) struct ParameterFactors {
 /// As [`Gradients::add_to`](super::gradient::Gradients::add_to).
 pub(super) fn add_to(
     parts: &[ParameterFactors],
-    units: usize,
+    gaps: &[bool],
     sums: &mut Sums,
     mut weigh: impl FnMut(usize, f64) -> Option<f64>,
 ) -> Result<(), PerSampleError> {
     let mut totals: Vec<Option<Tensor>> = parts.iter().map(|_| None).collect();
-    for unit in 0..units {
+    for unit in (0..gaps.len()).filter(|unit| !gaps[*unit]) {
         let gradients: Vec<Tensor> =
             parts.iter().map(|part| part.gradient(unit as i64)).collect::<Result<_, _>>()?;
         let squares: Vec<Tensor> = gradients

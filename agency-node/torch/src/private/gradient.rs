@@ -25,8 +25,8 @@ pub(crate) const MIN_UNITS: usize = 4;
 /// The per-unit gradients of one microbatch for every trainable parameter that was used.
 pub(crate) struct Gradients {
     by_parameter: Parts,
-    /// The number of privacy units in the microbatch, one per row.
-    units: usize,
+    /// For each row of the microbatch, whether it only fills a gap. The costly kinds of gradient are not computed for those.
+    pub(super) gaps: Vec<bool>,
     dimension: usize,
 }
 
@@ -60,12 +60,12 @@ pub(crate) fn gradients(
         };
         Parts::Tensors(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
     };
-    Ok(Gradients { by_parameter, units: rows, dimension: parameters.dimension() })
+    Ok(Gradients { by_parameter, gaps: vec![false; rows], dimension: parameters.dimension() })
 }
 
 /// Returns the per-row gradients in factored form, with one entry for each use of a parameter, in the order of the
 /// forward pass.
-pub(crate) fn row_forms(
+fn row_forms(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],
@@ -117,7 +117,7 @@ pub(super) fn backward<T: Borrow<Tensor>>(
 impl Gradients {
     /// Adds each unit's gradient, times its weight, to the sums. `weigh` is called in order with each unit's index and
     /// an upper bound on its gradient's squared norm. That bound is non-finite if any value of that gradient is
-    /// non-finite. If `weigh` returns `None`, the unit is skipped.
+    /// non-finite. If `weigh` returns `None`, the unit is skipped, as a gap must be.
     ///
     /// Gradients are materialised for a few units at a time and added while they are in the CPU cache. This takes as
     /// much memory as a few gradients of the whole network.
@@ -132,17 +132,17 @@ impl Gradients {
             Parts::Kernels(parts) => parts,
             Parts::Tensors(parts) => {
                 let weigh = |unit, squared: f64| weigh(unit, squared * rounding_margin);
-                return no_grad(|| by_tensor::add_to(parts, self.units, sums, weigh));
+                return no_grad(|| by_tensor::add_to(parts, &self.gaps, sums, weigh));
             }
         };
         let values_per_unit: usize =
             by_parameter.iter().map(|(_, part)| part.values_per_unit()).sum();
         let units_per_chunk = (MAX_HELD_VALUES / values_per_unit.max(1)).max(MIN_UNITS);
-        for start in (0..self.units).step_by(units_per_chunk) {
-            let units = start..self.units.min(start + units_per_chunk);
+        for start in (0..self.gaps.len()).step_by(units_per_chunk) {
+            let units = start..self.gaps.len().min(start + units_per_chunk);
             let mut squared = vec![0.0; units.len()];
             for (_, part) in by_parameter.iter_mut() {
-                part.compute(units.clone(), &mut squared)?;
+                part.compute(units.clone(), &self.gaps[units.clone()], &mut squared)?;
             }
             let weights: Vec<Option<f64>> = units
                 .zip(squared)

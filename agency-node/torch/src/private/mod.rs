@@ -31,7 +31,6 @@ pub mod nn;
 mod ops;
 mod parameters;
 pub mod pretrained;
-mod probe;
 pub mod step;
 mod sums;
 mod tape;
@@ -41,7 +40,6 @@ mod tests;
 pub use ops::conv::Geometry;
 pub use ops::convolution::Convolution;
 pub use parameters::{Init, ParameterId, Parameters};
-pub use probe::{Independence, probe_independence};
 pub use step::{clipped_sum, float_error, plain_gradient};
 pub use tape::{Network, Tape};
 

@@ -210,18 +210,6 @@ impl Parameters {
         Self { entries: self.entries.iter().map(share).collect(), ..*self }
     }
 
-    /// Returns a copy whose trainable values are slightly perturbed, so that values that are initialised to zero become
-    /// nonzero. Zero weights would hide dependence between the rows of a batch from `probe_independence`.
-    pub(crate) fn perturbed(&self) -> Result<Self, PerSampleError> {
-        let mut perturbed_copy = self.shared();
-        let mut flat = perturbed_copy.flat()?;
-        for (i, value) in flat.iter_mut().enumerate() {
-            *value += (0.03 * uniform_value(0, i as u64)) as f32;
-        }
-        perturbed_copy.set_flat(&flat)?;
-        Ok(perturbed_copy)
-    }
-
     /// A parameter's values.
     ///
     /// # Errors

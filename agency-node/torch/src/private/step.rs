@@ -3,9 +3,9 @@
 //!
 //! Memory use depends on the microbatch size and not on the number of rows. The method depends on the privacy unit.
 //!
-//! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. A row's gradient must be
-//! bit-identical regardless of its position in the microbatch and of the other rows' values. That is a property of the
-//! machine's kernels, which [`probe_independence`](super::probe_independence) tests.
+//! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. Each row has the
+//! [position](tributary_training::positions) that it has drawn, so its gradient may depend on that position. It must not
+//! depend on the other rows' values, which is a tested property of the kernels.
 //!
 //! If **each person is a unit**, each person's gradient is computed separately, so that no tensor holds two persons'
 //! rows. This uses ordinary backward passes and takes as much computation as non-private training.
@@ -58,30 +58,23 @@ fn sum_by_row(
     microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
     let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), ClippedSum::zeros(0));
-    let (dimension, microbatch_count) = (parameters.dimension(), inputs.len().div_ceil(microbatch));
+    let microbatches = inputs.microbatches(microbatch);
     let parts = fold(
-        dimension,
-        microbatch_count,
+        parameters.dimension(),
+        microbatches.len(),
         new_thread_state,
         |(parameters, sums, counts), index| {
-            let start = index * microbatch;
-            let unpadded_rows = microbatch.min(inputs.len() - start);
-            let tensors =
-                inputs.tensors(start, start + unpadded_rows, microbatch, parameters.device())?;
-            gradients(network, parameters, &tensors, microbatch)?.add_to(
-                sums,
-                |row, norm_squared| {
-                    // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
-                    if row >= unpadded_rows {
-                        return None;
-                    }
-                    // An invalid row contributes nothing, and is counted like a row with a non-finite gradient.
-                    let bad = inputs.is_bad(start + row);
-                    let weight = if bad { None } else { weighting.factor(norm_squared) };
-                    count_unit(counts, weight, norm_squared);
-                    weight
-                },
-            )
+            let rows = &microbatches[index];
+            let tensors = inputs.gather_rows(rows, parameters.device())?;
+            let mut gradients = gradients(network, parameters, &tensors, microbatch)?;
+            gradients.gaps = rows.iter().map(Option::is_none).collect();
+            gradients.add_to(sums, |position, norm_squared| {
+                // The gradient of a gap need not be zero, and must not be added.
+                let row = rows[position]?;
+                // An invalid row contributes nothing, and is counted like a row with a non-finite gradient.
+                let norm_squared = if inputs.is_bad(row) { f64::NAN } else { norm_squared };
+                weigh_unit(counts, weighting, norm_squared, inputs.is_padding(row))
+            })
         },
     )?;
     let part =
@@ -132,22 +125,32 @@ fn sum_by_person(
                 }
                 squared_norm(person_gradient) * rounding_margin
             };
-            let factor = weighting.factor(norm_squared);
+            let factor = weigh_unit(out, weighting, norm_squared, inputs.is_padding(index));
             if let Some(factor) = factor {
                 add_row(person_gradient, factor, &mut out.sum);
             }
-            count_unit(out, factor, norm_squared);
             Ok::<_, PerSampleError>(())
         },
     )?;
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
 }
 
-/// Counts a unit whose gradient was scaled by `factor`, or left out.
-fn count_unit(counts: &mut ClippedSum, factor: Option<f64>, norm_squared: f64) {
+/// Counts a unit, and returns the factor of its gradient, or `None` if the gradient is not finite.
+fn weigh_unit(
+    counts: &mut ClippedSum,
+    weighting: Weighting,
+    norm_squared: f64,
+    is_padding: bool,
+) -> Option<f64> {
+    let factor = weighting.factor(norm_squared);
+    if is_padding {
+        // Adding zeros takes as long as adding a sampled unit.
+        return factor.map(|_| 0.0);
+    }
     counts.non_finite += usize::from(factor.is_none());
     counts.unclipped += usize::from(factor == Some(1.0));
     counts.zero += usize::from(factor == Some(1.0) && norm_squared == 0.0);
+    factor
 }
 
 /// Computes the gradient of `rows`, and calls `visit` with each parameter tensor's offset in the flat vector and its

@@ -18,7 +18,7 @@ use crate::trainer::TrainerError;
 
 /// The version of the trainer protocol, which changes with every incompatible change. The caller and the trainer
 /// program are installed together, and a version mismatch is an error.
-pub(super) const VERSION: u32 = 6;
+pub(super) const VERSION: u32 = 7;
 
 /// The first frame that a trainer process receives.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -77,8 +77,8 @@ pub struct Usage {
     pub gpu_bytes: Option<u64>,
 }
 
-/// The header of a call. The call's arrays follow the header in the order `parameters`, `values`, `labels`, `units`;
-/// the fields of those names hold the arrays' lengths.
+/// The header of a call. The call's arrays follow the header in the order `parameters`, `values`, `labels`, `units`,
+/// `draws`; the fields of those names hold the arrays' lengths.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) network: Network,
@@ -106,6 +106,12 @@ pub(super) struct Call {
     pub(super) labels: usize,
     /// Length of the u32 array that holds each privacy unit's record count; `None` if each record is a unit.
     pub(super) units: Option<usize>,
+    /// Length of the u32 array of [draws](crate::positions), one per row. With 0, the trainer may pack the rows in order.
+    #[serde(default)]
+    pub(super) draws: usize,
+    /// The [padding](crate::Batch::padding) of a batch.
+    #[serde(default)]
+    pub(super) padding: usize,
 }
 
 /// The methods of [`Trainer`](crate::Trainer). `Clipped` is `clipped_gradient_sum`, and `Sum` is `gradient_sum`.
@@ -144,6 +150,9 @@ pub(super) enum Answer {
         dimension: usize,
         outputs: usize,
         window_tokens: usize,
+        /// Whether the model runs on the built-in trainer's kernels, which take neither draws nor padding.
+        #[serde(default)]
+        ignores_positions: bool,
     },
     /// Followed by `length` f64 values. `non_finite` counts the privacy units that were left out of the sum because
     /// their gradient was not finite.
@@ -172,12 +181,10 @@ pub(super) enum Answer {
     Refused(Refusal),
 }
 
-/// A [`TrainerError`] that the caller cannot detect before the call. `PlaceDependent` means that a row's result depends
-/// on its position in the batch.
+/// A [`TrainerError`] that the caller cannot detect before the call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Refusal {
     NonFinite,
-    PlaceDependent,
     Other(String),
 }
 
@@ -185,7 +192,6 @@ impl From<TrainerError> for Refusal {
     fn from(error: TrainerError) -> Self {
         match error {
             TrainerError::NonFinite => Self::NonFinite,
-            TrainerError::PositionDependent { .. } => Self::PlaceDependent,
             TrainerError::Backend { message, .. } => Self::Other(message),
             other => Self::Other(other.to_string()),
         }
@@ -196,7 +202,6 @@ impl Refusal {
     pub(super) fn into_error(self, trainer: &'static str) -> TrainerError {
         match self {
             Self::NonFinite => TrainerError::NonFinite,
-            Self::PlaceDependent => TrainerError::PositionDependent { trainer },
             Self::Other(message) => TrainerError::Backend { trainer, message },
         }
     }

@@ -15,6 +15,7 @@ use crate::batch::{Batch, Rows};
 use crate::cache::CacheStatus;
 use crate::decoding::Decoding;
 use crate::numerics::clipping::ClipNorm;
+use crate::positions::draws_of;
 use crate::trainer::{
     Batches, ClippedSum, EventLosses, NetworkValues, TokenLosses, Trainer, TrainerError,
     check_call, check_parameters,
@@ -48,6 +49,10 @@ pub struct RemoteTrainer {
     writes_cache: bool,
     /// See [`Trainer::allow_batching`].
     may_batch: bool,
+    /// See [`Trainer::allow_packing`].
+    may_pack: bool,
+    /// See [`Answer::Opened`].
+    ignores_positions: bool,
     /// The maximum number of values that a response has for each row.
     max_row_len: usize,
 }
@@ -61,6 +66,8 @@ struct Arguments<'a> {
     labels: &'a [f32],
     /// The number of rows of each privacy unit or, for `Method::Descend`, of each batch.
     units: Option<&'a [u32]>,
+    draws: &'a [u32],
+    padding: usize,
     centre: Option<&'a Centre>,
     decoding: Option<&'a Decoding>,
     batched: bool,
@@ -69,7 +76,7 @@ struct Arguments<'a> {
 /// A decoded response. `Losses` holds three numbers per entry: the loss in nats, the number of targets, and the number
 /// of correct predictions.
 enum Response {
-    Opened { dimension: usize, outputs: usize, window_tokens: usize },
+    Opened { dimension: usize, outputs: usize, window_tokens: usize, ignores_positions: bool },
     Sum(ClippedSum),
     Numbers(Vec<f32>),
     Losses(Vec<f64>),
@@ -113,14 +120,16 @@ impl RemoteTrainer {
             window_tokens: 0,
             writes_cache: true,
             may_batch: false,
+            may_pack: false,
+            ignores_positions: false,
             max_row_len: max_row_len.max(outputs),
         };
         let rows = Rows::new(&[], inputs.max(1))?;
         match trainer.call(Arguments::from_rows(Method::Open, &[], rows))? {
-            Response::Opened { dimension, outputs: logits, window_tokens }
+            Response::Opened { dimension, outputs: logits, window_tokens, ignores_positions }
                 if dimension == expected_dimension && logits == outputs =>
             {
-                Ok(Self { dimension, window_tokens, ..trainer })
+                Ok(Self { dimension, window_tokens, ignores_positions, ..trainer })
             }
             _ => Err(unexpected_response()),
         }
@@ -139,8 +148,9 @@ impl RemoteTrainer {
     }
 
     fn call(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
-        let Arguments { method, parameters, rows, labels, units, centre, decoding, batched } =
-            arguments;
+        let Arguments {
+            method, parameters, rows, labels, units, centre, decoding, batched, ..
+        } = arguments;
         // Each generated token is a forward pass, so it counts as a row for the limits of the response.
         let passes = rows.len() + decoding.map_or(0, |decoding| decoding.draws.len());
         let call = |threads: Option<NonZeroUsize>| Call {
@@ -156,12 +166,15 @@ impl RemoteTrainer {
             width: rows.width(),
             labels: labels.len(),
             units: units.map(<[u32]>::len),
+            draws: arguments.draws.len(),
+            padding: arguments.padding,
         };
-        let arrays: [&[u8]; 4] = [
+        let arrays: [&[u8]; 5] = [
             bytemuck::cast_slice(parameters),
             bytemuck::cast_slice(rows.values()),
             bytemuck::cast_slice(labels),
             bytemuck::cast_slice(units.unwrap_or_default()),
+            bytemuck::cast_slice(arguments.draws),
         ];
         let response = self.process.call(|stream, threads| {
             frame::write(stream, &call(threads), &arrays)?;
@@ -196,8 +209,8 @@ impl RemoteTrainer {
         };
         Ok(Ok(match answer {
             Answer::Refused(refusal) => return Ok(Err(refusal)),
-            Answer::Opened { dimension, outputs, window_tokens } => {
-                Response::Opened { dimension, outputs, window_tokens }
+            Answer::Opened { dimension, outputs, window_tokens, ignores_positions } => {
+                Response::Opened { dimension, outputs, window_tokens, ignores_positions }
             }
             Answer::Progress => {
                 return Err(io::Error::new(ErrorKind::InvalidData, "too many progress reports"));
@@ -267,6 +280,8 @@ impl<'a> Arguments<'a> {
             rows,
             labels: &[],
             units: None,
+            draws: &[],
+            padding: 0,
             centre: None,
             decoding: None,
             batched: false,
@@ -313,6 +328,14 @@ impl Trainer for RemoteTrainer {
         self.may_batch = allowed;
     }
 
+    fn allow_packing(&mut self, allowed: bool) {
+        self.may_pack = allowed;
+    }
+
+    fn uses_positions(&self) -> bool {
+        !(self.may_pack || self.may_batch || self.ignores_positions)
+    }
+
     fn clipped_gradient_sum(
         &mut self,
         parameters: &[f32],
@@ -322,11 +345,14 @@ impl Trainer for RemoteTrainer {
         ClipNorm::new(clip_norm)?;
         self.check(parameters, batch.rows())?;
         let method = Method::Clipped { clip_norm };
-        let Response::Sum(sum) = self.call(Arguments::from_batch(method, parameters, batch))?
-        else {
+        let draws = self.uses_positions().then(|| draws_of(batch));
+        let (draws, padding) = (draws.as_deref().unwrap_or_default(), batch.padding());
+        let arguments =
+            Arguments { draws, padding, ..Arguments::from_batch(method, parameters, batch) };
+        let Response::Sum(sum) = self.call(arguments)? else {
             return Err(unexpected_response());
         };
-        let units = batch.units().map_or(batch.len(), <[u32]>::len);
+        let units = batch.unit_count() - padding;
         let limit = units as f64 * clip_norm * (1.0 + NORM_TOLERANCE);
         let norm = sum.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
         // The check `norm <= limit` below also rejects a NaN norm.

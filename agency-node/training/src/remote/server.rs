@@ -110,6 +110,7 @@ struct Arguments {
     values: Vec<f32>,
     labels: Vec<f32>,
     units: Option<Vec<u32>>,
+    draws: Vec<u32>,
 }
 
 /// The numeric array that follows a response's header, in single or double precision.
@@ -136,6 +137,7 @@ impl Arguments {
             values: frame::read_numbers(stream, call.values)?,
             labels: frame::read_numbers(stream, call.labels)?,
             units: call.units.map(|count| frame::read_numbers(stream, count)).transpose()?,
+            draws: frame::read_numbers(stream, call.draws)?,
         })
     }
 
@@ -163,14 +165,25 @@ impl Arguments {
         };
         trainer.allow_cache_writes(call.writes_cache);
         trainer.allow_batching(call.batched);
+        trainer.allow_packing(call.method != Method::Open && self.draws.is_empty());
+        let ignores_positions = !trainer.uses_positions();
         Ok(match call.method {
             Method::Open => {
                 let (dimension, outputs) = (trainer.dimension(), trainer.outputs());
                 let window_tokens = trainer.window_tokens();
-                (Answer::Opened { dimension, outputs, window_tokens }, ResponsePayload::None)
+                (
+                    Answer::Opened { dimension, outputs, window_tokens, ignores_positions },
+                    ResponsePayload::None,
+                )
             }
             Method::Clipped { clip_norm } => {
-                sum_response(trainer.clipped_gradient_sum(parameters, &batch()?, clip_norm)?)
+                let mut batch = batch()?;
+                if !ignores_positions {
+                    batch = batch.with_draws(&self.draws, call.padding)?;
+                } else if call.padding > 0 {
+                    return Err(TrainerError::Positions);
+                }
+                sum_response(trainer.clipped_gradient_sum(parameters, &batch, clip_norm)?)
             }
             Method::Sum => {
                 let sum = trainer.gradient_sum(parameters, &batch()?)?;

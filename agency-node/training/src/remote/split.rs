@@ -2,10 +2,11 @@
 //!
 //! GPUs differ in floating-point rounding. If a privacy unit's position in the batch selected its GPU, adding one
 //! record could move other units to another GPU and change their gradients, which the sensitivity bound does not cover.
-//! A hash of the unit's own values therefore selects the GPU.
+//! The unit's own [draw](crate::positions) therefore selects the GPU.
 
 use crate::batch::{Batch, Rows};
 use crate::decoding::Decoding;
+use crate::positions::draws_of;
 use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError};
 
 /// Several trainers of one model. Each computes a part of every gradient sum, and the first trainer handles all other
@@ -23,6 +24,8 @@ struct Shard {
     values: Vec<f32>,
     labels: Vec<f32>,
     lengths: Vec<u32>,
+    draws: Vec<u32>,
+    padding: usize,
 }
 
 impl<T: Trainer> SplitTrainer<T> {
@@ -54,6 +57,7 @@ impl<T: Trainer> SplitTrainer<T> {
                 Some(_) => Batch::with_units(rows, &shard.labels, &shard.lengths)?,
                 None => Batch::new(rows, &shard.labels)?,
             };
+            let sub_batch = sub_batch.with_draws(&shard.draws, shard.padding)?;
             sum(trainer, &sub_batch.with_centre(batch.centre()))
         };
         let results: Vec<_> = std::thread::scope(|scope| {
@@ -78,26 +82,17 @@ impl<T: Trainer> SplitTrainer<T> {
 
 fn split_into_shards(batch: &Batch<'_>, count: usize) -> Vec<Shard> {
     let mut shards: Vec<Shard> = (0..count).map(|_| Shard::default()).collect();
-    let (mut values, mut labels, width) =
-        (batch.rows().values(), batch.labels(), batch.rows().width());
-    let single_row_lengths = vec![1; batch.len()];
-    for length in batch.units().unwrap_or(&single_row_lengths) {
-        let unit = values.split_off(..*length as usize * width).unwrap_or_default();
-        let shard = &mut shards[(hash(unit) % count as u64) as usize];
-        shard.values.extend(unit);
-        shard.labels.extend(labels.split_off(..*length as usize).unwrap_or_default());
-        shard.lengths.push(*length);
+    let (rows, draws) = (batch.rows(), draws_of(batch));
+    for (index, unit) in batch.unit_ranges().enumerate() {
+        // Use the draw's high bits, because its remainder is the position.
+        let shard = &mut shards[((u64::from(draws[unit.start]) * count as u64) >> 32) as usize];
+        shard.values.extend(&rows.values()[unit.start * rows.width()..unit.end * rows.width()]);
+        shard.labels.extend(&batch.labels()[unit.clone()]);
+        shard.lengths.push(unit.len() as u32);
+        shard.draws.extend(&draws[unit]);
+        shard.padding += usize::from(index + batch.padding() >= batch.unit_count());
     }
     shards
-}
-
-/// FNV-1a over the values' bits, with the hash's upper 32 bits XORed into the lower ones, because token ids stored as
-/// f32 have zeros in their low bits.
-fn hash(values: &[f32]) -> u64 {
-    let bytes = values.iter().flat_map(|value| value.to_le_bytes());
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325, step);
-    hash ^ (hash >> 32)
 }
 
 impl<T: Trainer> Trainer for SplitTrainer<T> {
@@ -124,6 +119,14 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
 
     fn allow_cache_writes(&mut self, allowed: bool) {
         self.first.allow_cache_writes(allowed);
+    }
+
+    fn allow_packing(&mut self, allowed: bool) {
+        self.trainers_mut().for_each(|trainer| trainer.allow_packing(allowed));
+    }
+
+    fn uses_positions(&self) -> bool {
+        self.first.uses_positions()
     }
 
     fn clipped_gradient_sum(
@@ -214,6 +217,16 @@ mod tests {
             assert!(all.values.ends_with(&without_first_unit.values));
             assert!((120..180).contains(&all.lengths.len()), "{}", all.lengths.len());
         }
+    }
+
+    #[test]
+    fn shards_keep_their_units_draws_and_padding() {
+        let (values, draws) = ([0.0, 1.0, 2.0, 3.0, 4.0], [7, u32::MAX, 8, u32::MAX - 1, 9]);
+        let batch = Batch::new(Rows::new(&values, 1).unwrap(), &values).unwrap();
+        let shards = split_into_shards(&batch.with_draws(&draws, 3).unwrap(), 2);
+        assert_eq!(shards[0].values, [0.0, 2.0, 4.0]);
+        assert_eq!(shards[0].draws, [7, 8, 9]);
+        assert_eq!((shards[0].padding, shards[1].padding), (2, 1));
     }
 
     #[test]

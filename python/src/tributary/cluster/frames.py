@@ -59,7 +59,7 @@ def alone(_header: Any) -> int:
 
 def of_call(call: dict[str, Any]) -> int:
     """Of a call."""
-    return 4 * (call["parameters"] + call["values"] + call["labels"] + (call["units"] or 0))
+    return 4 * (call["parameters"] + call["values"] + call["labels"] + (call["units"] or 0) + call.get("draws", 0))
 
 
 def of_answer(answer: Any) -> int:

@@ -3,6 +3,7 @@
 mod agency_weight;
 mod centring;
 mod learning;
+mod positions;
 
 use super::*;
 use crate::fixtures::{Federation, JOB};
@@ -225,7 +226,7 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     assert_eq!(empty_sum.sum, BoundedSum::trust_gradients(vec![0.0; layout.total()], 0.5, 0, 0));
     // A training round calls the trainer even then, so that a missing call does not reveal the empty sample.
     let chunks = draw_chunks(&data, None, &[], &mut SecretRng::danger_deterministic([1; 32]));
-    let empty_sum = sum_chunks(&operation, &data, &mut trainer, &state, chunks).unwrap();
+    let empty_sum = sum_chunks(&operation, &data, &mut trainer, &state, chunks, None).unwrap();
     assert_eq!(
         (empty_sum.sum.into_values(), &trainer.1[3..]),
         (vec![0.0; layout.total()], &[0][..])

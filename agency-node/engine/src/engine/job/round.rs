@@ -473,7 +473,13 @@ impl ActiveJob {
                     self.job.plan().schedule.training_rounds_in(running.round);
                 let job = Some((&self.job, usize::from(self.own_index.0)));
                 let vector = contribution::compute_lanes(
-                    AttemptContext { operation, training_rounds_before, job, cached_rows },
+                    AttemptContext {
+                        operation,
+                        training_rounds_before,
+                        job,
+                        cached_rows,
+                        is_padded: setup.constant_time,
+                    },
                     data,
                     trainer.as_mut(),
                     &self.state,

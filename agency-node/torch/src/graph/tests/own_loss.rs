@@ -1,15 +1,12 @@
 //! Tests of networks with their own loss: gaps, invalid positions and random numbers stay within their record.
 
 use serde_json::json;
-use tch::Device;
 use tributary_data::Assets;
 use tributary_job::family::graph::Graph;
 use tributary_training::{Batch, Rows, Trainer};
 
 use super::super::GraphTrainer;
 use super::{clipped_sum_of_rows, distance, norm};
-use crate::private::probe_independence;
-use crate::unit_trainer::Family as _;
 
 const PARAMETERS: [f32; 9] = [0.3, -0.7, 0.2, 0.9, 0.1, -0.4, 0.5, 0.6, -0.8];
 
@@ -94,14 +91,23 @@ fn a_loss_without_a_gradient_contributes_zeros() {
 }
 
 #[test]
-fn the_probe_is_conclusive_only_with_a_gradient() {
-    let is_conclusive = |trainer: GraphTrainer| {
-        let rows = trainer.family.probe_inputs().unwrap();
-        let tensors = rows.tensors(0, rows.len(), rows.len(), Device::Cpu).unwrap();
-        let parameters = trainer.core.parameters.perturbed().unwrap();
-        probe_independence(&trainer.core.network, &parameters, &tensors, 8).unwrap().is_conclusive
-    };
-    assert!(is_conclusive(trainer()));
-    assert!(is_conclusive(trainer_of_function("neg", 8)));
-    assert!(!is_conclusive(trainer_of_function("detach", 8)));
+fn padding_is_in_no_sum_and_no_count() {
+    let mut trainer = trainer();
+    // The second row of the padding has a non-finite gradient.
+    let values = [[0.5, -1.0, 2.0, 1.0], [1.0, 2.0, 3.0, 0.0], [1.0, 2.0, 3.0, 7.0]];
+    for has_persons in [false, true] {
+        let [alone, padded] = [1, 3].map(|count| {
+            let rows = Rows::new(values[..count].as_flattened(), 4).unwrap();
+            let (labels, ones) = (vec![0.0; count], vec![1; count]);
+            let batch = if has_persons {
+                Batch::with_units(rows, &labels, &ones)
+            } else {
+                Batch::new(rows, &labels)
+            };
+            let batch = batch.unwrap().with_draws(&[3, 3, 4][..count], count - 1).unwrap();
+            trainer.clipped_gradient_sum(&PARAMETERS, &batch, 1e3).unwrap()
+        });
+        assert!(norm(&alone.sum) > 0.1 && alone.unclipped == 1);
+        assert_eq!(alone, padded);
+    }
 }

@@ -1,16 +1,12 @@
 //! Compares every operation (step) of custom networks with PyTorch results that `tests/graphs.py` recorded.
 
 use serde_json::Value;
-use tch::{Device, Kind};
 use tributary_data::Assets;
 use tributary_job::family::ModelSpec;
 use tributary_job::family::graph::Graph;
 use tributary_training::{Batch, Rows, Trainer};
 
 use super::{GraphTrainer, clipped_sum_of_rows, distance, norm};
-use crate::graph::network::Interpreter;
-use crate::private::{Parameters, probe_independence};
-use crate::unit_trainer::Family as _;
 
 /// A test network with its input rows, and the outputs and gradients that PyTorch computed for each row.
 struct Sample {
@@ -122,8 +118,6 @@ fn outputs_and_gradients_match_pytorch() {
     }
 }
 
-/// For every type of network operation, a record's gradient must be bit-identical whatever the other records in its
-/// microbatch are.
 #[test]
 fn batching_changes_only_the_rounding() {
     for sample in samples() {
@@ -137,16 +131,35 @@ fn batching_changes_only_the_rounding() {
     }
 }
 
+/// For every type of network operation, a record's gradient must be bit-identical whatever the other records in its
+/// microbatch are, even if they overflow. The others are padding, so the sum is that one gradient.
 #[test]
 fn every_step_keeps_rows_independent() {
-    for sample in samples() {
-        let trainer = sample.trainer();
-        let rows = trainer.family.probe_inputs().unwrap();
-        let tensors = rows.tensors(0, rows.len(), rows.len(), Device::Cpu).unwrap();
-        let mut parameters = Parameters::new(Kind::Float, 1);
-        let network = Interpreter::new(&mut parameters, &sample.model).unwrap();
-        parameters.set_flat(&sample.parameters).unwrap();
-        let independence = probe_independence(&network, &parameters, &tensors, 8).unwrap();
-        assert!(independence.of_other_rows, "{}", sample.name);
+    const WIDTH: u32 = 7;
+    for mut sample in samples() {
+        sample.model.microbatch = WIDTH;
+        let (mut trainer, record) = (sample.trainer(), &sample.rows[0]);
+        for position in 0..WIDTH {
+            let mut among = |others: usize, scale: f32| {
+                let neighbours = sample.rows.iter().cycle().skip(1).take(others).flatten();
+                let values: Vec<f32> =
+                    record.iter().copied().chain(neighbours.map(|v| v * scale)).collect();
+                let labels: Vec<f32> =
+                    sample.labels.iter().copied().cycle().take(1 + others).collect();
+                let draws: Vec<u32> = (position..).take(1 + others).collect();
+                let batch = Batch::new(Rows::new(&values, record.len()).unwrap(), &labels).unwrap();
+                let batch = batch.with_draws(&draws, others).unwrap();
+                trainer.clipped_gradient_sum(&sample.parameters, &batch, 1e-3).unwrap()
+            };
+            let alone = among(0, 1.0);
+            assert!(norm(&alone.sum) > 0.0, "{}", sample.name);
+            for scale in [1.0, 1e6, 1e38] {
+                assert!(
+                    among(WIDTH as usize - 1, scale) == alone,
+                    "{} at {position}, {scale}",
+                    sample.name
+                );
+            }
+        }
     }
 }

@@ -99,13 +99,22 @@ impl UnitGradients for Matrix {
         self.tiles() * ROWS * COLUMNS
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
+    fn compute(
+        &mut self,
+        units: Range<usize>,
+        gaps: &[bool],
+        squared: &mut [f64],
+    ) -> Result<(), PerSampleError> {
         let tiles_per_unit = self.tiles();
         self.left.load(&units)?;
         self.right.load(&units)?;
         self.unit_tiles.clear();
         self.unit_tiles.reserve(units.len() * tiles_per_unit);
-        for index in 0..units.len() {
+        for (index, is_gap) in gaps.iter().enumerate() {
+            if *is_gap {
+                self.unit_tiles.resize((index + 1) * tiles_per_unit, Tile::default());
+                continue;
+            }
             self.left.pack(index, (self.terms, self.rows), &mut self.left_panels);
             self.right.pack(index, (self.terms, self.columns), &mut self.right_panels);
             outer_sums(&self.left_panels, &self.right_panels, self.terms, &mut self.unit_tiles);

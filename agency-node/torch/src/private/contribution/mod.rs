@@ -29,8 +29,14 @@ pub(crate) trait UnitGradients {
     fn values_per_unit(&self) -> usize;
 
     /// Computes the gradients of `units`, replacing the previous ones, and adds an upper bound on each unit's squared
-    /// L2 norm, up to f64 rounding, to `squared`. The bound is non-finite if any gradient value is non-finite.
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError>;
+    /// L2 norm, up to f64 rounding, to `squared`. The bound is non-finite if any gradient value is non-finite. `gaps`
+    /// marks those of `units` whose results are not needed.
+    fn compute(
+        &mut self,
+        units: Range<usize>,
+        gaps: &[bool],
+        squared: &mut [f64],
+    ) -> Result<(), PerSampleError>;
 
     /// Adds the gradients from the last `compute`, times the units' clip factors (`weights`), to `sum`, the parameter
     /// tensor's part of the flat gradient sum. A unit whose weight is `None` adds nothing, even if its gradient is

@@ -48,7 +48,12 @@ impl UnitGradients for Product {
         0
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
+    fn compute(
+        &mut self,
+        units: Range<usize>,
+        _: &[bool],
+        squared: &mut [f64],
+    ) -> Result<(), PerSampleError> {
         self.units = units;
         let (left, right) = self.factors();
         let rows = left.chunks_exact(self.rows).zip(right.chunks_exact(self.columns));

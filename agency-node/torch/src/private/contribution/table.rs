@@ -58,7 +58,12 @@ impl UnitGradients for Table {
     }
 
     /// Computes the gradients of `units`, and adds the squared L2 norm of each to its entry of `squared`.
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
+    fn compute(
+        &mut self,
+        units: Range<usize>,
+        _: &[bool],
+        squared: &mut [f64],
+    ) -> Result<(), PerSampleError> {
         copy_units(&self.values, &units, &mut self.buffer)?;
         self.row_keys.clear();
         self.gradient_rows.clear();

@@ -48,7 +48,12 @@ impl UnitGradients for Vector {
         0
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
+    fn compute(
+        &mut self,
+        units: Range<usize>,
+        _: &[bool],
+        squared: &mut [f64],
+    ) -> Result<(), PerSampleError> {
         self.units = units;
         for (squared, row) in squared.iter_mut().zip(self.rows()) {
             *squared += row.iter().map(|v| v * v).sum::<f64>();

@@ -40,14 +40,24 @@ impl UnitGradients for Windowed {
         tiles(self.elements.len(), self.channels) * ROWS * COLUMNS
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
+    fn compute(
+        &mut self,
+        units: Range<usize>,
+        gaps: &[bool],
+        squared: &mut [f64],
+    ) -> Result<(), PerSampleError> {
         let (mut images, mut panels) = (Vec::new(), Vec::new());
         copy_units(&self.images, &units, &mut images)?;
         self.left.load(&units)?;
         self.unit_tiles.clear();
-        self.unit_tiles.reserve(units.len() * tiles(self.elements.len(), self.channels));
+        let tiles_per_unit = tiles(self.elements.len(), self.channels);
+        self.unit_tiles.reserve(units.len() * tiles_per_unit);
         let values_per_unit = (images.len() / units.len().max(1)).max(1);
         for (index, image) in images.chunks_exact(values_per_unit).enumerate() {
+            if gaps[index] {
+                self.unit_tiles.resize((index + 1) * tiles_per_unit, Tile::default());
+                continue;
+            }
             self.left.pack(index, (self.starts.len(), self.channels), &mut panels);
             let first = self.unit_tiles.len();
             window_sums(image, &self.starts, &self.elements, &panels, &mut self.unit_tiles);

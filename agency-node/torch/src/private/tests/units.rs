@@ -1,14 +1,19 @@
 //! Tests of privacy units with several rows, non-finite values, and independence of rows.
 
 use tch::{Kind, Tensor};
+use tributary_training::numerics::clipping::ClipNorm;
+use tributary_training::{Batch, Rows};
 
 use super::networks;
 use super::{
     Net, assert_matches_naive_by_person, clipped_tensor_sum, distance, indices, norm, sine_loss,
     values,
 };
+use crate::inputs::Inputs;
+use crate::private::gradient::gradients;
 use crate::private::nn::Linear;
-use crate::private::{Geometry, Init, Parameters, Tape, probe_independence};
+use crate::private::sums::Sums;
+use crate::private::{Geometry, Init, Network, Parameters, Tape, clipped_sum};
 
 #[test]
 fn every_operation_sums_a_persons_rows_before_clipping() {
@@ -110,36 +115,54 @@ fn person_with_one_non_finite_row_contributes_nothing() {
     assert!(distance(&found.sum, &wanted) < 1e-9 * norm(&wanted));
 }
 
-/// Checks on this machine that a row's gradient is bit-identical whatever the other rows of its microbatch hold, as the
-/// sensitivity bound requires. Independence of the row's position is not asserted, because it varies by machine.
+/// Whether each row has the same gradient, bit for bit, among the other rows as among copies of itself.
+fn are_rows_independent(network: &dyn Network, p: &Parameters, inputs: &[Tensor]) -> bool {
+    let rows = inputs[0].size()[0] as usize;
+    (0..rows).all(|row| {
+        let gradient = |inputs: &[Tensor]| {
+            let (mut sums, mut all) =
+                (Sums::zeros(p), gradients(network, p, inputs, rows).unwrap());
+            all.add_to(&mut sums, |position, squared| (position == row).then_some(squared))
+                .unwrap();
+            sums.into_flat()
+        };
+        let copy = |input: &Tensor| input.narrow(0, row as i64, 1).expand_as(input).contiguous();
+        gradient(inputs) == gradient(&inputs.iter().map(copy).collect::<Vec<_>>())
+    })
+}
+
+/// The sensitivity bound requires this of the machine's kernels.
 #[test]
 fn row_gradient_is_bitwise_independent_of_other_rows() {
     let (p, network, inputs) = classifier();
-    assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
+    assert!(are_rows_independent(&network, &p, &inputs));
     let mut p = Parameters::new(Kind::Float, 1);
     let network = networks::cnn(&mut p).unwrap();
     let inputs = [values(&[6, 1, 28, 28], 2, Kind::Float), indices(&[6], 10, 3)];
-    assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
+    assert!(are_rows_independent(&network, &p, &inputs));
+    let centred = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
+        network.losses(t, &[&x[0] - x[0].mean_dim(0, true, None::<Kind>), x[1].shallow_clone()])
+    });
+    assert!(!are_rows_independent(&centred, &p, &inputs));
 }
 
 #[test]
-fn probe_detects_dependence_on_other_rows_and_on_position() {
+fn drawn_positions_bound_a_network_that_depends_on_its_position() {
     let mut p = Parameters::new(Kind::Float, 1);
-    let layer = Linear::new(&mut p, "l", 4, 6, true).unwrap();
-    let inputs = [values(&[6, 4], 2, Kind::Float)];
-    // Subtract the batch mean, which makes each row depend on the others.
-    let normed = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
-        let value = layer.forward(t, &x[0])?;
-        let mean = value.mean_dim(0, true, None::<Kind>);
-        Ok(sine_loss(&(value - mean)))
+    let layer = Linear::new(&mut p, "l", 1, 1, false).unwrap();
+    let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
+        Ok(layer.forward(t, &x[0])?.squeeze_dim(1) * Tensor::from_slice(&[1.0_f32, -1.0]))
     });
-    assert!(!probe_independence(&normed, &p, &inputs, 12).unwrap().of_other_rows);
-    // Scale each row by a factor that depends on its position in the batch.
-    let position_dependent = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
-        let value = layer.forward(t, &x[0])?;
-        let slots = Tensor::arange(12, (Kind::Float, tch::Device::Cpu)).view([12, 1]);
-        Ok(sine_loss(&(value * (slots * 1e-6 + 1.0))))
+    // In order, every record has the sign of its position, or every record the opposite one. Many are copies.
+    let table: Vec<f32> = (0..100).map(|row| [2.0, -2.0, 3.0, -4.0][row % 4]).collect();
+    let [packed, drawn] = [false, true].map(|draws| {
+        let [with, without] = [&table[..], &table[1..]].map(|values| {
+            let batch = Batch::new(Rows::new(values, 1).unwrap(), values).unwrap();
+            let inputs = Inputs::new(vec![false; values.len()]).with_floats(values.to_vec(), 1);
+            let inputs = if draws { inputs.with_positions_of(&batch) } else { inputs };
+            clipped_sum(&network, &p, &inputs, ClipNorm::new(1.0).unwrap(), 2).unwrap().sum
+        });
+        distance(&with, &without)
     });
-    let found = probe_independence(&position_dependent, &p, &inputs, 12).unwrap();
-    assert!(found.of_other_rows && !found.of_position);
+    assert!(packed > 198.0 && (drawn - 1.0).abs() < 1e-6, "{packed} {drawn}");
 }
