@@ -4,6 +4,7 @@
 //! `tributary-data` reads the records. The [`Trainer`] trait hides the tensor library, and `tests/conformance` tests
 //! the contract that every implementation must meet.
 
+pub mod alone;
 pub mod batch;
 pub mod boosting;
 pub mod built_in;

@@ -33,6 +33,10 @@ pub const WARNING: &str = "This model was adapted to one agency's texts without 
 pub const SEEN_TEXTS: &str = "If the shared model was trained on these test texts, its scores and those of the adapted \
                               model are too good.";
 
+/// Replaces [`SEEN_TEXTS`] if a node knows that the shared model has not learned from the test texts.
+pub const HELD_OUT_TEXTS: &str =
+    "Every stage of the shared model on this dataset held these test texts out.";
+
 /// The name under which a later job lists an adaptation among its stages.
 const STAGE_NAME: &str = "local-adaptation";
 
@@ -45,7 +49,7 @@ pub struct AdaptedCard {
     pub job_hash: String,
     /// [`WARNING`].
     pub warning: &'static str,
-    /// [`SEEN_TEXTS`].
+    /// [`SEEN_TEXTS`] or [`HELD_OUT_TEXTS`].
     pub caveat: &'static str,
     /// The hash of the job whose model was adapted.
     pub from_job: Option<String>,
@@ -206,7 +210,7 @@ pub fn write(
     out: &Path,
     (shared_path, description, shared): (&Path, &ModelDescription, &ModelFile),
     parameters: &[f32],
-    report: Report,
+    (report, caveat): (Report, &'static str),
 ) -> Result<AdaptedCard, ExportError> {
     let mut metadata: BTreeMap<String, String> = description.to_metadata()?;
     let simulation = shared.metadata.get_key_value(KEY_SIMULATION);
@@ -221,7 +225,7 @@ pub fn write(
         format: FORMAT,
         job_hash: hash,
         warning: WARNING,
-        caveat: SEEN_TEXTS,
+        caveat,
         from_job: description.job.clone(),
         base: description.model.base_files().map(|base| base.name.clone()),
         origin: read_origin(&shared_path.with_file_name(card::JSON)),

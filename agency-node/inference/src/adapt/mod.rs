@@ -10,12 +10,13 @@ mod texts;
 
 use std::path::{Path, PathBuf};
 
+use tributary_job::Normalisation;
 use tributary_job::spec::recipe::local_learning_rate;
 use tributary_model_files::adapted::{self, AdaptedCard, Effort, Report, Scores, Strength};
 use tributary_model_files::export::read_with_metadata;
 use tributary_training::Trainer;
 use tributary_training::local::Source;
-use tributary_training::local::validated::{self, Settings, Training};
+use tributary_training::local::validated::{self, AveragedSteps, Records, Settings, Training};
 
 use self::scores::TestLosses;
 use self::strength::Adapters;
@@ -100,8 +101,13 @@ pub fn run(
     // Another command may have written into the folder during the training.
     adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
     host.record_assets(&options.out, &assets)?;
-    adapted::write(&options.out, (path, &model, &shared), &parameters, report)
-        .map_err(|error| InferenceError::Settings(error.to_string()))
+    adapted::write(
+        &options.out,
+        (path, &model, &shared),
+        &parameters,
+        (report, adapted::SEEN_TEXTS),
+    )
+    .map_err(|error| InferenceError::Settings(error.to_string()))
 }
 
 /// Returns what a command prints for the adapted model in the folder `out`: its card as JSON, or its scores in brief.
@@ -143,7 +149,12 @@ impl Comparison<'_> {
         Ok(strength::choose(self.options.strength, |strength| {
             (self.on_status)(&format!("scoring the strength {strength} on the validation texts"));
             let texts = Source { dataset: &part.dataset, rows: &rows };
-            validated::mean_loss(self.trainer.as_mut(), &adapters.scale(strength), texts)
+            validated::mean_loss(
+                self.trainer.as_mut(),
+                &adapters.scale(strength),
+                &[texts],
+                &Normalisation::identity(0),
+            )
         })?)
     }
 
@@ -191,6 +202,12 @@ impl Comparison<'_> {
         let parts = [&self.texts.training, &self.texts.validation];
         let rows = parts.map(|part| part.side.groups.concat());
         let source = |at: usize| Source { dataset: &parts[at].dataset, rows: &rows[at] };
+        let records = Records {
+            training: &[source(0)],
+            validation: &[source(1)],
+            normalisation: &Normalisation::identity(0),
+            is_cyclic: false,
+        };
         let on_status = self.on_status;
         let mut report_step = |Training { passes, loss, initial_loss, .. }: &Training| {
             on_status(&format!(
@@ -199,9 +216,9 @@ impl Comparison<'_> {
         };
         let Training { parameters, loss, initial_loss, passes, has_converged } = validated::train(
             self.trainer.as_mut(),
-            (source(0), source(1)),
+            records,
             initial.to_vec(),
-            &settings,
+            &mut AveragedSteps::new(records, initial, &settings),
             &mut report_step,
         )?;
         if loss >= initial_loss {

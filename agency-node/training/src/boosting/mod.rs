@@ -165,19 +165,23 @@ impl BoostedTrees {
         if let Labels::Times(..) = self.label_source {
             return self.evaluate_survival(dataset, rows);
         }
-        let records = [Source { dataset, rows }];
-        let scores = self.scores(&records, &self.label_source.offsets(&records));
-        let (mut means, outputs) = (Vec::new(), self.target.outputs());
-        self.target.means(&scores, &mut means);
+        let (means, outputs) = (self.predict(dataset, rows), self.target.outputs());
         match self.target {
             Target::Binary | Target::Classes(_) => {
-                Evaluation::from_probabilities(&means, outputs, &labels(&records))
+                Evaluation::from_probabilities(&means, outputs, &dataset.labels(rows))
             }
             Target::Number | Target::Count => {
                 let predictions = means.into_iter().map(f64::from).collect();
                 numeric_targets::evaluate_predictions(dataset, rows, predictions)
             }
         }
+    }
+
+    /// Returns the predicted probabilities or means, `[rows, outputs]`.
+    pub(crate) fn predict(&self, dataset: &Dataset, rows: &[u32]) -> Vec<f32> {
+        let (records, mut means) = ([Source { dataset, rows }], Vec::new());
+        self.target.means(&self.scores(&records, &self.label_source.offsets(&records)), &mut means);
+        means
     }
 
     /// Evaluates a survival model on the given rows.

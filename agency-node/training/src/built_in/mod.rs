@@ -7,6 +7,7 @@
 //! coordinates.
 
 mod descent;
+pub(crate) mod design;
 mod images;
 mod last_layer;
 mod network;

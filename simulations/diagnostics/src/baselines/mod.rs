@@ -1,35 +1,27 @@
 //! Baselines trained without federation or privacy: on the pooled records, on each agency's records, and by cyclic
 //! weight transfer.
 //!
-//! To keep the comparison fair, a baseline is the better of a network and boosted trees, each trained to convergence. A
-//! validation set of one tenth of the training records controls early stopping and selects between the two. The test
-//! table influences no choice.
+//! [`tributary_training::alone`] trains them. This module chooses their records and scores them, and the test table influences
+//! no choice.
 
-mod network;
+mod passes;
 mod validation;
 
-use std::borrow::Cow;
-
 use tributary_data::Dataset;
-use tributary_job::family::{Cox, Mlp};
-use tributary_job::spec::ModelSpec;
-use tributary_job::{JobSpec, ParameterLayout};
-use tributary_training::boosting::BoostedTrees;
+use tributary_job::JobSpec;
+use tributary_training::Evaluation;
+use tributary_training::alone::{self, Candidate, Method, Task};
 use tributary_training::local::Source;
-use tributary_training::{Evaluation, evaluate};
+use tributary_training::scoring::classes::Decision;
 
 use crate::shortfall;
-use network::{Recipe, exact_normalisation, fit};
 use tributary_federation::error::SimulationError;
 use tributary_federation::parallel;
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_federation::trainers::{self, TrainerKind};
-use validation::{person_positions, split};
+use validation::person_positions;
 
-pub use network::Passes;
-
-/// Hidden layer widths of the baseline network when the job trains trees and so has no network of its own.
-const DEFAULT_HIDDEN_LAYERS: [u32; 1] = [32];
+pub use passes::Passes;
 
 /// The models that are trained for a baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
@@ -51,8 +43,8 @@ pub struct BaselineResult {
     pub evaluations: Vec<Evaluation>,
     /// Metrics on each of the [`shortfall::parts`] of the agency's own test table, if it has one.
     parts: Vec<Evaluation>,
-    /// Mean validation loss, by which models are ranked.
-    loss: f64,
+    /// The best classifier's decisions on each test table.
+    decisions: Vec<Vec<Decision>>,
 }
 
 /// The models trained on the same records, best first.
@@ -73,6 +65,20 @@ impl Baselines {
     pub fn on_own_test(&self, agency: usize) -> Option<(Evaluation, &[Evaluation])> {
         let best = self.silos.get(agency)?.1.first()?;
         Some((*best.evaluations.get(1)?, &best.parts))
+    }
+
+    /// Returns the decisions of an agency's best classifier on the common test table, if it has such a model.
+    pub fn decisions_on_test(&self, agency: usize) -> &[Decision] {
+        self.decisions(agency, 0).unwrap_or_default()
+    }
+
+    /// As [`Baselines::decisions_on_test`], on that agency's own test rows.
+    pub fn decisions_on_own_test(&self, agency: usize) -> &[Decision] {
+        self.decisions(agency, 1).unwrap_or_default()
+    }
+
+    fn decisions(&self, agency: usize, table: usize) -> Option<&[Decision]> {
+        self.silos.get(agency)?.1.first()?.decisions.get(table).map(Vec::as_slice)
     }
 }
 
@@ -96,14 +102,8 @@ pub fn run(
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();
-    let baseline = BaselineTrainer {
-        job,
-        kind,
-        tables,
-        start,
-        candidates: BaselineModels::Best,
-        has_own_tests: true,
-    };
+    let baseline =
+        BaselineTrainer { job, kind, tables, start, method: Method::Best, has_own_tests: true };
     let tests = |group: &[usize]| {
         let own = if let [agency] = group { own_tests.get(*agency) } else { None };
         [&tables.test].into_iter().chain(own.into_iter().flatten()).collect()
@@ -127,9 +127,16 @@ pub fn train(
     tests: &[&Dataset],
     (kind, candidates): (TrainerKind, BaselineModels),
 ) -> Result<Vec<Vec<Evaluation>>, SimulationError> {
+    let method = match candidates {
+        BaselineModels::SameNetwork => Method::Brief,
+        BaselineModels::Best => Method::Best,
+    };
     let ranked_by_group =
-        BaselineTrainer { job, kind, tables, start: None, candidates, has_own_tests: false }
-            .train(groups, |_| tests.to_vec(), &|_, _| {})?;
+        BaselineTrainer { job, kind, tables, start: None, method, has_own_tests: false }.train(
+            groups,
+            |_| tests.to_vec(),
+            &|_, _| {},
+        )?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(ranked_by_group.into_iter().filter_map(best).collect())
 }
@@ -153,35 +160,14 @@ pub fn train_cyclic(
         kind,
         tables,
         start: None,
-        candidates: BaselineModels::SameNetwork,
+        method: Method::Cyclic,
         has_own_tests: false,
     };
     Ok(baseline
-        .train_network(&all_agencies, &baseline.split_rows(&all_agencies)?, tests, true)?
-        .evaluations)
-}
-
-/// Returns the job's network, or, if the job trains trees, a Cox model for survival targets and a multilayer perceptron
-/// for other targets.
-fn baseline_network(model: &ModelSpec) -> Cow<'_, ModelSpec> {
-    match model {
-        ModelSpec::Trees(trees) if !trees.intervals.is_empty() => {
-            Cow::Owned(ModelSpec::Cox(Cox { intervals: trees.intervals.clone() }))
-        }
-        ModelSpec::Trees(_) => {
-            Cow::Owned(ModelSpec::Mlp(Mlp { hidden: DEFAULT_HIDDEN_LAYERS.to_vec() }))
-        }
-        _ => Cow::Borrowed(model),
-    }
-}
-
-/// Returns the display name of a baseline network.
-fn display_name(model: &ModelSpec) -> &'static str {
-    match model {
-        ModelSpec::Mlp(Mlp { hidden }) if hidden.is_empty() => "logistic regression",
-        ModelSpec::Cox(_) => "proportional hazards",
-        _ => "neural network",
-    }
+        .train_and_rank(&all_agencies, tests)?
+        .into_iter()
+        .flat_map(|only| only.evaluations)
+        .collect())
 }
 
 struct BaselineTrainer<'a> {
@@ -190,7 +176,7 @@ struct BaselineTrainer<'a> {
     tables: &'a Tables,
     /// The network's initial parameters, unless they are drawn from the job's seed.
     start: Option<&'a [f32]>,
-    candidates: BaselineModels,
+    method: Method,
     /// Whether a group's second test table is the agency's own.
     has_own_tests: bool,
 }
@@ -217,13 +203,34 @@ impl BaselineTrainer<'_> {
         agencies: &[usize],
         tests: &[&Dataset],
     ) -> Result<RankedBaselines, SimulationError> {
-        let splits = self.split_rows(agencies)?;
-        let mut results = vec![self.train_network(agencies, &splits, tests, false)?];
-        if self.candidates == BaselineModels::Best {
-            results.extend(self.train_trees(agencies, &splits, tests));
+        let Self { job, tables, start, method, .. } = *self;
+        let datasets = agencies.iter().map(|index| &tables.silos[*index].1);
+        let rows: Vec<Vec<u32>> = datasets.clone().map(all_rows).collect();
+        let sources: Vec<_> =
+            datasets.zip(&rows).map(|(dataset, rows)| Source { dataset, rows }).collect();
+        let network = alone::network(&job.model);
+        let mut trainer = trainers::make(self.kind, (network.as_ref(), &job.data), &tables.assets)?;
+        let task =
+            Task { model: &job.model, data: &job.data, start, seed: job.training.seed, method };
+        let positions = person_positions(tables, agencies)?;
+        let candidates =
+            task.train(trainer.as_mut(), &sources, positions.as_deref(), &mut |_| {})?;
+        let mut results = Vec::new();
+        for Candidate { name, model, .. } in candidates {
+            let (mut evaluations, mut decisions, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+            for dataset in tests {
+                let test = Source { dataset, rows: &all_rows(dataset) };
+                let (evaluation, decided) = model.score(trainer.as_mut(), &job.data, test)?;
+                evaluations.push(evaluation);
+                decisions.extend(results.is_empty().then_some(decided));
+            }
+            for (dataset, rows) in self.own_parts(tests) {
+                parts.push(
+                    model.score(trainer.as_mut(), &job.data, Source { dataset, rows: &rows })?.0,
+                );
+            }
+            results.push(BaselineResult { name, evaluations, parts, decisions });
         }
-        // A NaN loss ranks last.
-        results.sort_by(|a, b| a.loss.total_cmp(&b.loss));
         Ok(results)
     }
 
@@ -231,82 +238,6 @@ impl BaselineTrainer<'_> {
     fn own_parts<'t>(&self, tests: &[&'t Dataset]) -> Vec<(&'t Dataset, Vec<u32>)> {
         let Some(&own) = tests.get(1).filter(|_| self.has_own_tests) else { return Vec::new() };
         shortfall::parts(own).into_iter().map(|rows| (own, rows)).collect()
-    }
-
-    fn data(&self, agencies: &[usize]) -> Vec<&Dataset> {
-        agencies.iter().map(|index| &self.tables.silos[*index].1).collect()
-    }
-
-    /// Returns each agency's training and validation rows.
-    fn split_rows(
-        &self,
-        agencies: &[usize],
-    ) -> Result<Vec<validation::ValidationSplit>, SimulationError> {
-        let positions = person_positions(self.tables, agencies)?;
-        Ok(split(&self.data(agencies), positions.as_deref(), self.candidates))
-    }
-
-    /// Trains the network on all records mixed or, with `cyclic`, on one agency after another.
-    fn train_network(
-        &self,
-        agencies: &[usize],
-        splits: &[validation::ValidationSplit],
-        tests: &[&Dataset],
-        cyclic: bool,
-    ) -> Result<BaselineResult, SimulationError> {
-        let (network, data_spec) = (baseline_network(&self.job.model), &self.job.data);
-        let model: &ModelSpec = &network;
-        let (inputs, outputs) = (data_spec.input_width(), data_spec.output_width());
-        let mut trainer = trainers::make(self.kind, (model, data_spec), &self.tables.assets)?;
-        let data = self.data(agencies);
-        let norm = exact_normalisation(&data);
-        let layout = ParameterLayout::from_model(model, inputs, outputs);
-        let from_seed = || layout.initial_parameters(self.job.training.seed);
-        let initial = self.start.map_or_else(from_seed, <[f32]>::to_vec);
-        let recipe = Recipe::for_job(self.job, self.candidates);
-        let (best, loss) = fit(trainer.as_mut(), (&data, splits), &norm, initial, recipe, cyclic)?;
-        let parts = self.own_parts(tests).into_iter();
-        let parts = parts.map(|(test, rows)| evaluate(trainer.as_mut(), &best, test, &rows, &norm));
-        let parts = parts.collect::<Result<_, _>>()?;
-        let evaluations = tests
-            .iter()
-            .map(|test| evaluate(trainer.as_mut(), &best, test, &all_rows(test), &norm));
-        Ok(BaselineResult {
-            name: display_name(model),
-            evaluations: evaluations.collect::<Result<_, _>>()?,
-            parts,
-            loss,
-        })
-    }
-
-    /// Trains boosted trees. Returns `None` for data that [`BoostedTrees::fit`] does not support, such as texts.
-    fn train_trees(
-        &self,
-        agencies: &[usize],
-        splits: &[validation::ValidationSplit],
-        tests: &[&Dataset],
-    ) -> Option<BaselineResult> {
-        // The bins of trees cover values from -1 to 1, which those of a scaled vector can exceed.
-        if self.job.data.has_vectors() {
-            return None;
-        }
-        let data = self.data(agencies);
-        let sources =
-            |select_rows: fn(&validation::ValidationSplit) -> &Vec<u32>| -> Vec<Source<'_>> {
-                let records = data.iter().zip(splits);
-                records
-                    .map(|(dataset, splits)| Source { dataset, rows: select_rows(splits) })
-                    .collect()
-            };
-        let (training_sources, validation) =
-            (sources(|splits| &splits.0), sources(|splits| &splits.1));
-        let seed = self.job.training.seed;
-        let task = (&self.job.data, self.job.model.family().intervals());
-        let model = BoostedTrees::fit(task, &training_sources, &validation, seed)?;
-        let evaluations = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
-        let parts = self.own_parts(tests).into_iter();
-        let parts = parts.map(|(test, rows)| model.evaluate(test, &rows)).collect();
-        Some(BaselineResult { name: "boosted trees", evaluations, parts, loss: model.loss() })
     }
 }
 

@@ -1,21 +1,7 @@
-//! Selects a baseline's validation set, which controls early stopping and model selection.
-//!
-//! The set holds a tenth of the records, or a tenth of the people if the job or scenario identifies them. The test
-//! table is not used.
+//! Finds the persons that only the scenario knows, so that a baseline's validation set keeps their rows together.
 
-use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
-use tributary_federation::tables::data::{Tables, all_rows};
-
-use super::BaselineModels;
-
-/// One in this many records is used for validation.
-const VALIDATION_INTERVAL: usize = 10;
-/// Approximate number of contiguous blocks into which a table is divided.
-const BLOCK_COUNT: usize = 100;
-
-/// The training rows and the validation rows of a dataset.
-pub(super) type ValidationSplit = (Vec<u32>, Vec<u32>);
+use tributary_federation::tables::data::Tables;
 
 /// Returns, for each row of these agencies, its person's *position*, a pseudo-random number between 0 and 1. Rows whose
 /// position is below the validation fraction are held out. Returns `None` if the scenario does not partition the data
@@ -39,74 +25,16 @@ pub(super) fn person_positions(
     Ok(Some(positions_by_agency))
 }
 
-/// Holds out a tenth of each dataset's rows, or all rows of a tenth of the people, as identified by the job or by
-/// `positions`. Adjacent rows are often similar (the flights of one day, for example), so holding out single rows would
-/// favour models that memorise. With `BaselineModels::Best`, which chooses among models, a split that is not by person
-/// therefore holds out contiguous blocks of rows.
-pub(super) fn split(
-    data: &[&Dataset],
-    positions: Option<&[Vec<f64>]>,
-    candidates: BaselineModels,
-) -> Vec<ValidationSplit> {
-    // The split depends only on the person, so a person who is held out is held out at every agency.
-    let by_person = |percent: u32| -> Vec<ValidationSplit> {
-        let share = f64::from(percent) / 100.0;
-        let split_dataset = |(index, data): (usize, &&Dataset)| -> ValidationSplit {
-            let is_validation = |row: u32| match positions {
-                Some(positions) => positions[index][row as usize] < share,
-                None => data.is_held_out(row, share),
-            };
-            all_rows(data).into_iter().partition(|row| !is_validation(*row))
-        };
-        data.iter().enumerate().map(split_dataset).collect()
-    };
-    let has_training_and_validation = |parts: &Vec<ValidationSplit>| {
-        let has_training_rows = parts.iter().any(|(training_rows, _)| !training_rows.is_empty());
-        has_training_rows && parts.iter().any(|(_, validation)| !validation.is_empty())
-    };
-    let has_person_ids = positions.is_some() || data.iter().all(|data| data.persons().is_some());
-    // With few people, a share of 10 % may select nobody. Use the smallest whole percentage from 10 upwards that
-    // selects at least one person.
-    let person_splits = has_person_ids
-        .then(|| (10..100).map(by_person).find(has_training_and_validation))
-        .flatten();
-    // Without person identifiers, or with only one person, fall back to holding out rows.
-    let block_rows = |records: usize| match candidates {
-        BaselineModels::SameNetwork => 1,
-        BaselineModels::Best => (records / BLOCK_COUNT).max(1),
-    };
-    let split_dataset = |data: &&Dataset| hold_out_every_tenth(data.len(), block_rows(data.len()));
-    person_splits.unwrap_or_else(|| data.iter().map(split_dataset).collect())
-}
-
-/// Holds out every tenth block of `block_rows` rows.
-fn hold_out_every_tenth(records: usize, block_rows: usize) -> (Vec<u32>, Vec<u32>) {
-    let (mut training_rows, mut validation) = (Vec::with_capacity(records), Vec::new());
-    for row in 0..records {
-        let is_validation = row / block_rows % VALIDATION_INTERVAL == VALIDATION_INTERVAL - 1;
-        let destination = if is_validation { &mut validation } else { &mut training_rows };
-        destination.push(row as u32);
-    }
-    (training_rows, validation)
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use tributary_federation::tables::data::DataDir;
+    use tributary_federation::tables::data::{DataDir, all_rows};
     use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
+    use tributary_training::alone::{Method, split};
+    use tributary_training::local::Source;
 
     use super::*;
-
-    #[test]
-    fn every_tenth_block_is_held_out_for_validation() {
-        let (training_rows, validation) = hold_out_every_tenth(25, 1);
-        assert_eq!(validation, [9, 19]);
-        assert_eq!(training_rows.len() + validation.len(), 25);
-        assert!(hold_out_every_tenth(3, 1).1.is_empty());
-        assert_eq!(hold_out_every_tenth(45, 2).1, [18, 19, 38, 39]);
-    }
 
     #[test]
     fn person_is_on_the_same_side_of_the_split_at_all_agencies() {
@@ -134,10 +62,12 @@ mod tests {
             for (data, spec) in [(&plain, &spec), (&partitioned_by_person, &spec_without_person)] {
                 let tables = data.load(&agencies, spec).unwrap();
                 let positions = person_positions(&tables, &[0, 1]).unwrap();
-                let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
+                let rows = [0, 1].map(|at| all_rows(&tables.silos[at].1));
+                let silos =
+                    [0, 1].map(|at| Source { dataset: &tables.silos[at].1, rows: &rows[at] });
                 let (mut training_people, mut validation_people) =
                     (BTreeSet::new(), BTreeSet::new());
-                for parts in split(&silos, positions.as_deref(), BaselineModels::Best) {
+                for parts in split(&silos, positions.as_deref(), Method::Best) {
                     training_people.extend(parts.0.iter().map(|row| row % people));
                     validation_people.extend(parts.1.iter().map(|row| row % people));
                 }

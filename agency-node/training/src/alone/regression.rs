@@ -1,0 +1,193 @@
+//! Logistic regression with a ridge penalty, which cross-validation chooses.
+//!
+//! This module needs no trainer. A *point* has the weights `[columns, outputs]` of the centred and scaled inputs, followed by
+//! the intercepts.
+
+use tributary_data::sparse::SparseRows;
+
+use super::lbfgs::{dot, minimise};
+use crate::built_in::design::{Design, add_scaled};
+use crate::numerics::softmax::softmax;
+use crate::numerics::target::sigmoid;
+
+/// The penalties of the summed loss, for inputs with a total variance of 1. Each is the inverse of scikit-learn's `C`.
+const PENALTIES: [f32; 11] = [10.0, 3.0, 1.0, 0.3, 0.1, 0.03, 0.01, 3e-3, 1e-3, 3e-4, 1e-4];
+/// The search ends after this many penalties without a better score.
+const PATIENCE: usize = 2;
+/// The penalty of an intercept, which only keeps that of an absent class finite.
+const INTERCEPT_PENALTY: f32 = 1e-3;
+/// The constant input of the intercepts. It gives them about the curvature of the inputs' main directions.
+const INTERCEPT_INPUT: f32 = 0.25;
+/// No further fold is fitted once this many records are scored.
+const ENOUGH_SCORED: usize = 800;
+/// The tolerances of [`minimise`] during the search, and for the result.
+const SEARCH_TOLERANCE: f64 = 1e-3;
+const FINAL_TOLERANCE: f64 = 1e-5;
+/// The floor of probabilities, which avoids slow subnormal numbers.
+const MIN_PROBABILITY: f32 = 1e-12;
+
+/// What a regression knows of a record besides its inputs.
+pub(super) struct Example {
+    pub class: usize,
+    pub weight: f32,
+    /// The validation records are fold 0.
+    pub fold: usize,
+}
+
+/// A fitted regression.
+pub(super) struct Fit {
+    /// `[outputs, inputs]`.
+    pub weights: Vec<f32>,
+    pub biases: Vec<f32>,
+    /// The mean loss on fold 0, of the fit without that fold.
+    pub validation_loss: f64,
+}
+
+/// The records of a regression, of which there must be some.
+pub(super) struct Regression {
+    design: Design,
+    examples: Vec<Example>,
+    width: usize,
+    outputs: usize,
+    /// The mean of each column of the design.
+    means: Vec<f32>,
+    /// The factor that gives the inputs a total variance of 1.
+    scale: f32,
+}
+
+impl Regression {
+    pub fn new(inputs: SparseRows, examples: Vec<Example>, width: usize, outputs: usize) -> Self {
+        let (design, count) = (Design::new(&inputs, width), inputs.len());
+        let means = design.multiply_transposed(&vec![1.0 / count as f32; count], 1);
+        let values = (0..count).flat_map(|row| inputs.row(row).1);
+        let square =
+            (values.map(|value| f64::from(*value).powi(2)).sum::<f64>() / count as f64) as f32;
+        // The variance of equal inputs is only a rounding error.
+        let variance = (square - dot(&means, &means)).max(1e-6 * square);
+        let scale = if variance > 0.0 { variance.sqrt().recip() } else { 1.0 };
+        Self { design, examples, width, outputs, means, scale }
+    }
+
+    /// Chooses the penalty, and fits all records except those of the fold `left_out`.
+    ///
+    /// The criterion is the Brier score. The log loss would be dominated by the rare classes that a fold's fit has not seen.
+    pub fn fit(&self, left_out: Option<usize>) -> Fit {
+        let mut folds: Vec<usize> = self.examples.iter().map(|example| example.fold).collect();
+        folds.sort_unstable();
+        let last_fold = folds.into_iter().take(ENOUGH_SCORED).max().unwrap_or(0);
+        let mut point = vec![0.0; (self.means.len() + 1) * self.outputs];
+        let mut points = vec![point.clone(); last_fold + 1];
+        let (mut best, mut best_score) = (0, f64::INFINITY);
+        for (index, penalty) in PENALTIES.into_iter().enumerate() {
+            let mut score = 0.0;
+            for (fold, point) in points.iter_mut().enumerate() {
+                minimise(
+                    &|point| self.objective(point, penalty, Some(fold)),
+                    point,
+                    SEARCH_TOLERANCE,
+                );
+                score += self.score(point, fold).0;
+            }
+            if score < best_score {
+                (best, best_score) = (index, score);
+                point.clone_from(&points[0]);
+            } else if index >= best + PATIENCE {
+                break;
+            }
+        }
+        let validation_loss = self.score(&point, 0).1;
+        minimise(
+            &|point| self.objective(point, PENALTIES[best], left_out),
+            &mut point,
+            FINAL_TOLERANCE,
+        );
+        let mut weights = vec![0.0; self.outputs * self.width];
+        for (column, values) in self.design.columns.iter().zip(point.chunks(self.outputs)) {
+            for (output, value) in values.iter().enumerate() {
+                weights[output * self.width + column] = self.scale * value;
+            }
+        }
+        Fit { weights, biases: self.biases(&point), validation_loss }
+    }
+
+    /// Returns the biases for inputs that are not centred.
+    fn biases(&self, point: &[f32]) -> Vec<f32> {
+        let mut biases = vec![0.0; self.outputs];
+        let factors = self.means.iter().map(|mean| -self.scale * mean).chain([INTERCEPT_INPUT]);
+        for (values, factor) in point.chunks(self.outputs).zip(factors) {
+            add_scaled(&mut biases, values, factor);
+        }
+        biases
+    }
+
+    /// Returns each record's probabilities minus its label, `[records, outputs]`, and its loss.
+    fn residuals(&self, point: &[f32]) -> (Vec<f32>, Vec<f32>) {
+        let (mut residuals, biases) =
+            (self.design.multiply(point, self.outputs), self.biases(point));
+        let mut losses = Vec::with_capacity(self.examples.len());
+        for (row, &Example { class, .. }) in residuals.chunks_mut(self.outputs).zip(&self.examples)
+        {
+            row.iter_mut()
+                .zip(&biases)
+                .for_each(|(logit, bias)| *logit = self.scale * *logit + bias);
+            let probability = if let [logit] = &mut *row {
+                let sign = if class == 1 { 1.0 } else { -1.0 };
+                let probability = sigmoid(sign * *logit).max(MIN_PROBABILITY);
+                *logit = sign * (probability - 1.0);
+                probability
+            } else {
+                softmax(row);
+                row.iter_mut().for_each(|value| *value = value.max(MIN_PROBABILITY));
+                let probability = row[class];
+                row[class] -= 1.0;
+                probability
+            };
+            losses.push(-probability.ln());
+        }
+        (residuals, losses)
+    }
+
+    /// Returns the penalised loss of the records outside the fold `left_out`, and its gradient.
+    fn objective(&self, point: &[f32], penalty: f32, left_out: Option<usize>) -> (f64, Vec<f32>) {
+        let (mut residuals, losses) = self.residuals(point);
+        let (mut value, mut totals) = (0.0, vec![0.0; self.outputs]);
+        for ((row, loss), example) in
+            residuals.chunks_mut(self.outputs).zip(losses).zip(&self.examples)
+        {
+            let weight = if left_out == Some(example.fold) { 0.0 } else { example.weight };
+            value += f64::from(weight * loss);
+            add_scaled(&mut totals, row, weight);
+            row.iter_mut().for_each(|residual| *residual *= weight * self.scale);
+        }
+        let mut gradient = self.design.multiply_transposed(&residuals, self.outputs);
+        for (row, mean) in gradient.chunks_mut(self.outputs).zip(&self.means) {
+            add_scaled(row, &totals, -self.scale * mean);
+        }
+        let (weights, intercepts) = point.split_at(gradient.len());
+        add_scaled(&mut gradient, weights, penalty);
+        gradient.extend(
+            totals
+                .iter()
+                .zip(intercepts)
+                .map(|(total, intercept)| INTERCEPT_INPUT * total + INTERCEPT_PENALTY * intercept),
+        );
+        let squares =
+            penalty * dot(weights, weights) + INTERCEPT_PENALTY * dot(intercepts, intercepts);
+        (value + f64::from(squares) / 2.0, gradient)
+    }
+
+    /// Returns a fold's summed Brier score and its mean loss.
+    fn score(&self, point: &[f32], fold: usize) -> (f64, f64) {
+        let (residuals, losses) = self.residuals(point);
+        let (mut brier, mut total, mut count) = (0.0, 0.0, 0_u32);
+        for ((row, loss), example) in residuals.chunks(self.outputs).zip(losses).zip(&self.examples)
+        {
+            if example.fold == fold {
+                brier += f64::from(example.weight * dot(row, row));
+                total += f64::from(loss);
+                count += 1;
+            }
+        }
+        (brier, total / f64::from(count.max(1)))
+    }
+}
