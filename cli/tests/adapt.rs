@@ -227,7 +227,8 @@ fn prompt_files_are_read_up_to_the_context_of_the_base() {
     let digits = "123456789".repeat(3);
     write("fits.txt", format!("\u{feff}{digits}").as_bytes());
     let output = agency.call(&line("--prompt-file fits.txt"));
-    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    let notes = String::from_utf8_lossy(&output.stderr);
+    assert!(notes.starts_with("note: computing on ") && notes.lines().count() == 1, "{notes}");
     assert_eq!(output.stdout, agency.succeed(&line(&format!("--question {digits}"))).as_bytes());
     write("long.txt", digits.repeat(100).as_bytes());
     let output = agency.call(&line("--prompt-file long.txt"));

@@ -9,7 +9,7 @@ use std::process::Command;
 use tributary_training::{Compute, remote};
 
 #[test]
-fn worker_trainer_gets_the_same_filtered_environment_as_a_local_one() {
+fn worker_trainer_inherits_the_environment_like_a_local_one() {
     std::fs::create_dir_all(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // `simulate` looks for the trainer program next to its own executable. The mock trainer prints its environment.
@@ -19,10 +19,11 @@ fn worker_trainer_gets_the_same_filtered_environment_as_a_local_one() {
     std::fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
     let compute = serde_json::to_string(&Compute::default()).unwrap();
     let mut command = Command::new(&simulate);
-    let output = command.args(["trainer", &compute]).env("PASSWORD", "1234").output().unwrap();
+    let output =
+        command.args(["trainer", &compute]).env("LOADEDMODULES", "torch").output().unwrap();
     let environment = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let has = |line: &str| environment.lines().any(|variable| variable == line);
     assert!(has("OMP_NUM_THREADS=1") && has("NVIDIA_TF32_OVERRIDE=0"), "{environment}");
-    assert!(!environment.contains("PASSWORD"), "{environment}");
+    assert!(has("LOADEDMODULES=torch"), "{environment}");
 }

@@ -267,6 +267,7 @@ impl DataDir {
                 .as_ref()
                 .map(|path| self.0.join(path)),
             processes: config.trainer_processes,
+            max_memory_mib: policy.max_memory_mib,
             data_dir: self.0.clone(),
         }
     }

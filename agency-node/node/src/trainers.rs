@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
+use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec, TokenizerSpec};
 use tributary_training::compute::Device;
@@ -17,7 +18,7 @@ use tributary_training::remote::{
     Library, PROGRAM, ProcessPool, Program, RemoteTrainer, SplitTrainer, TRANSFORMERS_PROGRAM,
     TrainerStatus, transformers_program,
 };
-use tributary_training::trainers::{Machine, transformers};
+use tributary_training::trainers::{Machine, Runtimes, transformers};
 use tributary_training::{Compute, TrainerKind, trainers};
 
 use crate::engine::{MakeTrainerError, TrainerFactory, TrainerHandle, TrainerResult};
@@ -38,6 +39,8 @@ pub struct Trainers {
     pub transformers_program: Option<PathBuf>,
     /// Number of transformers trainer processes per job. The default is one per GPU.
     pub processes: Option<NonZeroUsize>,
+    /// The policy's limit on main memory, which limits the default number of processes.
+    pub max_memory_mib: u64,
     /// The node's data directory.
     pub data_dir: PathBuf,
 }
@@ -81,7 +84,7 @@ impl Trainers {
     /// model is slow to load.
     pub fn factory(self) -> TrainerFactory {
         Box::new(move |model, data, policy| {
-            if !trainers::is_slow_to_open(model, self.compute().device) {
+            if !trainers::is_slow_to_open(model, self.program.compute.device) {
                 return TrainerHandle::Ready(self.create_trainer(model, data, policy));
             }
             let policy = policy.clone();
@@ -98,13 +101,19 @@ impl Trainers {
 
     /// The settings on which the choice of a trainer and estimates of memory depend.
     pub fn machine(&self) -> Machine {
+        let runtimes =
+            Runtimes { libtorch: self.program.clone(), transformers: self.transformers() };
         Machine {
-            kind: self.kind,
-            compute: self.program.compute,
-            has_libtorch: self.program.is_installed(),
-            has_transformers: self.transformers().is_installed(),
             processes: self.processes,
+            max_memory_mib: self.max_memory_mib,
+            ..Machine::new(self.kind, runtimes)
         }
+    }
+
+    /// Replaces the device of `node.toml`, if a command's user has chosen one.
+    pub(crate) fn with_device(mut self, device: DeviceOption) -> Self {
+        self.program.compute.device = device.chosen().unwrap_or(self.program.compute.device);
+        self
     }
 
     fn transformers(&self) -> Program {
@@ -135,7 +144,7 @@ impl Trainers {
         allowed: &[String],
     ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
         let network = transformers::network(model, &self.program.compute, assets, Some(allowed))?;
-        transformers::open(&self.transformers(), self.processes, &network)
+        transformers::open(&self.transformers(), self.machine().processes_for(model.0), &network)
     }
 
     fn create_trainer(&self, model: &ModelSpec, data: &DataSpec, policy: &Policy) -> TrainerResult {
@@ -149,7 +158,7 @@ impl Trainers {
             return Ok(Box::new(trainer));
         }
         let process = Arc::new(ProcessPool::new(self.program.clone()));
-        let compute = &self.compute();
+        let compute = &self.machine().compute_for((model, data), Some(allowed));
         // Image models and adapters need the trainer program only on a CUDA device.
         let uses_program = Cell::new(false);
         let trainer = trainers::make_trainer(self.kind, (model, data), compute, &assets, || {
@@ -164,14 +173,6 @@ impl Trainers {
             tracing::info!("{PROGRAM} trains this job {}", describe_runtime(&status));
         }
         Ok(trainer)
-    }
-
-    /// Returns the compute resources for trainers. Without the trainer program no accelerator is usable, so the device
-    /// `auto` falls back to the CPU.
-    pub(crate) fn compute(&self) -> Compute {
-        let compute = self.program.compute;
-        let falls_back_to_cpu = compute.device == Device::Auto && !self.program.is_installed();
-        Compute { device: if falls_back_to_cpu { Device::Cpu } else { compute.device }, ..compute }
     }
 
     /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests
@@ -193,7 +194,7 @@ impl Trainers {
     }
 
     /// As [`Self::probe_devices`], for the daemon's start. Importing PyTorch can take a minute, so the transformers
-    /// trainer is located but not started, unless `required_at_start` is true.
+    /// trainer is only asked for its runtime, unless `required_at_start` is true.
     ///
     /// # Errors
     /// As [`Self::probe_devices`].
@@ -211,11 +212,19 @@ impl Trainers {
         starts_python: bool,
         record: &dyn Fn(&str, &TrainerStatus),
     ) -> Result<Probe, String> {
-        let Compute { threads, device, .. } = self.compute();
+        let Compute { threads, .. } = self.program.compute;
         let thread_summary =
             format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
-        let mut families = trainers::libtorch_families(self.kind, device);
-        families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
+        let allowed_families = |device| {
+            let mut families = trainers::libtorch_families(self.kind, device);
+            families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
+            families
+        };
+        // The program is asked for its devices only if the policy allows a model that it could train.
+        let mut families = allowed_families(Device::Cuda);
+        if !families.is_empty() {
+            families = allowed_families(self.program.device());
+        }
         let (mut descriptions, mut unconfined) = (vec![thread_summary], Vec::new());
         let types = policy.allowed_model_types();
         let allows_types = !types.is_empty() && self.kind != TrainerKind::Reference;
@@ -233,13 +242,26 @@ impl Trainers {
                 describe_runtime(&status)
             } else {
                 let path = transformers_program(self.transformers_program.as_deref())?;
-                path.display().to_string()
+                // Ask now, so that the engine does not wait for the answer when it checks a job.
+                match self.transformers().runtime() {
+                    Ok(runtime) => format!(
+                        "{} (PyTorch {}, GPUs: {})",
+                        path.display(),
+                        runtime.version,
+                        runtime.gpus
+                    ),
+                    Err(problem) => format!("{} ({problem})", path.display()),
+                }
             };
             descriptions
                 .push(format!("the transformers trainer {runtime_text}: {}", types.join(", ")));
-            // Without the libtorch trainer, the transformers trainer serves the three families below, so libtorch is
-            // not probed for them.
-            if !self.program.is_installed() {
+            // If the libtorch trainer does not work or lacks the GPU, other trainers serve the three families below.
+            let is_replaced = || {
+                self.program.runtime().is_err()
+                    || (self.program.gpu_problem().is_some()
+                        && self.transformers().device() == Device::Cuda)
+            };
+            if !families.is_empty() && is_replaced() {
                 families.retain(|family| !["pretrained", "cnn", "encoder"].contains(family));
             }
         }
@@ -340,6 +362,7 @@ mod tests {
             program,
             transformers_program,
             processes: None,
+            max_memory_mib: 8192,
             data_dir: folder.to_owned(),
         }
     }
@@ -411,10 +434,10 @@ mod tests {
     }
 
     #[test]
-    fn missing_trainer_program_falls_back_to_the_cpu() {
+    fn missing_or_broken_trainer_program_falls_back_to_the_cpu() {
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
-        for (is_installed, device) in [(false, Device::Cpu), (true, Device::Auto)] {
+        for is_installed in [false, true] {
             if is_installed {
                 std::fs::write(&program, "").unwrap();
             }
@@ -423,8 +446,8 @@ mod tests {
                 trainer_config.program.path = Some(program.clone());
                 trainer_config
             };
-            assert_eq!(trainers_on(Device::Auto).compute().device, device);
-            assert_eq!(trainers_on(Device::Cuda).compute().device, Device::Cuda);
+            assert_eq!(trainers_on(Device::Auto).program.device(), Device::Cpu);
+            assert_eq!(trainers_on(Device::Cuda).program.device(), Device::Cuda);
             assert_eq!(trainers_on(Device::Cuda).required_at_start(), is_installed);
             assert!(!trainers_on(Device::Auto).required_at_start());
         }

@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tch::{Cuda, Device, Kind};
 use tributary_training::compute::{self, Precision};
+use tributary_training::remote::Runtime;
 use tributary_training::{Compute, TrainerError};
 
 use crate::NAME;
@@ -44,7 +45,7 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
         compute::Device::Auto => Device::cuda_if_available(),
         compute::Device::Cuda if Cuda::is_available() => Device::Cuda(0),
         compute::Device::Cuda => {
-            let message = format!("device \"cuda\": {}, or choose \"auto\"", diagnose_cuda().1);
+            let message = format!("device \"cuda\": {}, or choose \"auto\"", no_gpu_reason());
             return Err(TrainerError::Backend { trainer: NAME, message });
         }
     };
@@ -59,11 +60,6 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
         Device::Cuda(number) => format!("CUDA device {number}"),
         _ => format!("the CPU, {threads} thread{}", if threads == 1 { "" } else { "s" }),
     };
-    // With an NVIDIA driver installed, the user expects a GPU, so explain the fallback to the CPU.
-    let description = match (compute.device, device, diagnose_cuda()) {
-        (compute::Device::Auto, Device::Cpu, (true, why)) => format!("{description} ({why})"),
-        _ => description,
-    };
     Ok(match (wants_mixed_precision, matmul_kind) {
         (false, _) => description,
         (true, Kind::BFloat16) => format!("{description}, matrix products in bfloat16"),
@@ -71,26 +67,29 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
     })
 }
 
-/// Returns whether an NVIDIA driver is present, and why CUDA is unavailable, with the remedy.
-fn diagnose_cuda() -> (bool, &'static str) {
-    let has_driver = compute::has_gpu_driver();
-    // `has_cudart` checks only for the library, whereas `has_cuda` also requires a device.
-    (has_driver, no_cuda_reason(has_driver, tch::utils::has_cudart()))
+/// Reports the loaded libtorch and its GPUs. This opens the GPU's driver.
+pub fn runtime() -> Runtime {
+    let version = crate::version::describe();
+    if let Err(refusal) = crate::version::check() {
+        return Runtime { version, refusal: Some(refusal), ..Runtime::default() };
+    }
+    let gpus = usize::try_from(Cuda::device_count()).unwrap_or(0);
+    let problem = (gpus == 0).then(|| no_gpu_reason().to_owned());
+    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+    let files = maps.lines().filter_map(|line| line.get(line.find('/')?..));
+    let libraries = files
+        .filter(|file| file.ends_with(".so") || file.contains(".so."))
+        .map(Into::into)
+        .collect();
+    Runtime { version, gpus, problem, libraries, ..Runtime::default() }
 }
 
-fn no_cuda_reason(has_driver: bool, has_cuda_library: bool) -> &'static str {
-    match (has_driver, has_cuda_library) {
-        (false, _) => {
-            "no NVIDIA driver was found: check that it is loaded, and give the service access to its devices \
-             (PrivateDevices=no)"
-        }
-        (true, false) => {
-            "libtorch_cuda.so was not loaded: set LIBTORCH to a libtorch that was built for CUDA, \
-             with the libraries that it needs"
-        }
-        (true, true) => {
-            "libtorch sees no CUDA device: check CUDA_VISIBLE_DEVICES, and that the driver is new enough for libtorch"
-        }
+fn no_gpu_reason() -> &'static str {
+    // `has_cudart` checks only for the library, also in a build for AMD, whereas `has_cuda` also requires a device.
+    if tch::utils::has_cudart() {
+        "libtorch finds no GPU: check the driver, CUDA_VISIBLE_DEVICES and a service's PrivateDevices"
+    } else {
+        "this libtorch has no GPU support: LIBTORCH can name another build"
     }
 }
 
@@ -143,15 +142,12 @@ mod tests {
 
     #[test]
     fn unavailable_cuda_error_names_the_missing_component() {
-        assert!(no_cuda_reason(false, false).contains("PrivateDevices"));
-        assert!(no_cuda_reason(true, false).contains("LIBTORCH"));
-        assert!(no_cuda_reason(true, true).contains("CUDA_VISIBLE_DEVICES"));
         if Cuda::is_available() {
             return println!("skipped: there is a CUDA device");
         }
         let cuda = Compute { device: compute::Device::Cuda, ..Compute::default() };
         let error = configure(&cuda).unwrap_err().to_string();
-        assert!(error.contains(diagnose_cuda().1) && error.contains("auto"), "{error}");
+        assert!(error.contains(no_gpu_reason()) && error.contains("auto"), "{error}");
     }
 
     #[test]

@@ -20,7 +20,7 @@ mod unit_trainer;
 pub mod version;
 mod workers;
 
-pub use compute::{configure, with_threads};
+pub use compute::{configure, runtime, with_threads};
 pub use frozen_cache::FrozenCache;
 pub use graph::GraphTrainer;
 pub use images::ImageTrainer;

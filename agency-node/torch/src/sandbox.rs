@@ -42,7 +42,10 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
         // The parent of the base model directory is the data directory, which holds the node's keys. It must not lie
         // within a library folder that the sandbox leaves readable.
-        let data_dir = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
+        let data_dir = assets
+            .and_then(Path::parent)
+            .filter(|_| !gpu.is_simulation)
+            .and_then(|folder| folder.canonicalize().ok());
         if let Some(folder) =
             libraries.iter().find(|library| data_dir.iter().any(|dir| dir.starts_with(library)))
         {

@@ -23,6 +23,12 @@ pub fn check() -> Result<(), String> {
     check_version(loaded_version())
 }
 
+/// Returns the loaded version, such as `2.13`.
+pub(crate) fn describe() -> String {
+    let (major, minor) = loaded_version();
+    format!("{major}.{minor}")
+}
+
 fn check_version(found: (u64, u64)) -> Result<(), String> {
     let (major, minor) = REQUIRED_VERSION;
     match found {

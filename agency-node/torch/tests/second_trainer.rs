@@ -25,7 +25,7 @@ use tributary_model_files::export::write_model;
 use tributary_model_files::hugging_face::write_config;
 use tributary_training::compute::Precision;
 use tributary_training::remote::{
-    AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer,
+    AdapterRequest, BaseConfig, Library, Network, ProcessPool, Program, RemoteTrainer,
 };
 use tributary_training::trainers::transformers;
 use tributary_training::{Batch, ClippedSum, Compute, Rows, Trainer, TrainerError};
@@ -453,8 +453,11 @@ fn sums_at_lower_precision_or_in_two_processes_are_near_full_precision_and_clipp
     let sum = |precision, processes| {
         let compute = Compute { precision, ..Compute::default() };
         let network = fixture.network("qwen3", &job, &compute);
-        let opened =
-            transformers::open(&fixture.program(compute), NonZeroUsize::new(processes), &network);
+        let opened = transformers::open(
+            &fixture.program(compute),
+            NonZeroUsize::new(processes).unwrap(),
+            &network,
+        );
         let (mut trainer, _) = opened.unwrap();
         assert_eq!(
             trainer
@@ -499,7 +502,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
         (&|request| request.maps[0].name = "lm_head".into(), "no linear layer lm_head"),
         (&|request| request.weights = vec![other.clone()], "have the wrong shape"),
         (
-            &|request| request.config.clone_from(&outside),
+            &|request| request.config = BaseConfig::File(outside.clone()),
             if restricts_file_access { "Permission denied" } else { "JSON" },
         ),
     ];

@@ -5,7 +5,6 @@
 //! tensor library.
 
 use std::num::NonZeroUsize;
-use std::path::Path;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
@@ -36,12 +35,12 @@ pub struct Compute {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Device {
-    /// A CUDA device if libtorch finds one, otherwise the CPU.
+    /// A GPU if PyTorch finds one, otherwise the CPU.
     #[default]
     Auto,
     /// The CPU.
     Cpu,
-    /// The first visible CUDA device (`CUDA_VISIBLE_DEVICES`). Training fails if there is none.
+    /// A GPU, which PyTorch calls `cuda` even if it is from AMD. Training fails if there is none.
     Cuda,
 }
 
@@ -67,41 +66,6 @@ impl Compute {
     }
 }
 
-/// The device file through which programs reach the GPUs under WSL 2.
-pub(crate) const WSL_GPU: &str = "/dev/dxg";
-
-/// Whether a model is to be computed on a CUDA device.
-pub fn has_cuda(device: Device) -> bool {
-    match device {
-        Device::Cpu => false,
-        Device::Cuda => true,
-        Device::Auto => {
-            has_gpu_driver()
-                && !hides_all_gpus(std::env::var("CUDA_VISIBLE_DEVICES").ok().as_deref())
-        }
-    }
-}
-
-/// Whether an NVIDIA driver is available to this process.
-pub fn has_gpu_driver() -> bool {
-    has_driver_files(|path| Path::new(path).exists())
-}
-
-fn has_driver_files(exists: impl Fn(&str) -> bool) -> bool {
-    // Under WSL 2, the device file also exists with other makers' GPUs.
-    exists("/dev/nvidiactl") || (exists(WSL_GPU) && exists("/usr/lib/wsl/lib/libcuda.so.1"))
-}
-
-/// Whether a value of `CUDA_VISIBLE_DEVICES` leaves no GPU. CUDA ignores the list from its first invalid entry on.
-fn hides_all_gpus(visible: Option<&str>) -> bool {
-    let names_gpu = |first: &str| {
-        first.starts_with(|c: char| c.is_ascii_digit())
-            || first.starts_with("GPU-")
-            || first.starts_with("MIG-")
-    };
-    visible.is_some_and(|list| !names_gpu(list.trim_start()))
-}
-
 impl Device {
     /// The values accepted in settings and options.
     pub const NAMES: [&str; 3] = ["auto", "cpu", "cuda"];
@@ -123,23 +87,6 @@ impl FromStr for Device {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_driver_is_found_on_linux_and_under_wsl() {
-        let found = |files: &[&str]| has_driver_files(|path| files.contains(&path));
-        assert!(
-            found(&["/dev/nvidiactl"]) && found(&["/dev/dxg", "/usr/lib/wsl/lib/libcuda.so.1"])
-        );
-        assert!(!found(&[]) && !found(&["/dev/dxg"]));
-    }
-
-    #[test]
-    fn an_empty_or_invalid_list_of_devices_hides_all_gpus() {
-        assert!(["", "-1", "none", "-1,0"].into_iter().all(|list| hides_all_gpus(Some(list))));
-        assert!(
-            ![None, Some("0"), Some("1,-1"), Some("GPU-8932f937")].into_iter().any(hides_all_gpus)
-        );
-    }
 
     #[test]
     fn parsed_names_match_the_serialised_names() {

@@ -16,9 +16,10 @@ const LOCAL_HEADING: &str = "Local files";
 
 /// The clap id of the option that selects local files.
 const DATA: &str = "data";
-/// The clap ids of the table that `evaluate` reads, and of its site column.
+/// The clap ids of the table that `evaluate` reads, of its site column and of its device.
 const TABLE: &str = "dataset";
 const SITE: &str = "site";
+const DEVICE: &str = "device";
 /// The clap id of the `synthesize` option that reuses the noisy counts of an earlier run and therefore needs no data.
 const FROM_MEASUREMENT: &str = "from_measurement";
 
@@ -124,7 +125,7 @@ pub(crate) fn with_local_files(question: Command) -> Command {
             match option.get_id().as_str() {
                 _ if selects_aggregator => option.help_heading(AGENCIES_HEADING),
                 TABLE if name == EVALUATE => option.required_unless_present(DATA),
-                SITE if name == EVALUATE => option.help_heading(LOCAL_HEADING),
+                SITE | DEVICE if name == EVALUATE => option.help_heading(LOCAL_HEADING),
                 DATA if name == EVALUATE => option.help(
                     "The folder with a subfolder for each agency, as in DATADIR/AGENCY/TABLE.csv; or one table, or a \
                      folder of documents or pictures",

@@ -4,11 +4,13 @@
 //! help differs between commands are declared with the methods of [`SharedOption`]. The crate depends on no other crate
 //! of the workspace and on no asynchronous runtime.
 
+mod device;
 mod output;
 mod wait;
 
 use clap::Arg;
 
+pub use self::device::DeviceOption;
 pub use self::output::{Format, Output, TextOrJson};
 pub use self::wait::Wait;
 

@@ -1,6 +1,7 @@
 //! Creates the trainers of a simulation.
 //!
-//! All virtual agencies share a pool of trainer processes, at most one per core. Each call carries all of its inputs,
+//! All virtual agencies share a pool of trainer processes, at most one per core or one on a GPU.
+//! Each call carries all of its inputs,
 //! so any process can serve any agency. For the same reason, a proxy program can forward calls to other machines.
 
 use std::num::NonZeroUsize;
@@ -13,7 +14,7 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_training::compute::Device;
 use tributary_training::remote::{self, Library, ProcessPool, Program, RemoteTrainer};
-use tributary_training::trainers::{Machine, transformers};
+use tributary_training::trainers::{Machine, Runtimes, transformers};
 use tributary_training::{Compute, Trainer, generation, trainers};
 
 pub use tributary_training::TrainerKind;
@@ -37,6 +38,10 @@ struct Programs {
     compute: Compute,
     /// Each entry is a library, a folder of base models, and the process pool for that pair.
     running: Vec<(Library, Option<PathBuf>, Arc<ProcessPool>)>,
+    /// Tells the user which device computes a model.
+    on_device: Option<fn(&str)>,
+    /// What `on_device` has already been told.
+    announced: Vec<String>,
 }
 
 static PROGRAMS: Mutex<Option<Programs>> = Mutex::new(None);
@@ -58,20 +63,27 @@ pub fn concurrency(model: &ModelSpec) -> NonZeroUsize {
     }
 }
 
-/// Sets the compute settings of all later trainers.
+/// Sets the compute settings of all later trainers. `on_device` is told once about each device and trainer that is used.
 ///
 /// # Errors
 /// If the requested device is not available.
-pub fn configure(compute: Compute) -> Result<(), String> {
+pub fn configure(compute: Compute, on_device: fn(&str)) -> Result<(), String> {
     *PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner) =
-        Some(Programs { compute, ..Programs::default() });
-    if compute.device == Device::Cuda {
-        let machine = machine(TrainerKind::Auto);
-        let has_only_python = machine.has_transformers && !machine.has_libtorch;
-        program(if has_only_python { TRANSFORMERS } else { Library::Libtorch }, None)
-            .ensure_running()?;
+        Some(Programs { compute, on_device: Some(on_device), ..Programs::default() });
+    if compute.device != Device::Cuda {
+        return Ok(());
     }
-    Ok(())
+    // It suffices that one of the two trainers finds a GPU.
+    let problems = [Library::Libtorch, TRANSFORMERS]
+        .into_iter()
+        .map(|library| launch_settings(library).gpu_problem());
+    match problems.collect::<Option<Vec<_>>>() {
+        Some(problems) => Err(format!(
+            "device \"cuda\" is not available, so choose \"auto\" or fix one of these:\n  {}",
+            problems.join("\n  ")
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Ends the trainer processes that no trainer uses any more. The operating system credits a process's processor time to
@@ -82,62 +94,73 @@ pub fn stop() {
 
 /// Returns, as text, the compute settings that can change a floating-point result, even if only in its last bit.
 pub(crate) fn compute_fingerprint() -> String {
-    let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
-    let Compute { device, precision, microbatch, .. } =
-        programs.as_ref().map(|programs| programs.compute).unwrap_or_default();
+    let Compute { device, precision, microbatch, .. } = configured_compute();
     format!("{device:?} {precision:?} {microbatch:?}")
 }
 
-/// Whether trainer programs compute on a CUDA device.
-pub fn uses_cuda() -> bool {
+fn configured_compute() -> Compute {
     let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
-    programs.as_ref().is_some_and(|programs| trainers::has_cuda(programs.compute.device))
+    programs.as_ref().map(|programs| programs.compute).unwrap_or_default()
+}
+
+/// Whether a model is computed on a GPU.
+pub fn uses_gpu(kind: TrainerKind, model: (&ModelSpec, &DataSpec)) -> bool {
+    machine(kind).compute_for(model, None).device == Device::Cuda
 }
 
 /// Describes the trainers that are available on this machine, with their compute settings.
 pub fn machine(kind: TrainerKind) -> Machine {
-    let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_local = PROXY.get().is_none();
-    Machine {
-        kind,
-        compute: programs.as_ref().map(|programs| programs.compute).unwrap_or_default(),
-        has_libtorch: !is_local || remote::installed_program().is_ok(),
-        has_transformers: is_local && remote::transformers_program(None).is_ok(),
-        processes: None,
-    }
+    let [libtorch, transformers] = [Library::Libtorch, TRANSFORMERS].map(launch_settings);
+    Machine::new(kind, Runtimes { libtorch, transformers })
 }
 
 /// Returns the shared process pool for a library and folder of base models, creating it on first use.
 fn program(library: Library, assets: Option<&Path>) -> Arc<ProcessPool> {
+    let assets = assets.map(Path::to_owned);
+    let program = Program { assets: assets.clone(), ..launch_settings(library) };
+    let uses_gpu = program.device() == Device::Cuda;
     let mut programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
-    let programs = programs.get_or_insert_default();
-    let known = programs
-        .running
-        .iter()
-        .find(|(kind, folder, _)| (*kind, folder.as_deref()) == (library, assets));
+    let running = &mut programs.get_or_insert_default().running;
+    let known = running.iter().find(|(kind, folder, _)| *kind == library && *folder == assets);
     if let Some((.., process)) = known {
         return process.clone();
     }
-    let assets = assets.map(Path::to_owned);
-    let compute = programs.compute;
-    let (path, count) = match library {
-        Library::Libtorch => launch_settings(),
-        // Every transformers process holds its own copy of the base model, so use only one on a GPU and a limited
-        // number on the CPU.
-        _ if trainers::has_cuda(compute.device) => (None, NonZeroUsize::MIN),
-        _ => (None, cores().min(MAX_PYTHON_PROCESSES)),
+    if uses_gpu {
+        // End the processes that no trainer uses, which still hold the bases of earlier models.
+        running.retain(|(.., process)| Arc::strong_count(process) > 1);
+    }
+    // Up to `count` agencies compute concurrently, and every process holds its own copy of the base model.
+    let count = match (program.library, PROXY.get()) {
+        (Library::Proxy, Some((_, count))) => *count,
+        _ if uses_gpu => NonZeroUsize::MIN,
+        (Library::Transformers { .. }, _) => cores().min(MAX_PYTHON_PROCESSES),
+        _ => cores(),
     };
-    let program = Program { library, path, compute, assets: assets.clone(), timeout: CALL_TIMEOUT };
-    // Up to `count` agencies compute concurrently.
     let process = Arc::new(ProcessPool::new(program).with_max_processes(count));
-    programs.running.push((library, assets, process.clone()));
+    running.push((library, assets, process.clone()));
     process
 }
 
-/// Returns the path of the proxy program, if one replaces the installed trainer, and the number of processes.
-fn launch_settings() -> (Option<PathBuf>, NonZeroUsize) {
-    let proxy = PROXY.get().map(|(path, count)| (Some(path.clone()), *count));
-    proxy.unwrap_or_else(|| (None, cores()))
+/// Returns the settings of a trainer program, or of the proxy that replaces it.
+fn launch_settings(library: Library) -> Program {
+    remote::inherit_environment();
+    let (library, path) = match PROXY.get() {
+        Some((path, _)) if library == Library::Libtorch => (Library::Proxy, Some(path.clone())),
+        _ => (library, None),
+    };
+    Program { library, path, compute: configured_compute(), assets: None, timeout: CALL_TIMEOUT }
+}
+
+/// Tells the user where a model is computed, unless that has been said.
+fn announce(machine: &Machine, model: (&ModelSpec, &DataSpec)) {
+    let Some(text) = machine.describe(model, None) else { return };
+    let mut programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(Programs { on_device: Some(on_device), announced, .. }) = programs.as_mut()
+        && !announced.contains(&text)
+    {
+        on_device(&text);
+        announced.push(text);
+    }
 }
 
 /// Checks that this machine has the program that a model needs, without starting it.
@@ -165,7 +188,7 @@ pub fn make(
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
     // Agencies run in parallel, with one thread each.
-    make_with(kind, model, &Compute::default(), assets, true).map_err(SimulationError::Trainer)
+    make_with(kind, model, NonZeroUsize::MIN, assets, true).map_err(SimulationError::Trainer)
 }
 
 /// Like [`make`], but the trainer keeps records apart exactly as a node's does.
@@ -177,27 +200,29 @@ pub fn make_as_node(
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
-    make_with(kind, model, &Compute::default(), assets, false).map_err(SimulationError::Trainer)
+    make_with(kind, model, NonZeroUsize::MIN, assets, false).map_err(SimulationError::Trainer)
 }
 
 fn make_with(
     kind: TrainerKind,
     model: (&ModelSpec, &DataSpec),
-    compute: &Compute,
+    threads: NonZeroUsize,
     assets: &Assets,
     may_batch: bool,
 ) -> Result<Box<dyn Trainer>, String> {
-    let machine = model.0.base_files().map(|_| machine(kind));
-    let Some(machine) = machine.filter(|machine| machine.uses_transformers(model, None)) else {
+    let machine = machine(kind);
+    announce(&machine, model);
+    if !machine.uses_transformers(model, None) {
+        let compute = &Compute { threads, ..machine.compute_for(model, None) };
         let mut trainer = trainers::make_trainer(kind, model, compute, assets, || {
             program(Library::Libtorch, assets.folder())
         })?;
         // A frozen base runs one record at a time in any case.
         let network = model.0.family().custom_network().filter(|network| network.base.is_none());
         trainer.allow_packing(may_batch);
-        trainer.allow_batching(may_batch && network.is_some() && !has_own_microbatch());
+        trainer.allow_batching(may_batch && network.is_some() && compute.microbatch.is_none());
         return Ok(trainer);
-    };
+    }
     let mut network = transformers::network(model, &machine.compute, assets, None)?;
     if let Some(request) = &mut network.adapters {
         request.may_batch = may_batch && machine.compute.microbatch != Some(NonZeroUsize::MIN);
@@ -206,12 +231,6 @@ fn make_with(
     let mut trainer = trainer.map_err(|error| error.to_string())?;
     trainer.allow_packing(may_batch);
     Ok(Box::new(trainer))
-}
-
-/// Whether the user has chosen how many rows trainers compute at a time.
-fn has_own_microbatch() -> bool {
-    let programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
-    programs.as_ref().is_some_and(|programs| programs.compute.microbatch.is_some())
 }
 
 /// Creates a trainer that uses all cores. The results of the built-in trainer do not depend on the thread count.
@@ -223,8 +242,7 @@ pub fn make_multithreaded(
     model: (&ModelSpec, &DataSpec),
     assets: &Assets,
 ) -> Result<Box<dyn Trainer>, SimulationError> {
-    let compute = Compute { threads: cores(), ..Compute::default() };
-    make_with(kind, model, &compute, assets, true).map_err(SimulationError::Trainer)
+    make_with(kind, model, cores(), assets, true).map_err(SimulationError::Trainer)
 }
 
 /// Returns whether the trainer program was built, so that tests can be skipped without it.

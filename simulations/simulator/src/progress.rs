@@ -2,6 +2,7 @@
 //!
 //! Commands report through this module, independently of the output format.
 
+use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -62,6 +63,12 @@ pub struct Progress {
     format: ProgressFormat,
     bar: ProgressBar,
     rounds: u32,
+}
+
+/// Prints a note while a bar may be shown. The bar is drawn again below it.
+pub fn note(text: &str) {
+    let erase_bar = if std::io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
+    eprintln!("{erase_bar}note: {text}");
 }
 
 /// Starts a spinner for a command without a `--progress` option.

@@ -477,7 +477,7 @@ impl Engine {
     pub fn set_policy(&mut self, policy: Policy) {
         // Keep the current `machine` settings (trainers, device and precision), which come from `node.toml` and not
         // from the policy file.
-        let policy = Policy { machine: self.setup.policy.machine, ..policy };
+        let policy = Policy { machine: self.setup.policy.machine.clone(), ..policy };
         self.setup.policy = policy;
         self.study_replies.invalidate();
         self.recheck_policy();

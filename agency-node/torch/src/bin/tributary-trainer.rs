@@ -9,9 +9,9 @@ use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 
 use tributary_data::Assets;
-use tributary_torch::{configure, sandbox, trainer, version, warm_up, with_threads};
+use tributary_torch::{configure, runtime, sandbox, trainer, version, warm_up, with_threads};
+use tributary_training::compute::Device;
 use tributary_training::remote::{Backend, Confinement, Network, serve};
-use tributary_training::trainers::has_cuda;
 use tributary_training::{Compute, Trainer, TrainerError};
 
 #[derive(Default)]
@@ -20,11 +20,23 @@ struct Torch {
 }
 
 impl Backend for Torch {
-    fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String> {
+    fn start(
+        &mut self,
+        compute: &Compute,
+        assets: &Assets,
+        confinement: &Confinement,
+    ) -> Result<(String, String), String> {
         version::check()?;
         // Restrict file access before opening the device, because opening a GPU starts threads that must inherit the
         // restriction.
-        let gpu = has_cuda(compute.device).then(|| Confinement::new(true));
+        // Only a cluster's worker receives `auto`. Its library for GPUs is loaded only if it has a GPU.
+        let uses_gpu = compute.device != Device::Cpu && tch::utils::has_cudart();
+        let gpu = uses_gpu.then(|| {
+            let mut own =
+                Confinement { is_simulation: confinement.is_simulation, ..Confinement::new(true) };
+            own.readable.extend_from_slice(&confinement.readable);
+            own
+        });
         let gpu_file_restriction =
             gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
@@ -67,12 +79,14 @@ fn main() -> ExitCode {
 
 fn handle_argument(argument: &str) -> ExitCode {
     match argument {
+        "runtime" => println!("{}", runtime().to_json()),
         "--version" | "-V" => {
             let commit = tributary_commit::commit!();
             println!("tributary-trainer {} (commit {commit})", env!("CARGO_PKG_VERSION"));
         }
         "--help" | "-h" => println!(
             "Trains models that need libtorch. agency-node and simulate start this program automatically.\n\n\
+             Commands:\n  runtime        Print libtorch's version, libraries and GPUs as JSON\n\n\
              Options:\n  -h, --help     Print help\n  -V, --version  Print version"
         ),
         _ => {

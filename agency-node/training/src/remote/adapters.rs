@@ -9,6 +9,16 @@ use tributary_job::family::transformers::{Alphabet, Architecture, Pixels, Task};
 use tributary_job::family::{ImageShape, Pooling};
 use tributary_job::spec::Tokenization;
 
+/// The configuration of a base model.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum BaseConfig {
+    /// The path of its `config.json`, whose hash has been checked.
+    File(PathBuf),
+    /// The contents of such a file, for a job that states the architecture itself.
+    Settings(serde_json::Value),
+}
+
 /// A base model with LoRA adapters. The parameter vector holds A `[rank, inputs]` and B `[outputs, rank]` for each
 /// layer in `maps`, followed by the classification head's weight and bias if the task has a head.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -18,8 +28,8 @@ pub struct AdapterRequest {
     /// The allowed Hugging Face model types, or `None` to allow all. The trainer refuses a base model if it, or any of
     /// its submodels, has another type.
     pub allowed_types: Option<Vec<String>>,
-    /// The base model's `config.json`, whose hash has been checked.
-    pub config: PathBuf,
+    /// The base model's configuration.
+    pub config: BaseConfig,
     /// The base model's safetensors files, whose hashes have been checked.
     pub weights: Vec<PathBuf>,
     /// The architecture that the job declares, which the trainer compares with `config.json`; `None` if the caller has

@@ -28,7 +28,7 @@ pub(super) struct Start {
     pub(super) compute: Compute,
     /// The folder of base models, which holds the only data files that the trainer reads.
     pub(super) assets: Option<PathBuf>,
-    /// The sandbox restrictions for the transformers trainer.
+    /// The sandbox restrictions.
     #[serde(default)]
     pub(super) confinement: Confinement,
     /// The index, among the visible GPUs, of the GPU that the transformers trainer uses.

@@ -2,9 +2,9 @@
 //! this module's lists of system calls and paths.
 //!
 //! The lists are compiled into the libtorch trainer. The transformers trainer receives the lists in the first frame
-//! that is sent to it.
+//! that is sent to it. That frame also gives both trainers the libraries that their runtime has reported.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -121,8 +121,13 @@ const LIBRARIES: [&str; 13] = [
     "/sys/fs/cgroup",
 ];
 
-/// Additional paths that NVIDIA's driver and libraries read.
-const GPU_READABLE: [&str; 9] = [
+/// Additional paths that the drivers and libraries of NVIDIA and AMD read.
+const GPU_READABLE: [&str; 14] = [
+    "/opt/amdgpu",
+    "/opt/rocm",
+    "/usr/share/libdrm",
+    "/sys/class/drm",
+    "/sys/class/kfd",
     "/usr/local/cuda",
     "/usr/local/nvidia",
     "/proc/driver",
@@ -133,6 +138,10 @@ const GPU_READABLE: [&str; 9] = [
     "/sys/devices",
     "/sys/module",
 ];
+
+/// The device files of GPUs, as a folder within `/dev` and the start of a name: NVIDIA's, that of WSL 2, and AMD's two.
+const GPU_DEVICES: [(&str, &str); 4] =
+    [("", "nvidia"), ("", "dxg"), ("", "kfd"), ("dri", "renderD")];
 
 /// The restrictions of a trainer program.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +154,9 @@ pub struct Confinement {
     pub readable: Vec<PathBuf>,
     /// Files on which the program may also use `write` and `ioctl`, such as the GPU's device files.
     pub devices: Vec<PathBuf>,
+    /// Whether a simulation starts the program. No node's keys then lie beside the folder of base models.
+    #[serde(default)]
+    pub is_simulation: bool,
 }
 
 impl Confinement {
@@ -154,15 +166,43 @@ impl Confinement {
         let mut devices = vec![PathBuf::from("/dev/null")];
         if uses_gpu {
             readable.extend(GPU_READABLE.map(PathBuf::from));
-            let files = std::fs::read_dir("/dev").into_iter().flatten().flatten();
-            let nvidia =
-                files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"nvidia"));
-            devices.extend(nvidia.map(|file| file.path()));
-            devices.push(crate::compute::WSL_GPU.into());
+            devices.extend(gpu_device_files(Path::new("/dev")));
             // NVIDIA's driver names its threads by writing to their `comm` files.
             devices.push("/proc/self/task".into());
         }
         let refused_calls = [&calls::REFUSED[..], &calls::REFUSED_LEGACY[..]].concat();
-        Self { refused_calls, own_calls: calls::SELF_ONLY.into(), readable, devices }
+        Self {
+            refused_calls,
+            own_calls: calls::SELF_ONLY.into(),
+            readable,
+            devices,
+            is_simulation: false,
+        }
+    }
+}
+
+fn gpu_device_files(dev: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for (folder, start) in GPU_DEVICES {
+        let files = std::fs::read_dir(dev.join(folder)).into_iter().flatten().flatten();
+        let files =
+            files.filter(|file| file.file_name().as_encoded_bytes().starts_with(start.as_bytes()));
+        found.extend(files.map(|file| file.path()));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_device_files_for_computing_are_opened() {
+        let dev = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dev.path().join("dri")).unwrap();
+        let files = ["nvidia3", "dxg", "kfd", "dri/renderD128", "dri/card0", "sda"]
+            .map(|name| dev.path().join(name));
+        files.iter().for_each(|file| std::fs::write(file, "").unwrap());
+        assert_eq!(gpu_device_files(dev.path()), &files[..4]);
     }
 }

@@ -16,8 +16,8 @@ const TRANSFORMERS_VARIABLE: &str = "TRIBUTARY_TRANSFORMERS_TRAINER";
 /// The shared library that every libtorch distribution contains.
 const CPU_LIBRARY: &str = "libtorch_cpu.so";
 
-/// The libtorch library for CUDA devices.
-const CUDA_LIBRARY: &str = "libtorch_cuda.so";
+/// The library that a build of libtorch for NVIDIA's or AMD's GPUs adds.
+const GPU_LIBRARIES: [&str; 2] = ["libtorch_cuda.so", "libtorch_hip.so"];
 
 /// The Python environment from which a node that was installed from a package takes libtorch.
 const SYSTEM_ENVIRONMENT: &str = "/opt/tributary";
@@ -29,8 +29,6 @@ const INSTALL_ADVICE: &str = "run `pip install \"torch==2.13.*\"` in tributary-t
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Libtorch {
     pub(super) folder: PathBuf,
-    /// The path of libtorch's CUDA library, if this machine has a CUDA device.
-    pub(super) cuda: Option<PathBuf>,
 }
 
 /// Returns the configured path of the trainer program, or else the one next to the current executable.
@@ -92,19 +90,26 @@ fn find_sibling(executable: &Path, name: &str) -> Option<PathBuf> {
 
 impl Libtorch {
     /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, the program's Python environment, and the one in
-    /// `/opt/tributary`, in that order. Returns `None` if libtorch is in none of them, which leaves the search to the
-    /// dynamic linker.
-    pub(super) fn locate(program: &Path) -> Option<Self> {
+    /// `/opt/tributary`, in that order, then `LD_LIBRARY_PATH` and the folder that `ask_python` reports. Returns `None` if
+    /// libtorch is in none of them, which leaves the search to the dynamic linker.
+    pub(super) fn locate(
+        program: &Path,
+        ask_python: impl FnOnce() -> Option<PathBuf>,
+    ) -> Option<Self> {
         let (variable, system) = (std::env::var_os("LIBTORCH"), Path::new(SYSTEM_ENVIRONMENT));
-        Self::search(variable, program, system, crate::compute::has_gpu_driver())
+        Self::search(variable, program, system).or_else(|| {
+            let listed = std::env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
+            let listed = std::env::split_paths(&listed).filter(|folder| folder.is_absolute());
+            Self::find_among(listed.chain(std::iter::once_with(ask_python).flatten()))
+        })
     }
 
-    fn search(
-        variable: Option<OsString>,
-        program: &Path,
-        system: &Path,
-        has_gpu: bool,
-    ) -> Option<Self> {
+    /// Returns the library for GPUs, if this build has one.
+    pub(super) fn gpu_library(&self) -> Option<PathBuf> {
+        GPU_LIBRARIES.iter().map(|name| self.folder.join(name)).find(|path| path.is_file())
+    }
+
+    fn search(variable: Option<OsString>, program: &Path, system: &Path) -> Option<Self> {
         let configured = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
         let configured = configured.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
         let prefix = program.parent().and_then(Path::parent);
@@ -115,12 +120,14 @@ impl Libtorch {
             entry.file_name().to_str().is_some_and(|name| name.starts_with("python3"))
         });
         let python = python.map(|entry| entry.path().join("site-packages/torch/lib"));
-        let mut candidates = configured.chain(bundled).chain(python);
+        Self::find_among(configured.chain(bundled).chain(python))
+    }
+
+    fn find_among(mut candidates: impl Iterator<Item = PathBuf>) -> Option<Self> {
         let folder = candidates.find(|folder| folder.join(CPU_LIBRARY).is_file())?;
         // Make the path absolute, so that it does not depend on the trainer's working directory.
         let folder = std::path::absolute(&folder).unwrap_or(folder);
-        let cuda = Some(folder.join(CUDA_LIBRARY)).filter(|path| has_gpu && path.is_file());
-        Some(Self { folder, cuda })
+        Some(Self { folder })
     }
 }
 
@@ -149,32 +156,26 @@ mod tests {
             folder
         };
         let program = dir.path().join("venv/bin").join(PROGRAM);
-        let found = |variable: Option<&Path>, has_gpu| {
+        let found = |variable: Option<&Path>| {
             let variable = variable.map(|path| path.as_os_str().to_owned());
-            Libtorch::search(variable, &program, &dir.path().join("opt"), has_gpu)
+            Libtorch::search(variable, &program, &dir.path().join("opt"))
         };
-        assert_eq!(found(None, true), None);
+        assert_eq!(found(None), None);
         let system = create_folder("opt/lib/python3.12/site-packages/torch/lib", &[CPU_LIBRARY]);
-        assert_eq!(found(None, true).unwrap().folder, system);
+        assert_eq!(found(None).unwrap().folder, system);
         let python = create_folder(
             "venv/lib/python3.11/site-packages/torch/lib",
-            &[CPU_LIBRARY, CUDA_LIBRARY],
+            &[CPU_LIBRARY, GPU_LIBRARIES[1]],
         );
-        let with_gpu = found(None, true).unwrap();
-        assert_eq!((&with_gpu.folder, with_gpu.cuda), (&python, Some(python.join(CUDA_LIBRARY))));
-        assert_eq!(
-            found(None, false).unwrap().cuda,
-            None,
-            "CUDA is not used without an NVIDIA driver"
-        );
+        assert_eq!(found(None).unwrap().gpu_library(), Some(python.join(GPU_LIBRARIES[1])));
         let bundled = create_folder("venv/lib/tributary", &[CPU_LIBRARY]);
-        assert_eq!(found(None, true).unwrap(), Libtorch { folder: bundled.clone(), cuda: None });
+        assert_eq!(found(None).unwrap(), Libtorch { folder: bundled.clone() });
         let configured = create_folder("own/lib", &[CPU_LIBRARY]);
         for variable in [configured.parent().unwrap(), &configured] {
-            assert_eq!(found(Some(variable), true).unwrap().folder, configured);
+            assert_eq!(found(Some(variable)).unwrap().folder, configured);
         }
         assert_eq!(
-            found(Some(Path::new("")), true).unwrap().folder,
+            found(Some(Path::new(""))).unwrap().folder,
             bundled,
             "an empty LIBTORCH is ignored"
         );
@@ -186,7 +187,7 @@ mod tests {
         assert!(wrong.contains("/no/such/program"), "{wrong}");
         assert!(missing_libtorch_message(None).contains("pip install"));
         let folder = PathBuf::from("/x/lib");
-        let broken = missing_libtorch_message(Some(&Libtorch { folder, cuda: None }));
+        let broken = missing_libtorch_message(Some(&Libtorch { folder }));
         assert!(broken.contains("/x/lib") && broken.contains("2.13"), "{broken}");
     }
 }

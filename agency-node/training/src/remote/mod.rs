@@ -9,6 +9,7 @@ mod call;
 mod client;
 mod confinement;
 mod descent;
+mod environment;
 mod find;
 mod frame;
 mod program;
@@ -16,6 +17,7 @@ mod progress;
 #[cfg(test)]
 mod python_tests;
 mod queue;
+mod runtime;
 mod server;
 mod split;
 #[cfg(test)]
@@ -25,13 +27,15 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
-pub use adapters::AdapterRequest;
+pub use adapters::{AdapterRequest, BaseConfig};
 pub use call::{Network, Usage};
 pub use client::RemoteTrainer;
 pub use confinement::Confinement;
+pub use environment::inherit_environment;
 pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, transformers_program};
 pub use program::{Library, ProcessPool, Program, TrainerStatus, exec_trainer};
 pub use progress::report_progress;
+pub use runtime::Runtime;
 pub use server::{Backend, serve};
 pub use split::SplitTrainer;
 

@@ -1,6 +1,6 @@
 //! Manages a trainer process: starts it on demand, sends it calls, and restarts it once if it dies during a call.
 //!
-//! The child receives a socket, public files and a few environment variables, but none of this process's secrets. This
+//! The child receives a socket, public files and environment variables, but none of a node's secrets. This
 //! module is independent of the contents of calls.
 
 use std::io::{self, ErrorKind};
@@ -9,28 +9,19 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
-use crate::compute::{Compute, Device, Precision, has_cuda};
+use crate::compute::{Compute, Device};
 
 use super::call::{Start, StartReply, VERSION};
 use super::confinement::Confinement;
+use super::environment::{self, command};
 use super::find::{self, Libtorch};
 use super::frame;
 use super::queue::Queue;
-
-/// Environment variables that the trainer inherits from this process, if they are set.
-const INHERITED_VARIABLES: [&str; 7] = [
-    "CUDA_DEVICE_ORDER",
-    "CUDA_VISIBLE_DEVICES",
-    "HOME",
-    "LANG",
-    "NVIDIA_VISIBLE_DEVICES",
-    "TMPDIR",
-    "TZ",
-];
+use super::runtime::{self, Runtime};
 
 /// Number of failed calls after which all further calls to the same process of the pool are refused. The count survives
 /// restarts of that process.
@@ -50,11 +41,13 @@ const PYTHON_START_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time limit for a killed program to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Selects one of the two trainer programs.
+/// Selects a trainer program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Library {
     /// [`find::PROGRAM`].
     Libtorch,
+    /// A program that forwards calls to libtorch trainers on other machines, which choose their own devices.
+    Proxy,
     /// [`find::TRANSFORMERS_PROGRAM`].
     Transformers {
         /// Index of the visible GPU that the trainer uses, if there is a GPU.
@@ -83,9 +76,79 @@ impl Program {
         self.find().is_ok()
     }
 
+    /// Returns what the program reports about its PyTorch. Only the first call starts it, which can take seconds.
+    ///
+    /// # Errors
+    /// The program is missing, or cannot train with the installed libraries.
+    pub fn runtime(&self) -> Result<Runtime, String> {
+        let mut runtime = self.ask()?;
+        runtime.refusal.take().map_or(Ok(runtime), Err)
+    }
+
+    /// Returns the device on which the program computes. Only a proxy's remains [`Device::Auto`].
+    pub fn device(&self) -> Device {
+        match self.compute.device {
+            Device::Auto if self.library == Library::Proxy => Device::Auto,
+            Device::Auto if self.runtime().is_ok_and(|runtime| runtime.gpus > 0) => Device::Cuda,
+            Device::Auto => Device::Cpu,
+            chosen => chosen,
+        }
+    }
+
+    /// Returns why the program finds no GPU, if it is to look for one.
+    pub fn gpu_problem(&self) -> Option<String> {
+        if self.compute.device == Device::Cpu {
+            return None;
+        }
+        self.runtime().map_or_else(Some, |runtime| runtime.problem)
+    }
+
+    fn ask(&self) -> Result<Runtime, String> {
+        if self.library == Library::Proxy {
+            return Ok(Runtime::default());
+        }
+        let path = self.find()?;
+        runtime::ask(&path, self.compute.device, self.start_timeout(), || {
+            command(&path, &self.compute, self.libtorch(&path).as_ref())
+        })
+    }
+
+    /// Locates libtorch, if the program at `path` is the libtorch trainer.
+    fn libtorch(&self, path: &Path) -> Option<Libtorch> {
+        if self.library != Library::Libtorch {
+            return None;
+        }
+        // pip installs both trainers in one folder, and Python also finds a PyTorch from a cluster's module.
+        Libtorch::locate(path, || {
+            let (library, path) = (
+                Library::Transformers { gpu: 0 },
+                Some(path.with_file_name(find::TRANSFORMERS_PROGRAM)),
+            );
+            Self { library, path, ..self.clone() }.ask().ok()?.libtorch
+        })
+    }
+
+    fn confinement(&self) -> Confinement {
+        let uses_gpu = self.device() == Device::Cuda;
+        let mut confinement = Confinement::new(uses_gpu);
+        confinement.is_simulation = environment::is_inherited();
+        // On the CPU, the libtorch trainer has loaded all its libraries when it enters the sandbox.
+        if uses_gpu || self.library != Library::Libtorch {
+            confinement.readable.extend(self.runtime().unwrap_or_default().readable_paths());
+        }
+        confinement
+    }
+
+    fn start_timeout(&self) -> Duration {
+        match self.library {
+            Library::Libtorch | Library::Proxy => START_TIMEOUT.min(self.timeout),
+            Library::Transformers { .. } => PYTHON_START_TIMEOUT,
+        }
+    }
+
     fn find(&self) -> Result<PathBuf, String> {
         match self.library {
-            Library::Libtorch => find::program(self.path.as_deref()),
+            Library::Libtorch | Library::Proxy => find::program(self.path.as_deref()),
             Library::Transformers { .. } => find::transformers_program(self.path.as_deref()),
         }
     }
@@ -261,19 +324,13 @@ impl State {
 impl Connection {
     fn start(program: &Program) -> Result<Self, String> {
         let path = program.find()?;
-        let (libtorch, gpu, start_timeout) = match program.library {
-            Library::Libtorch => (Libtorch::locate(&path), 0, START_TIMEOUT.min(program.timeout)),
-            // PyTorch finds its own libraries.
-            Library::Transformers { gpu } => (None, gpu, PYTHON_START_TIMEOUT),
-        };
+        let gpu = if let Library::Transformers { gpu } = program.library { gpu } else { 0 };
+        let compute = Compute { device: program.device(), ..program.compute };
+        let (libtorch, confinement) = (program.libtorch(&path), program.confinement());
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
-        let mut command = command(&path, &program.compute, libtorch.as_ref());
-        if program.library != Library::Libtorch {
-            // Pass on `LD_LIBRARY_PATH`, where Kubernetes device plugins list the GPU driver's folder.
-            command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
-        }
+        let mut command = command(&path, &compute, libtorch.as_ref());
         command
             .stdin(OwnedFd::from(child_stream))
             .stdout(OwnedFd::from(child_liveness))
@@ -281,13 +338,12 @@ impl Connection {
         let child = command.spawn().map_err(failed)?;
         // `command` still holds the child's socket ends. While they are open, the child's exit cannot be detected.
         drop(command);
-        let (compute, assets) = (program.compute, program.assets.clone());
-        let confinement = Confinement::new(has_cuda(compute.device));
+        let assets = program.assets.clone();
         let start = Start { version: VERSION, compute, assets, confinement, gpu };
         let set_timeouts = |stream: &UnixStream, time| {
             stream.set_read_timeout(Some(time)).and_then(|()| stream.set_write_timeout(Some(time)))
         };
-        let answer = set_timeouts(&stream, start_timeout)
+        let answer = set_timeouts(&stream, program.start_timeout())
             .and_then(|()| frame::write(&mut stream, &start, &[]))
             .and_then(|()| frame::read::<StartReply>(&mut stream))
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
@@ -295,7 +351,12 @@ impl Connection {
         let info = TrainerStatus::default();
         let connection = Self { child: Some(child), stream, _liveness: Some(liveness), info };
         match answer {
-            Ok(StartReply::Ready { device, sandbox, gpus }) => {
+            Ok(StartReply::Ready { mut device, sandbox, gpus }) => {
+                if let Some(problem) =
+                    program.gpu_problem().filter(|_| compute.device == Device::Cpu)
+                {
+                    device = format!("{device} ({problem})");
+                }
                 Ok(Self { info: TrainerStatus { device, sandbox, gpus }, ..connection })
             }
             Ok(StartReply::Failed(problem)) => {
@@ -346,33 +407,17 @@ pub fn exec_trainer(compute: &Compute) -> String {
         Ok(path) => path,
         Err(problem) => return problem,
     };
-    let error = command(&path, compute, Libtorch::locate(&path).as_ref()).exec();
+    environment::inherit_environment();
+    let program = Program {
+        library: Library::Libtorch,
+        path: None,
+        compute: *compute,
+        assets: None,
+        timeout: START_TIMEOUT,
+    };
+    let compute = Compute { device: program.device(), ..*compute };
+    let error = command(&path, &compute, program.libtorch(&path).as_ref()).exec();
     format!("cannot start {}: {error}", path.display())
-}
-
-/// Builds the command with a cleared environment, so that no password or key is inherited.
-fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Command {
-    let mut command = Command::new(path);
-    command.env_clear().env("OMP_NUM_THREADS", "1");
-    // By default, glibc returns a microbatch's memory to the system, and takes a page fault for each page of the next one.
-    command.env("MALLOC_MMAP_THRESHOLD_", "33554432").env("MALLOC_TRIM_THRESHOLD_", "134217728");
-    for name in INHERITED_VARIABLES {
-        if let Some(value) = std::env::var_os(name) {
-            command.env(name, value);
-        }
-    }
-    if compute.precision == Precision::Full {
-        // Otherwise NVIDIA's libraries may use TF32, with a 10-bit mantissa, for f32 products.
-        command.env("NVIDIA_TF32_OVERRIDE", "0");
-    }
-    if let Some(libtorch) = libtorch {
-        command.env("LD_LIBRARY_PATH", &libtorch.folder);
-        // The program references no symbol of the CUDA library, so that library must be preloaded.
-        if let Some(cuda) = libtorch.cuda.as_ref().filter(|_| compute.device != Device::Cpu) {
-            command.env("LD_PRELOAD", cuda);
-        }
-    }
-    command
 }
 
 /// Describes a process failure as a phrase that follows the program's name. The exit status is used only if the process

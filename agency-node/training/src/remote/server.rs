@@ -14,6 +14,7 @@ use crate::trainer::{Batches, ClippedSum, NetworkValues, Trainer, TrainerError};
 use tributary_data::Assets;
 
 use super::call::{Answer, Call, Method, Network, Refusal, Start, StartReply, VERSION};
+use super::confinement::Confinement;
 use super::descent::ReceivedBatches;
 use super::frame;
 use super::progress::with_reports;
@@ -29,7 +30,12 @@ pub trait Backend {
     ///
     /// # Errors
     /// Fails if something that the backend needs is unavailable. The message gives the remedy.
-    fn start(&mut self, compute: &Compute, assets: &Assets) -> Result<(String, String), String>;
+    fn start(
+        &mut self,
+        compute: &Compute,
+        assets: &Assets,
+        confinement: &Confinement,
+    ) -> Result<(String, String), String>;
 
     /// Builds a trainer for a network.
     ///
@@ -49,7 +55,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
     let Some(start) = frame::read::<Start>(&mut stream)? else { return Ok(()) };
     let started = if start.version == VERSION {
         let assets = start.assets.map_or_else(Assets::none, Assets::new);
-        match backend.start(&start.compute, &assets) {
+        match backend.start(&start.compute, &assets, &start.confinement) {
             Ok((device, sandbox)) => StartReply::Ready { device, sandbox, gpus: 0 },
             Err(problem) => StartReply::Failed(problem),
         }

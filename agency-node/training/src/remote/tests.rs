@@ -17,7 +17,12 @@ use tributary_job::spec::ModelSpec;
 struct BuiltInBackend(Assets);
 
 impl Backend for BuiltInBackend {
-    fn start(&mut self, _: &Compute, _: &Assets) -> Result<(String, String), String> {
+    fn start(
+        &mut self,
+        _: &Compute,
+        _: &Assets,
+        _: &Confinement,
+    ) -> Result<(String, String), String> {
         Ok(("a thread".into(), "no sandbox".into()))
     }
 

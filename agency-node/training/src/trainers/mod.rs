@@ -1,5 +1,6 @@
 //! Selects and builds the trainer for a model family, for both nodes and simulations.
 
+mod encoder;
 mod machine;
 pub mod transformers;
 
@@ -11,8 +12,7 @@ use serde::{Deserialize, Serialize};
 use tributary_job::family::{CUDA_FAMILIES, LIBTORCH_FAMILIES, ModelSpec, TrainedBy};
 use tributary_job::spec::DataSpec;
 
-pub use crate::compute::has_cuda;
-pub use machine::Machine;
+pub use machine::{Machine, Runtimes};
 
 use crate::built_in::{BuiltInTrainer, image_trainer, text_trainer};
 use crate::compute::{Compute, Device};
@@ -75,7 +75,7 @@ pub fn needs_libtorch_trainer(model: &ModelSpec) -> bool {
 pub fn libtorch_families(kind: TrainerKind, device: Device) -> Vec<&'static str> {
     match kind {
         TrainerKind::Reference => Vec::new(),
-        _ if has_cuda(device) => [&LIBTORCH_FAMILIES[..], &CUDA_FAMILIES[..]].concat(),
+        _ if device == Device::Cuda => [&LIBTORCH_FAMILIES[..], &CUDA_FAMILIES[..]].concat(),
         _ => LIBTORCH_FAMILIES.to_vec(),
     }
 }
@@ -84,7 +84,7 @@ pub fn libtorch_families(kind: TrainerKind, device: Device) -> Vec<&'static str>
 pub fn is_slow_to_open(model: &ModelSpec, device: Device) -> bool {
     match model.family().trained_by() {
         TrainedBy::Texts(_) | TrainedBy::Libtorch | TrainedBy::Transformers => true,
-        TrainedBy::Images(_) => has_cuda(device),
+        TrainedBy::Images(_) => device != Device::Cpu,
         TrainedBy::Reference | TrainedBy::Cox(_) | TrainedBy::Trees(_) | TrainedBy::NoTrainer => {
             false
         }
@@ -106,6 +106,7 @@ pub fn trainer_name(model: &ModelSpec) -> &'static str {
 }
 
 /// Builds the trainer for a model and its data, within the limits of `compute`. Base models are loaded from `assets`.
+/// The device is the one that [`Machine::compute_for`] has chosen.
 /// `process` is called only if the libtorch trainer is needed. If [`Machine::uses_transformers`] is true, call
 /// [`transformers::open`] instead.
 ///
@@ -134,12 +135,14 @@ pub fn make_trainer(
             Ok(Box::new(trainer.with_threads(compute.threads_within_memory(0))))
         }
         TrainedBy::Images(images)
-            if kind == TrainerKind::Reference || !has_cuda(compute.device) =>
+            if kind == TrainerKind::Reference || compute.device != Device::Cuda =>
         {
             let threads = compute.threads_within_memory(bytes_per_thread(model, inputs, outputs));
             image_trainer(images, inputs, outputs, threads).map_err(|e| e.to_string())
         }
-        TrainedBy::Texts(texts) if kind == TrainerKind::Reference || !has_cuda(compute.device) => {
+        TrainedBy::Texts(texts)
+            if kind == TrainerKind::Reference || compute.device != Device::Cuda =>
+        {
             let threads = compute.threads_within_memory(bytes_per_thread(model, inputs, outputs));
             text_trainer(texts, inputs, outputs, assets, threads).map_err(|e| e.to_string())
         }

@@ -1,20 +1,21 @@
 //! Opens a job's model in the transformers trainer, which runs as a single process or as one process per GPU.
 
 use std::num::NonZeroUsize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tributary_data::Assets;
-use tributary_job::family::pretrained::{DecoderNetwork, PublicFile};
+use tributary_job::family::pretrained::DecoderNetwork;
 use tributary_job::family::transformers::Task;
 use tributary_job::plan::Footprint;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
+use super::encoder;
 use crate::cache::MAX_CACHE_BYTES;
-use crate::compute::{Compute, has_cuda};
+use crate::compute::Compute;
 use crate::remote::{
-    AdapterRequest, Library, Network, ProcessPool, Program, RemoteTrainer, SplitTrainer,
-    TrainerStatus,
+    AdapterRequest, BaseConfig, Library, Network, ProcessPool, Program, RemoteTrainer,
+    SplitTrainer, TrainerStatus,
 };
 
 /// Returns the Hugging Face model types that match a job's base model and are listed in `allowed`. `None` allows all
@@ -23,6 +24,9 @@ pub fn model_types(model: &ModelSpec, allowed: Option<&[String]>) -> Vec<String>
     let matching_types = match model {
         ModelSpec::Pretrained(model) => model.resolved.network.model_types().to_vec(),
         ModelSpec::Transformers(model) => vec![model.resolved.architecture.model_type.as_str()],
+        ModelSpec::Encoder(model) if model.base.is_some() && !model.pairs => {
+            vec![encoder::model_type(model.kind)]
+        }
         _ => Vec::new(),
     };
     let matching_types = matching_types.into_iter().map(str::to_owned);
@@ -60,22 +64,20 @@ pub fn network(
             transformers_model.adapted_layers(),
             Some(transformers_model),
         ),
+        ModelSpec::Encoder(model) if !model.pairs => {
+            let lora = model.lora.as_ref().ok_or_else(unsupported)?;
+            (lora, Task::TextClassification, encoder::adapted_layers(model, lora), None)
+        }
         _ => return Err(unsupported()),
     };
-    let footprint = Footprint::new((model, data), compute.precision, compute.checkpointing)
-        .ok_or_else(unsupported)?;
-    let files = model.base_files().ok_or_else(unsupported)?.files;
-    let find =
-        |file: &PublicFile| assets.find("base model", &file.sha256).map_err(|e| e.to_string());
+    // An encoder has no estimate, so only the trainer's worst case shows whether it fits.
+    let footprint = Footprint::new((model, data), compute.precision, compute.checkpointing);
+    let (config, weights) = find_base(model, assets)?;
     let request = AdapterRequest {
         task,
         allowed_types: allowed.map(<[String]>::to_vec),
-        config: find(files.iter().find(|file| file.is_config()).ok_or_else(unsupported)?)?,
-        weights: files
-            .iter()
-            .filter(|file| file.is_weights())
-            .map(find)
-            .collect::<Result<_, _>>()?,
+        config,
+        weights,
         architecture: transformers_model
             .map(|transformers_model| transformers_model.resolved.architecture.clone()),
         maps: adapted_layers,
@@ -89,14 +91,12 @@ pub fn network(
         embedding_norm: model.head_input_norm(),
         pooling: model.pooling(),
         tokenization: data.text.as_ref().and_then(|text| text.tokenization),
-        checkpointing: footprint.checkpointing,
+        checkpointing: footprint
+            .map_or(compute.checkpointing == Some(true), |own| own.checkpointing),
         may_batch: false,
-        device_bytes: footprint.total_bytes(),
+        device_bytes: footprint.map_or(0, |own| own.total_bytes()),
         cache_bytes: MAX_CACHE_BYTES,
     };
-    if let ModelSpec::Pretrained(decoder) = model {
-        check_decoder_config(&request.config, &decoder.resolved.network)?;
-    }
     let (inputs, outputs) = (data.input_width(), data.output_width());
     Ok(Network { model: model.clone(), inputs, outputs, adapters: Some(Box::new(request)) })
 }
@@ -119,25 +119,19 @@ pub fn check_decoder_config(
     Err(error_with_path("the job's model.resolved.network does not match this file".into()))
 }
 
-/// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. If
-/// `processes` is given, the configured threads are divided among them. Returns the trainers with the first process's
-/// reported status.
+/// Starts `processes` trainers, among which the configured threads are divided, and loads the model in each. Returns the
+/// trainers with the first process's reported status.
 ///
 /// # Errors
 /// The program fails or refuses the model. The message gives the remedy.
 pub fn open(
     program: &Program,
-    processes: Option<NonZeroUsize>,
+    processes: NonZeroUsize,
     network: &Network,
 ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
-    // Without adapted layers, the frozen base model's outputs are cached. Use one process, so that the node can fill
-    // the cache in the order of the dataset's records, which keeps a round's duration from revealing which records were
-    // sampled.
-    let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
-    let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
-    let threads_per_process =
-        program.compute.threads.get() / processes.map_or(1, NonZeroUsize::get);
-    let threads = NonZeroUsize::new(threads_per_process).unwrap_or(NonZeroUsize::MIN);
+    let count = processes.get();
+    let threads =
+        NonZeroUsize::new(program.compute.threads.get() / count).unwrap_or(NonZeroUsize::MIN);
     let start = |gpu| {
         let (library, compute) =
             (Library::Transformers { gpu }, Compute { threads, ..program.compute });
@@ -147,12 +141,6 @@ pub fn open(
         |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());
     let first = start(0);
     let mut status = first.ensure_running()?;
-    // The policy check estimated main memory on the assumption of a GPU, so falling back to the CPU could exceed the
-    // node's memory limit.
-    if status.gpus == 0 && has_cuda(program.compute.device) {
-        return Err("this machine has a GPU driver, but PyTorch finds no GPU: fix the installation, or set device = \"cpu\"".into());
-    }
-    let count = processes.map_or(status.gpus.max(1), NonZeroUsize::get);
     if status.gpus > 0 && count > status.gpus {
         return Err(format!(
             "trainer_processes is {count}, but only {} GPUs are visible",
@@ -173,4 +161,22 @@ pub fn open(
         status.device = format!("{} (the first of {count} processes)", status.device);
     }
     Ok((SplitTrainer::new(first, others), status))
+}
+
+/// Returns a base model's configuration and the paths of its weights.
+fn find_base(model: &ModelSpec, assets: &Assets) -> Result<(BaseConfig, Vec<PathBuf>), String> {
+    let find = |sha256: &String| assets.find("base model", sha256).map_err(|e| e.to_string());
+    if let ModelSpec::Encoder(model) = model {
+        let weights = model.base.iter().map(find).collect::<Result<_, _>>()?;
+        return Ok((BaseConfig::Settings(encoder::config(model)), weights));
+    }
+    let files = model.base_files().map(|base| base.files).unwrap_or_default();
+    let config =
+        files.iter().find(|file| file.is_config()).ok_or("the job names no config.json")?;
+    let config = find(&config.sha256)?;
+    if let ModelSpec::Pretrained(decoder) = model {
+        check_decoder_config(&config, &decoder.resolved.network)?;
+    }
+    let weights = files.iter().filter(|file| file.is_weights()).map(|file| find(&file.sha256));
+    Ok((BaseConfig::File(config), weights.collect::<Result<_, _>>()?))
 }

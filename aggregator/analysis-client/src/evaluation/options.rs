@@ -1,6 +1,6 @@
 //! The options of `tributary evaluate` that local files and real agencies share.
 
-use tributary_arguments::{Output, SharedOption as _, parse_epsilon};
+use tributary_arguments::{DeviceOption, Output, SharedOption as _, parse_epsilon};
 use tributary_drafting::EpsilonTarget;
 
 // The command's description is in the command tree.
@@ -43,6 +43,9 @@ pub struct EvaluateArgs {
     /// Show the jobs and their cost, without running them.
     #[arg(plan_option())]
     pub plan: bool,
+    /// The device for local files.
+    #[command(flatten)]
+    pub device: DeviceOption,
     /// The form of the results.
     #[command(flatten)]
     pub output: Output,

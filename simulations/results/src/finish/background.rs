@@ -36,14 +36,14 @@ pub struct BackgroundEvaluator {
 
 impl BackgroundEvaluator {
     /// Starts the thread if the job has a base model, which is slow to evaluate, or if the loss is shown. Returns
-    /// `None` on a CUDA device, which may lack memory for a second copy of the model.
+    /// `None` on a GPU, whose one trainer process is busy with the rounds.
     pub fn begin(
         kind: TrainerKind,
         job: &JobSpec,
         tables: (Dataset, Assets),
         shows_loss: bool,
     ) -> Option<Self> {
-        ((shows_loss || has_base(&job.model)) && !trainers::uses_cuda())
+        ((shows_loss || has_base(&job.model)) && !trainers::uses_gpu(kind, (&job.model, &job.data)))
             .then(|| Self::spawn(kind, job, tables))
             .flatten()
     }

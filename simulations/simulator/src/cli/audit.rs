@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use tributary_arguments::Output;
+use tributary_arguments::{DeviceOption, Output};
 
 use tributary_audit::Mutant;
 use tributary_federation::trainers::TrainerKind;
@@ -51,6 +51,8 @@ pub struct AuditArgs {
     /// The trainer that computes gradients.
     #[arg(long, value_enum, default_value = "reference")]
     pub trainer: TrainerKind,
+    #[command(flatten)]
+    pub device: DeviceOption,
     /// Audit a deliberately broken pipeline instead of the real one, to see what a failure looks like. If the chosen
     /// fault is in the compact encoding, that encoding is enabled automatically.
     #[arg(long, value_enum, value_name = "NAME")]

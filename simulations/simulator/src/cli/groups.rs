@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use tributary_arguments::Output;
+use tributary_arguments::{DeviceOption, Output};
 
 use super::{Command, FinishArgs, PrivacyAction, TablesArgs, VerifyArgs, WithTraining};
 use crate::released::{AdaptOptions, GenerateOptions};
@@ -69,7 +69,14 @@ pub enum ModelCommand {
     /// model that the agencies trained together, and costs no further privacy. A small decoder over bytes or characters
     /// is enough as that model. Learns a byte-level byte-pair encoding (BPE), writes a tokenizer.json and prints the
     /// lines with which a job uses it.
-    Tokenizer(tokenizer::Options),
+    Tokenizer {
+        /// The model and the tokenizer.
+        #[command(flatten)]
+        options: tokenizer::Options,
+        /// The device that generates the text.
+        #[command(flatten)]
+        device: DeviceOption,
+    },
 }
 
 /// The commands of `tributary job` that work on local files.
@@ -121,7 +128,7 @@ impl Task {
                     | Command::Inventory(_)
                     | Command::Language(_)
             ),
-            Self::Model(command) => matches!(command, ModelCommand::Tokenizer(_)),
+            Self::Model(command) => matches!(command, ModelCommand::Tokenizer { .. }),
             Self::Job(JobCommand::Finish(_)) => true,
             Self::Catalogue(CatalogueCommand::Tables(_)) => false,
         }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
-use tributary_arguments::{Output, SharedOption as _, parse_finite_epsilon};
+use tributary_arguments::{DeviceOption, Output, SharedOption as _, parse_finite_epsilon};
 use tributary_federation::conditions::Protocol;
 use tributary_federation::integer_arguments::whole_size;
 use tributary_federation::secagg;
@@ -17,7 +17,7 @@ use tributary_sweep::benchmarks::{inventory, language, utility};
 use tributary_sweep::cluster::ClusterOptions;
 use tributary_sweep::experiment;
 use tributary_training::TrainerKind;
-use tributary_training::compute::{Compute, Device, Precision};
+use tributary_training::compute::{Compute, Precision};
 
 pub use self::groups::{CatalogueCommand, JobCommand, ModelCommand, Task};
 use crate::progress::ProgressFormat;
@@ -197,10 +197,8 @@ pub struct TrainingArgs {
         value_parser =
             PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
     pub trainer: TrainerKind,
-    /// The device for trainer programs; `auto` uses a CUDA device if there is one.
-    #[arg(long, value_name = "DEVICE", default_value = "auto",
-        value_parser = PossibleValuesParser::new(Device::NAMES).try_map(|name| name.parse::<Device>()))]
-    pub device: Device,
+    #[command(flatten)]
+    pub device: DeviceOption,
     /// Precision of matrix products. `mixed` uses bfloat16; the libtorch trainer does so only if the hardware supports
     /// that type. `4bit` is like `mixed`, and also quantises the weights of a pretrained base model.
     #[arg(long, value_name = "PRECISION", default_value = "full",
@@ -443,6 +441,8 @@ pub struct DemoArgs {
     /// federation runs until you press Ctrl-C.
     #[arg(long)]
     pub open: bool,
+    #[command(flatten)]
+    pub device: DeviceOption,
 }
 
 /// Arguments of `finish`.

@@ -20,6 +20,7 @@ use crate::progress;
 
 /// Runs the audit and prints its report.
 pub fn audit(args: &AuditArgs) -> Result<()> {
+    super::configure_device(args.device)?;
     let subject = audit_subject(args)?;
     let effort = match (args.quick, args.thorough) {
         (true, _) => Effort::QUICK,

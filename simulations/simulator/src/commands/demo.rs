@@ -11,7 +11,7 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_flights::Cache;
 use tributary_launcher::{interrupt, showcase};
 use tributary_results::report;
-use tributary_training::compute::{Device, Precision};
+use tributary_training::compute::Precision;
 
 use crate::cli::{Demo, DemoArgs, RunArgs, TrainingArgs};
 use crate::progress::ProgressFormat;
@@ -61,7 +61,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
     write(SCENARIO, &scenario(&data, rounds))?;
     let training = TrainingArgs {
         trainer: TrainerKind::Auto,
-        device: Device::Auto,
+        device: args.device,
         precision: Precision::Full,
         microbatch: None,
         progress: ProgressFormat::Bar,

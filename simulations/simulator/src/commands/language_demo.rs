@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use tributary_arguments::DeviceOption;
 
 use crate::cli::DemoArgs;
 
@@ -47,6 +48,7 @@ pub(super) fn run(args: &DemoArgs) -> Result<()> {
     println!("This takes up to ten minutes on two cores, and downloads a model of 30 MB once.");
     let mut demo = interpreter();
     demo.args(["-m", "tributary.demo"]).args(args.rounds.map(|n| format!("--rounds={n}")));
+    demo.envs(args.device.chosen::<String>().map(|name| (DeviceOption::VARIABLE, name)));
     let error = demo.arg("--").arg(&out).exec();
     Err(error).with_context(|| format!("cannot start {}", python.display()))
 }

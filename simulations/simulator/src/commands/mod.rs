@@ -23,6 +23,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use tributary_analysis_client::LocalQuestion;
+use tributary_arguments::DeviceOption;
 use tributary_federation::evidence::RunDir;
 use tributary_federation::query::LocalFiles;
 use tributary_federation::tables::data::DataDir;
@@ -101,7 +102,10 @@ fn run_model(command: ModelCommand) -> Result<()> {
             Ok(())
         }
         ModelCommand::Adapt { args, output } => adapt::run(&args, output),
-        ModelCommand::Tokenizer(args) => tokenizer::run(&args),
+        ModelCommand::Tokenizer { options, device } => {
+            configure_device(device)?;
+            tokenizer::run(&options)
+        }
     }
 }
 
@@ -150,7 +154,16 @@ fn finish_run(args: &FinishArgs) -> Result<()> {
 fn configure_trainer(args: &TrainingArgs) -> Result<TrainerKind> {
     let TrainingArgs { trainer, device, precision, microbatch, .. } = *args;
     // Agencies run in parallel, with one thread each.
-    let compute = Compute { device, precision, microbatch, ..Compute::default() };
-    trainers::configure(compute).map_err(anyhow::Error::msg)?;
+    configure(device, Compute { precision, microbatch, ..Compute::default() })?;
     Ok(trainer)
+}
+
+/// Configures the trainers of a command whose only compute setting is the device.
+fn configure_device(device: DeviceOption) -> Result<()> {
+    configure(device, Compute::default())
+}
+
+fn configure(device: DeviceOption, compute: Compute) -> Result<()> {
+    let compute = Compute { device: device.chosen().unwrap_or_default(), ..compute };
+    trainers::configure(compute, crate::progress::note).map_err(anyhow::Error::msg)
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use tributary_process::shell::quoted;
 use tributary_sweep::cluster::{Submission, kubernetes, slurm};
 use tributary_sweep::experiment::{self, CellsDone, InfeasibleCells};
-use tributary_training::compute::{Device, Precision};
+use tributary_training::compute::Precision;
 
 use super::experiment::{print_result_paths, with_progress};
 use crate::cli::{SweepArgs, TrainingArgs, WithTraining};
@@ -94,10 +94,10 @@ fn submit(args: &SweepArgs) -> Result<()> {
 
 /// Returns the trainer options to pass to each task.
 fn training_arguments(training: &TrainingArgs) -> Vec<String> {
-    let device = Device::NAMES.iter().find(|name| name.parse() == Ok(training.device));
+    let device = training.device.chosen().unwrap_or_else(|| "auto".to_owned());
     let precision = Precision::NAMES.iter().find(|name| name.parse() == Ok(training.precision));
     let mut arguments = vec!["--trainer", training.trainer.name()];
-    arguments.extend(device.iter().flat_map(|name| ["--device", **name]));
+    arguments.extend(["--device", device.as_str()]);
     arguments.extend(precision.iter().flat_map(|name| ["--precision", **name]));
     let mut arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
     let rows = training.microbatch.map(|rows| ["--microbatch".to_owned(), rows.to_string()]);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use tokio::task::block_in_place;
-use tributary_arguments::{Output, Wait};
+use tributary_arguments::{DeviceOption, Output, Wait};
 use tributary_inference::prediction::STANDARD_OUTPUT;
 use tributary_inference::{adapt, generate, prediction};
 use tributary_model_files::bundle::{self, Form};
@@ -37,6 +37,8 @@ pub struct Predict {
     dataset: DatasetOption,
     #[command(flatten)]
     request: prediction::Request,
+    #[command(flatten)]
+    device: DeviceOption,
 }
 
 /// The arguments of `model generate`.
@@ -48,6 +50,8 @@ pub struct Generate {
     model: ModelArgument,
     #[command(flatten)]
     request: generate::Request,
+    #[command(flatten)]
+    device: DeviceOption,
 }
 
 /// The arguments of `model adapt`.
@@ -64,6 +68,8 @@ pub struct Adapt {
     dataset: DatasetOption,
     #[command(flatten)]
     request: adapt::Request,
+    #[command(flatten)]
+    device: DeviceOption,
     #[command(flatten)]
     output: Output,
 }
@@ -89,7 +95,7 @@ impl Predict {
             access::check_writable(&request.out, "use `--out -` and redirect the output")?;
         }
         audit(&context, "model predict", &model, dataset).await?;
-        let host = NodeHost::new(&dir, &context, Some(dataset));
+        let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
         warn(&block_in_place(|| prediction::run(&host, model.file(), table.path(), request))?);
         if is_file {
             println!("results    {}", request.out.display());
@@ -103,7 +109,7 @@ impl Generate {
         let (dir, context) = (self.dir.open()?, CommandContext::open(&self.dir).await?);
         let model =
             ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
-        let host = NodeHost::new(&dir, &context, None);
+        let host = NodeHost::new(&dir, &context, None, self.device);
         // Opening a pipe to try it would end its writer.
         let is_file = |path: &&Path| *path != Path::new("-") && (path.is_file() || !path.exists());
         if let Some(path) = self.request.prompt.file.as_deref().filter(is_file) {
@@ -132,7 +138,7 @@ impl Adapt {
         }
         access::check_writable_folder(&request.out)?;
         audit(&context, "model adapt", &model, dataset).await?;
-        let host = NodeHost::new(&dir, &context, Some(dataset));
+        let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
         let card =
             block_in_place(|| adapt::run(&host, model.file(), table.path(), request, &show_status));
         show_status("");

@@ -1,7 +1,9 @@
 //! The assets, trainer and mappings with which a node applies a model: the ones that its jobs use.
 
 use std::path::Path;
+use std::sync::Once;
 
+use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
 use tributary_data::records::{self, Records};
 use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
@@ -22,6 +24,8 @@ pub(super) struct NodeHost<'a> {
     trainers: Trainers,
     /// The dataset as which every table is read.
     dataset: Option<&'a DatasetRow>,
+    /// Names the device when the first trainer is created.
+    announcement: Once,
 }
 
 impl<'a> NodeHost<'a> {
@@ -29,9 +33,12 @@ impl<'a> NodeHost<'a> {
         dir: &DataDir,
         context: &'a CommandContext,
         dataset: Option<&'a DatasetRow>,
+        device: DeviceOption,
     ) -> Self {
-        let trainers = dir.trainers(&context.config, context.config.trainer, &context.policy);
-        Self { context, trainers, dataset }
+        let trainers = dir
+            .trainers(&context.config, context.config.trainer, &context.policy)
+            .with_device(device);
+        Self { context, trainers, dataset, announcement: Once::new() }
     }
 
     fn records(&self, dataset: &DatasetRow, path: &Path) -> Result<Records, InferenceError> {
@@ -62,6 +69,10 @@ impl Host for NodeHost<'_> {
         model: &ModelDescription,
         _: &Assets,
     ) -> Result<Box<dyn Trainer>, InferenceError> {
+        let allowed = Some(self.context.policy.allowed_model_types());
+        if let Some(text) = self.trainers.machine().describe((&model.model, &model.data), allowed) {
+            self.announcement.call_once(|| eprintln!("note: {text}"));
+        }
         let factory = self.trainers.clone().factory();
         let trainer = match factory(&model.model, &model.data, &self.context.policy) {
             TrainerHandle::Ready(trainer) => trainer,

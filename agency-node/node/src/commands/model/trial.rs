@@ -11,7 +11,7 @@ use tributary_job::plan::{TableSize, TuningTime};
 use tributary_job::spec::DataSpec;
 use tributary_job::{Job, JobSpec};
 use tributary_render::{Section, format_sections};
-use tributary_training::compute::{Device, Precision, has_cuda};
+use tributary_training::compute::{Device, Precision};
 use tributary_training::remote::{ProcessPool, Usage};
 use tributary_training::{Batch, Rows, Trainer, trainers};
 
@@ -35,6 +35,8 @@ pub struct Options {
     /// in 32-bit floats.
     #[arg(long)]
     no_compare: bool,
+    #[command(flatten)]
+    device: tributary_arguments::DeviceOption,
 }
 
 /// The results of a trial with one configuration.
@@ -60,7 +62,10 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
         spec.name
     );
     let policy = &context.policy;
-    let trainers = directory.trainers(&context.config, context.config.trainer, policy);
+    let trainers = directory
+        .trainers(&context.config, context.config.trainer, policy)
+        .with_device(options.device);
+    let policy = &Policy { machine: trainers.machine(), ..policy.clone() };
     let own_entry =
         job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
     let declared_records = own_entry.map_or(0, |entry| entry.declared_records);
@@ -129,8 +134,9 @@ fn compare_with_cpu(
         (Device::Cpu, Precision::Full, NonZeroUsize::MIN);
     let cpu_policy = Policy { machine: reference.machine(), ..policy.clone() };
     let needed_mib = resources::memory_mib(job, 0, &cpu_policy);
-    let is_reference_config =
-        !has_cuda(configured.device) && configured.precision == Precision::Full;
+    let model = (&job.spec().model, &job.spec().data);
+    let device = trainers.machine().compute_for(model, Some(policy.allowed_model_types())).device;
+    let is_reference_config = device == Device::Cpu && configured.precision == Precision::Full;
     if options.no_compare {
         return Ok(());
     }
@@ -185,10 +191,13 @@ fn measure(
         return Ok(measurement);
     }
     let process = Arc::new(ProcessPool::new(trainers.program.clone()));
-    let created =
-        trainers::make_trainer(trainers.kind, (model, data), &trainers.compute(), &assets, || {
-            process.clone()
-        });
+    let created = trainers::make_trainer(
+        trainers.kind,
+        (model, data),
+        &trainers.machine().compute_for((model, data), Some(allowed)),
+        &assets,
+        || process.clone(),
+    );
     let mut trainer = created.map_err(anyhow::Error::msg)?;
     let mut measurement = time_gradients(job, trainer.as_mut(), records, load_start)?;
     if process.id().is_some() {

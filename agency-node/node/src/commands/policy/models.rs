@@ -13,7 +13,7 @@ pub(crate) const JOB_EPSILON: f64 = 8.0;
 pub(crate) const FAMILIES: [&str; 3] = ["pretrained", "encoder", "transformers"];
 
 /// The model types that the transformers trainer has been tried with, and the types of their components.
-pub(crate) const MODEL_TYPES: [&str; 28] = [
+pub(crate) const MODEL_TYPES: [&str; 31] = [
     "gpt2",
     "llama",
     "mistral",
@@ -34,6 +34,9 @@ pub(crate) const MODEL_TYPES: [&str; 28] = [
     "bart",
     "t5gemma",
     "t5_gemma_module",
+    "bert",
+    "roberta",
+    "distilbert",
     "mpnet",
     "modernbert",
     "deberta-v2",

@@ -48,6 +48,7 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
         evaluation.print_plan(args, &agencies, delta);
         return Ok(());
     }
+    super::configure_device(args.device)?;
     evaluation.describe(delta).iter().for_each(|line| eprintln!("note: {line}"));
     let frame = format!("agencies = {}\ndataset = \"{name}\"", Value::from(agencies));
     let seed = files.seed.unwrap_or_else(|| RandomState::new().hash_one(0));
