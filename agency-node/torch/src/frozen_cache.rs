@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use tch::Tensor;
+use tch::{Device, Tensor};
 use tributary_data::language::masking::fingerprint;
 use tributary_training::cache::{CacheStatus, RecordCache};
 
@@ -46,7 +46,8 @@ impl FrozenCache {
         self.is_writable.store(allowed, Ordering::Relaxed);
     }
 
-    /// Returns a record's cached tensors, or computes them with `make`.
+    /// Returns a record's cached tensors, or computes them with `make`. They are in main memory, so that the use of a
+    /// GPU's memory does not depend on the records.
     ///
     /// # Errors
     /// Fails if `make` or libtorch fails.
@@ -70,9 +71,9 @@ impl FrozenCache {
     }
 }
 
-/// Copies a tensor, because a view would keep its whole parent alive.
+/// Copies a tensor to main memory. A view would keep its whole parent alive.
 fn deep_copy(value: &Tensor) -> Result<Tensor, PerSampleError> {
-    let mut copy = Tensor::f_zeros(value.size(), (value.kind(), value.device()))?;
+    let mut copy = Tensor::f_zeros(value.size(), (value.kind(), Device::Cpu))?;
     copy.f_copy_(value)?;
     Ok(copy)
 }

@@ -232,7 +232,10 @@ impl Interpreter {
                 .zip(row_values)
                 .for_each(|(value_rows, value)| value_rows.push(value));
         }
-        collected_rows.iter().map(|rows| Ok(Tensor::f_cat(rows, 0)?)).collect()
+        collected_rows
+            .iter()
+            .map(|rows| Ok(Tensor::f_cat(rows, 0)?.f_to(parameters.device())?))
+            .collect()
     }
 
     /// Computes the frozen values of one record from its inputs.

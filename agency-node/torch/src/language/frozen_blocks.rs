@@ -111,17 +111,17 @@ impl EncoderClassifier {
             let padding = positions - length as i64;
             texts.push(value.f_constant_pad_nd([0, 0, 0, padding])?);
         }
-        Ok(Tensor::f_stack(&texts, 0)?)
+        Ok(Tensor::f_stack(&texts, 0)?.f_to(parameters.device())?)
     }
 
-    /// Returns the frozen blocks' output for one text, `[length, width]`.
+    /// Returns the frozen blocks' output for one text, `[length, width]`, in main memory.
     fn frozen_output(
         &self,
         parameters: &Parameters,
         tokens: &[i64],
     ) -> Result<Tensor, PerSampleError> {
         if tokens.is_empty() {
-            let options = (parameters.kind(), parameters.device());
+            let options = (parameters.kind(), tch::Device::Cpu);
             return Ok(Tensor::f_zeros([0, self.encoder.width()], options)?);
         }
         let record: Vec<f32> = tokens.iter().map(|token| *token as f32).collect();

@@ -163,7 +163,7 @@ impl PretrainedDecoder {
             };
             outputs.extend(frozen_cache.fetch_or_compute(&cache_key, || no_grad(compute))?);
         }
-        Ok(Tensor::f_cat(&outputs, 0)?)
+        Ok(Tensor::f_cat(&outputs, 0)?.f_to(parameters.device())?)
     }
 
     /// Embeds tokens `[B, T]` that start at position `first`. The embeddings are always frozen.
