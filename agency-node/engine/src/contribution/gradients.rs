@@ -11,48 +11,7 @@ use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::positions::Positions;
 use tributary_training::{Batch, ClippedSum, MICROBATCH, Rows, SelectedUnits, Trainer};
 
-use super::ContributionError;
-use super::LocalSum;
-
-/// Sums clipped gradients in chunks of privacy units, so that a large batch is never entirely in memory.
-///
-/// The summation tree is one level deeper than the trainer's. Gradients are summed within a microbatch, then over a
-/// chunk's microbatches, and then over chunks. `table_float_error` bounds the rounding error of this three-level sum.
-///
-/// # Errors
-/// Returns errors of the trainer.
-pub(crate) fn clipped_gradients(
-    operation: &OperationPlan,
-    persons: Option<&Persons>,
-    data: &Dataset,
-    trainer: &mut dyn Trainer,
-    state: &ModelState,
-    sample: &[u32],
-) -> Result<LocalSum, ContributionError> {
-    sum_chunks(operation, data, trainer, state, chunk_units(persons, sample), None)
-}
-
-/// Like [`clipped_gradients`], for privacy units that are given as lists of rows.
-///
-/// # Errors
-/// Returns errors of the trainer.
-pub(crate) fn clipped_gradients_of_units(
-    operation: &OperationPlan,
-    persons: Option<&Persons>,
-    data: &Dataset,
-    trainer: &mut dyn Trainer,
-    state: &ModelState,
-    units: &[Vec<u32>],
-) -> Result<LocalSum, ContributionError> {
-    sum_chunks(
-        operation,
-        data,
-        trainer,
-        state,
-        chunk_rows(persons, units.iter().map(Vec::as_slice)),
-        None,
-    )
-}
+use super::{ContributionError, LocalSum};
 
 /// What a trainer that [uses positions](Trainer::uses_positions) needs besides the rows of a sum.
 pub(super) struct Placement {
@@ -82,7 +41,10 @@ impl<'a> GradientPoint<'a> {
     }
 }
 
-/// Sums the clipped gradients of a sample that is already split into chunks.
+/// Sums clipped gradients in chunks of privacy units, so that a large batch is never entirely in memory.
+///
+/// The summation tree is one level deeper than the trainer's. Gradients are summed within a microbatch, then over a
+/// chunk's microbatches, and then over chunks. `table_float_error` bounds the rounding error of this three-level sum.
 ///
 /// # Errors
 /// Returns errors of the trainer.
@@ -243,18 +205,7 @@ pub(super) fn draw_chunks(
     }))
 }
 
-/// Like [`chunk_units`], for privacy units that are given as lists of rows.
-pub(super) fn chunk_rows<'a>(
-    persons: Option<&Persons>,
-    units: impl Iterator<Item = &'a [u32]>,
-) -> Vec<UnitChunk> {
-    match persons {
-        Some(_) => chunk_persons(units),
-        None => chunk_units(None, &units.flatten().copied().collect::<Vec<_>>()),
-    }
-}
-
-fn chunk_persons(units: impl Iterator<Item = impl AsRef<[u32]>>) -> Vec<UnitChunk> {
+pub(super) fn chunk_persons(units: impl Iterator<Item = impl AsRef<[u32]>>) -> Vec<UnitChunk> {
     group_units(units, SUM_GROUP_ROWS)
 }
 

@@ -32,8 +32,8 @@ use tributary_training::{ExplainableModel, Trainer};
 pub(crate) use self::analysis::analysis_vector;
 pub use self::attribution::{RecordInfluence, score_records};
 pub use self::error::ContributionError;
-pub(crate) use self::gradients::{clipped_gradients, clipped_gradients_of_units};
 use self::padding::ComputedRows;
+pub(crate) use self::padding::{clipped_gradients, clipped_gradients_of_units};
 pub(crate) use self::personal::merge_parameters;
 pub(crate) use self::query::query_vector;
 

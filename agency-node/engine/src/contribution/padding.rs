@@ -9,7 +9,12 @@ use std::ops::Range;
 use rand_core::RngCore as _;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::SecretRng;
-use tributary_job::{JobSpec, OperationPlan};
+use tributary_job::{JobSpec, ModelState, OperationPlan};
+use tributary_training::Trainer;
+use tributary_training::positions::Positions;
+
+use super::gradients::{Placement, UnitChunk, chunk_persons, chunk_units, sum_chunks};
+use super::{ContributionError, LocalSum, RoundInput};
 
 /// The numbers of rows for which a round has computed gradients or scores.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -72,6 +77,81 @@ pub(crate) fn missing_rows(
         (first, cached.saturating_sub(computed.cached)),
         (second, uncached.saturating_sub(computed.uncached)),
     ]
+}
+
+/// Prepares a sample for a trainer that uses positions: appends the round's padding to `chunks`, and counts it in `computed`.
+///
+/// The number of batches is not proportional to the rows of a call, because of the gaps. If the sample and the padding had
+/// separate calls, their total would therefore depend on the sample's size.
+pub(super) fn place_sample(
+    input: &mut RoundInput<'_>,
+    positions: Positions,
+    chunks: &mut Vec<UnitChunk>,
+    computed: &mut ComputedRows,
+) -> Placement {
+    let RoundInput { operation, job, data, persons, cached_rows, is_padded, .. } = *input;
+    let sampled_units = chunks.iter().map(UnitChunk::unit_count).sum();
+    let mut padding = Vec::new();
+    if let Some((job, _)) = job.filter(|_| is_padded) {
+        let (declared, table) = (input.declared_records(), (data, cached_rows));
+        for (stratum, rows) in missing_rows((job.spec(), operation), declared, table, *computed) {
+            padding.extend(draw_padding(persons, (&stratum, rows), input.rng));
+        }
+    }
+    if !padding.is_empty() {
+        let sample = chunks.iter().flat_map(UnitChunk::unit_rows);
+        *chunks = chunk_rows(persons, sample.chain(padding.iter().map(Vec::as_slice)));
+        *computed = ComputedRows::count(chunks.iter().flat_map(|chunk| &chunk.rows), cached_rows);
+    }
+    Placement { positions, sampled_units }
+}
+
+/// Sums the clipped gradients of some units, for a caller that needs only the work and discards the result.
+///
+/// # Errors
+/// Returns errors of the trainer.
+pub(crate) fn clipped_gradients(
+    operation: &OperationPlan,
+    persons: Option<&Persons>,
+    data: &Dataset,
+    trainer: &mut dyn Trainer,
+    state: &ModelState,
+    sample: &[u32],
+) -> Result<LocalSum, ContributionError> {
+    sum_chunks(operation, data, trainer, state, chunk_units(persons, sample), None)
+}
+
+/// Like [`clipped_gradients`], for privacy units that are given as lists of rows.
+///
+/// # Errors
+/// Returns errors of the trainer.
+pub(crate) fn clipped_gradients_of_units(
+    operation: &OperationPlan,
+    persons: Option<&Persons>,
+    data: &Dataset,
+    trainer: &mut dyn Trainer,
+    state: &ModelState,
+    units: &[Vec<u32>],
+) -> Result<LocalSum, ContributionError> {
+    sum_chunks(
+        operation,
+        data,
+        trainer,
+        state,
+        chunk_rows(persons, units.iter().map(Vec::as_slice)),
+        None,
+    )
+}
+
+/// Like [`chunk_units`], for privacy units that are given as lists of rows.
+fn chunk_rows<'a>(
+    persons: Option<&Persons>,
+    units: impl Iterator<Item = &'a [u32]>,
+) -> Vec<UnitChunk> {
+    match persons {
+        Some(_) => chunk_persons(units),
+        None => chunk_units(None, &units.flatten().copied().collect::<Vec<_>>()),
+    }
 }
 
 /// Draws `rows` rows of a stratum at random, grouped into privacy units as in a real sample.

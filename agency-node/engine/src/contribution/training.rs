@@ -10,8 +10,8 @@ use tributary_training::TrainerError;
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 use tributary_training::positions::Positions;
 
-use super::gradients::{Placement, UnitChunk, chunk_rows, draw_chunks, sum_chunks};
-use super::padding::{ComputedRows, draw_padding, missing_rows};
+use super::gradients::{draw_chunks, sum_chunks};
+use super::padding::{ComputedRows, place_sample};
 use super::repair::Repair;
 use super::{
     Contribution, ContributionError, LocalSum, RoundInput, calibration, personal, scaffold,
@@ -51,12 +51,9 @@ impl Contribution for Training {
                     }
                     // Embeddings stay in the trainer, which sums them as the gradients of a model of zeros.
                     Some((_, Measurement::Embeddings(_))) | None => {
-                        let sampled_units = chunks.iter().map(UnitChunk::unit_count).sum();
-                        let placement =
-                            positions.map(|positions| Placement { positions, sampled_units });
-                        if placement.is_some() && input.is_padded {
-                            rows = append_padding(input, &mut chunks, rows)?;
-                        }
+                        let place =
+                            |positions| place_sample(input, positions, &mut chunks, &mut rows);
+                        let placement = positions.map(place);
                         let mut sum =
                             sum_chunks(operation, data, input.trainer, state, chunks, placement)?;
                         if job.is_some_and(|(job, _)| job.plan().measures_tails()) {
@@ -91,28 +88,6 @@ impl Contribution for Training {
         }
         clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
     }
-}
-
-/// Appends the round's padding to a sample of `sampled` rows, and returns the new numbers of rows.
-///
-/// The number of batches is not proportional to the rows of a call, because of the gaps. If the sample and the padding had
-/// separate calls, their total would therefore depend on the sample's size.
-fn append_padding(
-    input: &mut RoundInput<'_>,
-    chunks: &mut Vec<UnitChunk>,
-    sampled: ComputedRows,
-) -> Result<ComputedRows, ContributionError> {
-    let RoundInput { operation, data, persons, cached_rows, .. } = *input;
-    let (spec, declared) = (input.job()?.0.spec(), input.declared_records());
-    let mut padding = Vec::new();
-    for (stratum, rows) in missing_rows((spec, operation), declared, (data, cached_rows), sampled) {
-        padding.extend(draw_padding(persons, (&stratum, rows), input.rng));
-    }
-    if !padding.is_empty() {
-        let sample = chunks.iter().flat_map(UnitChunk::unit_rows);
-        *chunks = chunk_rows(persons, sample.chain(padding.iter().map(Vec::as_slice)));
-    }
-    Ok(ComputedRows::count(chunks.iter().flat_map(|chunk| &chunk.rows), cached_rows))
 }
 
 /// Keeps each sampled unit independently, with the agency's public weight as its probability.
