@@ -98,7 +98,7 @@ fn make_models(python: &Path, folder: &Path) -> Value {
     let _ = std::fs::remove_dir_all(folder);
     std::fs::create_dir_all(folder).unwrap();
     let launcher = format!(
-        "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer\n",
+        "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer \"$@\"\n",
         python_package_dir().display(),
         python.display()
     );
@@ -536,4 +536,38 @@ fn eight_billion_parameters_at_2048_tokens_fit_the_memory_estimate_and_24_gb() {
     println!("tensors: {tensor_bytes} bytes; planned: {planned_bytes} bytes");
     // The memory estimate must cover the measured tensors plus 1 GiB for the runtime.
     assert!(tensor_bytes + (1 << 30) < planned_bytes && planned_bytes < 24_000_000_000);
+}
+
+/// Nodes with and without a GPU take part in the same job.
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn both_trainers_compute_the_same_sums_for_the_family_encoder() {
+    let Some(fixture) = fixture() else { return };
+    let process = fixture.process(Compute::default());
+    for (kind, layers, pooling) in [
+        ("bert", 2, "mean"),
+        ("bert", 0, "mean"),
+        ("roberta", 1, "first"),
+        ("distilbert", 2, "mean"),
+    ] {
+        let folder = fixture.folder.join(kind);
+        let weights = files_in(&folder).into_iter().find(|file| file.is_weights()).unwrap();
+        let model = json!({"family": "encoder", "base": weights.sha256, "kind": kind, "layers": 2, "width": 32,
+            "heads": 4, "hidden": 48, "vocabulary": TOKENS, "positions": 64, "pooling": pooling, "normalise": layers < 2,
+            "lora": {"rank": 3, "alpha": 6.0, "targets": ["down", "query", "up", "output"], "layers": layers}});
+        let model: ModelSpec = serde_json::from_str(&model.to_string()).unwrap();
+        let job = (model, data(Task::TextClassification));
+        let network = fixture.network(kind, &job, &Compute::default());
+        let mut own =
+            tributary_torch::trainer(&job.0, network.inputs, network.outputs, &Assets::new(folder))
+                .unwrap();
+        let mut other = RemoteTrainer::open_network(process.clone(), network).unwrap();
+        for clip_norm in [0.01, 1e6] {
+            let error = relative_error(
+                &clipped_sum(&mut other, &job, clip_norm),
+                &clipped_sum(own.as_mut(), &job, clip_norm),
+            );
+            assert!(error < 1e-4, "{kind} with {layers} adapted blocks: {error}");
+        }
+    }
 }

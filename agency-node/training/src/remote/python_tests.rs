@@ -94,3 +94,12 @@ fn missing_python_packages_are_named_with_the_command_that_installs_them() {
     assert!(problem.contains("torch, transformers, peft"), "{problem}");
     assert!(problem.contains("pip install \"tributary-federated[transformers]\""), "{problem}");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_runtime_is_reported_by_pytorch_unless_the_answer_is_certain() {
+    let Some(python) = python() else { return };
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/runtime.py");
+    let output = Command::new(python).arg("-B").arg(script).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}

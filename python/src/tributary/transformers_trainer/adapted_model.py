@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import json
 import warnings
 from collections.abc import Mapping
 from pathlib import Path
@@ -50,7 +51,8 @@ class AdaptedModel:
 
 def load_base(request: Mapping[str, Any], device: Device) -> Any:
     """Checks the job's stated architecture against ``config.json``, then loads weights. Jobs supply no path or code."""
-    config = architecture.read_config(Path(request["config"]).read_text(encoding="utf-8"))
+    source = request["config"]
+    config = architecture.read_config(json.dumps(source) if isinstance(source, dict) else Path(source).read_text(encoding="utf-8"))
     allowed = request["allowed_types"]
     unlisted = [] if allowed is None else sorted(architecture.model_types(config) - set(allowed))
     if unlisted:

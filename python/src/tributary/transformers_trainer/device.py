@@ -106,8 +106,13 @@ def _start_gpu(name: str) -> None:
         square = torch.ones(8, 8, device=name, requires_grad=True)
         (square @ square).sum().backward()
     except RuntimeError as error:
+        driver = (
+            f"ROCm {torch.version.hip}, and that this user may open /dev/kfd and /dev/dri"
+            if torch.version.hip
+            else f"CUDA {torch.version.cuda} (`nvidia-smi` shows its CUDA version), and that /dev/nvidia-uvm exists before "
+            "the node starts (`nvidia-modprobe -u -c 0` creates it)"
+        )
         raise Refusal(
-            f"the GPU cannot be opened ({str(error).splitlines()[0]}). Check that the driver supports CUDA {torch.version.cuda} "
-            "(`nvidia-smi` shows its CUDA version), and that /dev/nvidia-uvm exists before the node starts "
-            "(`nvidia-modprobe -u -c 0` creates it)"
+            f"the GPU cannot be opened ({str(error).splitlines()[0]}). Check that the driver supports {driver}. Under "
+            "WSL 2 or on a virtual GPU, set PYTORCH_CUDA_ALLOC_CONF=expandable_segments:False"
         ) from error

@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from . import descriptions, sandbox
+from . import descriptions, runtime, sandbox
 from .protocol import VERSION, Channel, Refusal
 
 NAME = "tributary-transformers-trainer"
@@ -38,9 +38,10 @@ ENVIRONMENT = {
     "TORCH_DISABLE_NATIVE_JIT": "1",
     # cuBLAS is deterministic only with a fixed workspace.
     "CUBLAS_WORKSPACE_CONFIG": ":4096:8",
-    # Records of varying length would otherwise fragment a GPU's memory.
-    "PYTORCH_CUDA_ALLOC_CONF": "expandable_segments:True",
 }
+
+#: The variables that configure PyTorch's allocator for GPUs.
+ALLOCATOR_VARIABLES = {"PYTORCH_ALLOC_CONF", "PYTORCH_CUDA_ALLOC_CONF", "PYTORCH_HIP_ALLOC_CONF"}
 
 
 def main() -> int:
@@ -49,16 +50,25 @@ def main() -> int:
         prog=NAME,
         description="Trains adapters with transformers and PEFT. Nodes and simulations start it automatically.",
     )
-    describe = parser.add_subparsers(dest="command").add_parser(
+    commands = parser.add_subparsers(dest="command")
+    report = commands.add_parser("runtime", help="print PyTorch's version, libraries and GPUs as JSON")
+    report.add_argument("--device", choices=["auto", "cpu"], default="auto", help="with cpu, do not look for GPUs")
+    describe = commands.add_parser(
         "describe", help="print the sizes and linear layers of the model whose config.json is on standard input"
     )
     describe.add_argument("--labels", action="store_true", help="describe the model as used for classification")
     args = parser.parse_args()
     os.environ.update(ENVIRONMENT)
+    if ALLOCATOR_VARIABLES.isdisjoint(os.environ):
+        # Records of varying length would otherwise fragment a GPU's memory.
+        os.environ["PYTORCH_CUDA_ALLOC_CONF"] = "expandable_segments:True"
     # If they could import `kernels`, transformers and bitsandbytes would download and run kernels from the model hub.
     sys.modules["kernels"] = None  # type: ignore[assignment]
     logging.getLogger("bitsandbytes").setLevel(logging.ERROR)
     try:
+        if args.command == "runtime":
+            print(json.dumps(runtime.describe(args.device != "cpu", lambda: require_packages(PACKAGES))))
+            return 0
         return _describe(args.labels) if args.command else _serve()
     except Refusal as refusal:
         print(refusal, file=sys.stderr)
@@ -132,6 +142,8 @@ def _prepare_imports() -> None:
     # PyTorch looks for writable folders when it is imported. It gets one that exists, and never writes there.
     tempfile.tempdir = os.environ["TORCHINDUCTOR_CACHE_DIR"] = os.environ["HF_HOME"] = "/proc/self"
     sys.dont_write_bytecode = True
+    # The sandbox would hide a separate folder of bytecode, so that every module would be compiled again.
+    sys.pycache_prefix = None
     # The real `find_library` would run ldconfig and a compiler. Its callers fall back on a library's usual name.
     ctypes.util.find_library = lambda name: None
 

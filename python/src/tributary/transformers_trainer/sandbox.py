@@ -46,7 +46,7 @@ def lock_files(confinement: Mapping[str, Any], assets: str | None) -> bool:
     models = _model_files(assets)
     # The parent of the base model folder is the node's data directory, which holds its private keys.
     exposed = [folder for folder in libraries if models and Path(assets or "").parent.resolve().is_relative_to(folder)]
-    if exposed:
+    if exposed and not confinement.get("is_simulation"):
         raise Refusal(
             f"the data directory lies in {exposed[0]}, which the trainer must read: move the data directory elsewhere"
         )
