@@ -41,5 +41,6 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     proposal.hints.proposed.extend(of_label.hints.proposed.remove_entry(&label));
     proposal.codebook.columns.extend(of_label.codebook.columns.remove_entry(&label));
     (proposal.conditions, proposal.rules) = (of_label.conditions, of_label.rules);
+    proposal.common_classes = of_label.common_classes;
     prediction::complete(source, proposal, &columns, ask)
 }

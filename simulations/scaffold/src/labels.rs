@@ -22,6 +22,8 @@ pub(super) struct Skipped {
     /// Expressions that are true for all other rows.
     pub conditions: Vec<String>,
     pub decisions: Vec<Decision>,
+    /// Whether rows have none of a classifier's classes. They pass the conditions, because test rows must be scored.
+    pub has_unlisted_labels: bool,
 }
 
 /// What a job requires of a cell.
@@ -66,6 +68,11 @@ pub(super) fn read_durations(
     Ok(durations)
 }
 
+/// Whether the target is that of a classifier which names all of its classes.
+pub(super) fn lists_classes(target: &Target) -> bool {
+    matches!(target, Target::Pair { .. } | Target::Classes(_))
+}
+
 /// Finds the rows whose target, duration, exposure or person is unusable according to the card beside the table.
 ///
 /// # Errors
@@ -79,6 +86,7 @@ pub(super) fn find_unusable_rows(
     let listed = |values: &[&String]| {
         Requirement::Listed(ValueIndex::new((0..).zip(values.iter().map(|value| value.as_str()))))
     };
+    let has_classes = lists_classes(target);
     let (target, follow_up) = match target {
         Target::Pair { positive, negative } => (listed(&[positive, negative]), None),
         Target::OneAgainstRest { .. } => (Requirement::Present, None),
@@ -102,7 +110,7 @@ pub(super) fn find_unusable_rows(
         let requirement =
             if hints.is_proposed(column) { Requirement::NotMarked } else { requirement };
         if !matches!(requirement, Requirement::NotMarked) || !card.missing.is_empty() {
-            skipped.add_column(source, column, &requirement)?;
+            skipped.add_column(source, column, &requirement, has_classes && column == label)?;
         }
     }
     Ok(skipped)
@@ -114,6 +122,7 @@ impl Skipped {
         source: &Source<'_>,
         column: &str,
         requirement: &Requirement,
+        has_classes: bool,
     ) -> Result<(), SimulationError> {
         // A filter sees the file's own cells, so read them side by side with those to which the card is applied.
         let without_card = source.file.clone().with_codebook(&Codebook::default());
@@ -133,6 +142,10 @@ impl Skipped {
             } else {
                 unexpected_rows += 1;
                 unexpected.insert(format!("{spelling:?}"));
+                if has_classes {
+                    self.has_unlisted_labels = true;
+                    continue;
+                }
             }
             spellings.insert(spelling);
         }
@@ -143,7 +156,7 @@ impl Skipped {
                 if unexpected_rows > 0 { format!("; it has {unexpected}") } else { String::new() };
             return Err(source.error(&format!("{problem}{found}. Correct the card or the table")));
         }
-        if spellings.is_empty() {
+        if missing_rows + unexpected_rows == 0 {
             return Ok(());
         }
         let (name, texts) = (reference(column), spellings.iter().filter(|text| !text.is_empty()));
@@ -152,8 +165,9 @@ impl Skipped {
         if !literals.is_empty() {
             self.conditions.push(format!("not in({name}, {})", literals.join(", ")));
         }
-        let mut report = |problem: String, is_warning| {
-            let text = format!("Column {column:?} {problem}; such rows are not used.");
+        let mut report = |problem: String, is_warning: bool| {
+            let fate = if has_classes && is_warning { "trained on" } else { "used" };
+            let text = format!("Column {column:?} {problem}; such rows are not {fate}.");
             self.decisions.push(Decision::new(Topic::Rows, column, text).warn_if(is_warning));
         };
         if missing_rows > 0 && !matches!(requirement, Requirement::NotMarked) {

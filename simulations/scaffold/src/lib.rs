@@ -85,7 +85,13 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
 
     make_folder(&out)?;
-    let text = scenario_text(&options.table, &out, drafted.site.as_deref(), &drafted.tables)?;
+    let text = scenario_text(
+        &options.table,
+        &out,
+        drafted.site.as_deref(),
+        &drafted.tables,
+        drafted.skips_unlisted_labels,
+    )?;
     let (job_text, text) =
         (with_settings(&drafted.job, options, false)?, with_settings(&text, options, true)?);
     write_file(&job, job_text.as_bytes())?;
@@ -135,6 +141,8 @@ struct DraftContents {
     /// The column that names the agencies.
     site: Option<String>,
     tables: TableFormat,
+    /// The scenario's `partition.skip_unlisted_labels`.
+    skips_unlisted_labels: bool,
     decisions: Vec<Decision>,
 }
 
@@ -203,6 +211,7 @@ impl DraftContents {
             agencies: settings.agencies.len(),
             site: source.resolved.site.clone(),
             tables: source.options.tables.clone().with_picture_of_file(source.file),
+            skips_unlisted_labels: false,
             decisions: job.decisions(),
         })
     }

@@ -93,8 +93,11 @@ pub(super) fn complete(
     {
         let skipped = labels::find_unusable_rows(source, column, target, &proposal.hints)?;
         proposal.conditions.extend(skipped.conditions);
+        let rare_classes = proposal.common_classes.take_if(|_| labels::lists_classes(target));
+        contents.skips_unlisted_labels = skipped.has_unlisted_labels || rare_classes.is_some();
         contents.decisions.extend(skipped.decisions);
     }
+    proposal.conditions.extend(proposal.common_classes);
     let rules = with_empty_namesakes(proposal.rules, &source.names);
     contents.tables = contents.tables.with_row_filter(&proposal.conditions).with_rules(rules);
     contents.tables.check().map_err(|problem| {

@@ -40,6 +40,7 @@ pub fn scenario_text(
     out: &Path,
     site: Option<&str>,
     tables: &TableFormat,
+    skips_unlisted_labels: bool,
 ) -> Result<String, SimulationError> {
     let mut tables = tables.clone();
     tables.pattern = tables.describe(table)?.pattern;
@@ -51,6 +52,9 @@ pub fn scenario_text(
     );
     if let Some(site) = site {
         text += &format!("by = \"column\"\ncolumn = {}\n", toml::Value::from(site));
+    }
+    if skips_unlisted_labels {
+        text += "skip_unlisted_labels = true\n";
     }
     text += &tables.section().map(|section| format!("\n{section}")).unwrap_or_default();
     Ok(text)

@@ -57,6 +57,7 @@ pub(super) fn propose(
         !has_named_kind && !request.keeps_classes(column),
     );
     let classes = merged.unwrap_or_else(|| values.iter().map(|value| vec![*value]).collect());
+    let rare_decision = plan.decisions.len();
     let classes = drop_rare_classes(column, classes, request, plan)?;
     let spelled: Vec<&Value> = column.values().filter(|value| value.is_known_by_spelling).collect();
     if !spelled.is_empty() {
@@ -72,6 +73,10 @@ pub(super) fn propose(
     // The draft refuses a requested value that is none of the classes.
     let find = |value: &str| categories::index(&names).find(value.trim().as_bytes());
     if let Some(positive) = requested.and_then(find).and_then(|at| classes.get(at as usize)) {
+        // Rare classes are part of the rest, which names none of them.
+        if plan.common_classes.take().is_some() {
+            plan.decisions.remove(rare_decision);
+        }
         return Ok(one_against_rest(column, positive, "other", plan));
     }
     if names.len() > max {
@@ -120,7 +125,7 @@ fn merge_boolean_spellings<'a>(
     Some(vec![no, yes])
 }
 
-/// Leaves out the rows of classes that too few persons have: the name of such a class in the model would expose those
+/// Leaves out the classes that too few persons have: the name of such a class in the model would expose those
 /// persons.
 fn drop_rare_classes<'a>(
     column: &Column,
@@ -155,14 +160,22 @@ fn drop_rare_classes<'a>(
         return Ok(classes);
     }
     let text = format!(
-        "Because {rare_description}, such rows ({}) are not used and the model never predicts these classes.",
+        "Because {rare_description}, such rows ({}) are not trained on and the model never predicts these classes.",
         count_of_rows(rare.iter().map(|value| value.rows).sum())
     );
     plan.decisions
         .push(Decision::new(Topic::Classes, name, text).with_option("--keep", name).warn_if(true));
+    // A job would read the rare code `1.10` as the class `1.1`, so such rows cannot be scored either.
+    let listed =
+        categories::index(&Vec::from_iter(common.iter().map(|class| class[0].text.clone())));
+    let is_misread = |value: &&Value| listed.find(value.text.as_bytes()).is_some();
+    let misread: Vec<&Value> = rare.iter().copied().filter(is_misread).collect();
+    if !misread.is_empty() {
+        plan.conditions.push(format!("not {}", is_one_of(name, misread)));
+    }
     // Filter by the rare classes or by the common ones, whichever list is shorter, because the length of an expression
     // is limited.
-    plan.conditions.push(if rare.len() < common_values.len() {
+    plan.common_classes = Some(if rare.len() < common_values.len() {
         format!("not {}", is_one_of(name, rare))
     } else {
         is_one_of(name, common_values)

@@ -59,6 +59,8 @@ pub struct TrainingProposal {
     pub hints: TableHints,
     /// Expressions that must all be true for a row to be used.
     pub conditions: Vec<String>,
+    /// An expression that is false for the rows of the target's rare classes, if it has any.
+    pub common_classes: Option<String>,
     /// Mapping rules by column, which make the cells fit the proposal.
     pub rules: toml::Table,
 }

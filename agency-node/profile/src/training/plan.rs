@@ -15,6 +15,8 @@ pub(super) struct Plan<'a> {
     pub decisions: Vec<Decision>,
     /// Expressions that must all be true for a row to be used.
     pub conditions: Vec<String>,
+    /// An expression that is false for the rows of the target's rare classes, if it has any.
+    pub common_classes: Option<String>,
     /// Mapping rules by column.
     pub rules: Table,
     mapping: &'a Mapping,
@@ -23,7 +25,13 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// `mapping` is the one with which the table was read.
     pub fn new(mapping: &'a Mapping) -> Self {
-        Self { decisions: Vec::new(), conditions: Vec::new(), rules: Table::new(), mapping }
+        Self {
+            decisions: Vec::new(),
+            conditions: Vec::new(),
+            common_classes: None,
+            rules: Table::new(),
+            mapping,
+        }
     }
 
     /// Adds the mapping rule that applies `cleaning` (the handling of non-numeric cells and placeholder numbers) to a

@@ -77,7 +77,12 @@ pub fn propose_for_prediction(
     }
     proposal.hints.decisions = plan.decisions;
     proposal.hints.is_card_from_records = request.is_card_from_records;
-    Ok(TrainingProposal { conditions: plan.conditions, rules: plan.rules, ..proposal })
+    Ok(TrainingProposal {
+        conditions: plan.conditions,
+        common_classes: plan.common_classes,
+        rules: plan.rules,
+        ..proposal
+    })
 }
 
 /// A proposal in progress. Its hints list a column as proposed only if the job uses that column.

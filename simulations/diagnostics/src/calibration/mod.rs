@@ -13,12 +13,17 @@ use tributary_job::evaluation::{
 use tributary_job::spec::LabelValues;
 use tributary_job::{JobSpec, Normalisation};
 use tributary_training::Evaluation;
+use tributary_training::scoring::metrics::is_unlisted;
 use tributary_training::scoring::numeric_targets::to_label_units;
 
 use tributary_federation::tables::data::all_rows;
 
 /// Minimum average number of records per bin of the calibration curve.
 const MIN_RECORDS_PER_BIN: usize = 40;
+
+/// Among several classes, a smaller gap between a class's predicted and observed share is no reason for a warning. Noise
+/// leaves some probability on every rare class, and that changes few predictions.
+const MIN_CLASS_GAP: f64 = 0.02;
 
 /// A record's prediction and its label.
 type Pair = (f64, f64);
@@ -51,7 +56,12 @@ pub fn measure(
     predictions: &[f32],
     evaluation: &Evaluation,
 ) -> Option<Calibration> {
-    let (rows, label) = (all_rows(table), &job.data.label);
+    let (mut rows, label) = (all_rows(table), &job.data.label);
+    // As for the loss, only the rows of the model's own classes have a probability to compare.
+    let outputs = job.data.output_width();
+    rows.retain(|row| job.data.class_count().is_none() || !is_unlisted(table.label(*row), outputs));
+    let of_row = |row: &u32| predictions.iter().skip(*row as usize * outputs).take(outputs);
+    let predictions = &rows.iter().flat_map(of_row).copied().collect::<Vec<f32>>();
     let (labels, column, model_loss) = (table.labels(&rows), &label.column, evaluation.log_loss?);
     let persons = table.persons().map_or(table.len(), |persons| persons.len());
     let records_per_person = table.len() as f64 / persons.max(1) as f64;
@@ -128,11 +138,13 @@ impl Comparer {
         };
         let mean = |(class, name): (usize, &String)| {
             let pairs: Vec<Pair> = records().map(|(row, label)| pair(row, *label, class)).collect();
-            Mean::from_rate(
+            let mean = Mean::from_rate(
                 format!("{column} = {name}"),
                 self.compare(&pairs),
                 classes.len() as u32,
-            )
+            );
+            let matters = classes.len() == 2 || mean.overall.gap() >= MIN_CLASS_GAP;
+            Mean { is_biased: mean.is_biased && matters, ..mean }
         };
         let top_class = records().filter_map(|(row, label)| {
             let class = (0..row.len()).max_by(|a, b| row[*a].total_cmp(&row[*b]))?;

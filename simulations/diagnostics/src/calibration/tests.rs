@@ -133,3 +133,13 @@ fn a_shifted_regression_is_biased() {
         "{messages:?}"
     );
 }
+
+#[test]
+fn a_little_probability_on_an_absent_class_is_no_miscalibration() {
+    let data = table("classes = [\"rare\", \"b\", \"c\"]", "", |r| {
+        format!("{},1", ["b", "c"][r as usize % 2])
+    });
+    let found =
+        measure_calibration(&data, &[0.01, 0.495, 0.495].repeat(RECORDS as usize), Some(0.7));
+    assert!(!found.is_miscalibrated(), "{found:?}");
+}

@@ -137,13 +137,23 @@ impl Tables {
         })
     }
 
-    /// Checks that the test table of a binary task has both classes.
+    /// Checks that a classifier's test table has some of its classes, and both of a binary label.
     ///
     /// # Errors
     /// If a class is missing.
     pub fn check_test(&self, spec: &DataSpec) -> Result<(), SimulationError> {
         let is_binary = matches!(spec.label.values, LabelValues::Binary { .. });
-        match spec.label.describe_missing_class(&self.test.classes()).filter(|_| is_binary) {
+        let mut classes = self.test.classes();
+        if let Some(count) = spec.class_count() {
+            classes.retain(|class| (*class as usize) < count);
+            if classes.is_empty() {
+                return Err(SimulationError::Data(format!(
+                    "column {:?} of the held-out records has none of the job's classes: write them as in the training table",
+                    spec.label.column
+                )));
+            }
+        }
+        match spec.label.describe_missing_class(&classes).filter(|_| is_binary) {
             Some(missing_class) => Err(SimulationError::Data(format!(
                 "column {:?} of the held-out records: {missing_class}, and evaluating a model needs both classes",
                 spec.label.column
@@ -412,6 +422,11 @@ mod tests {
         let problem = check(LabelSpec::binary("y", "1", "0")).unwrap_err();
         assert!(problem.contains("held-out records: no row is \"1\""), "{problem}");
         assert_eq!(check(LabelSpec::classes("y", ["0", "1"])), Ok(()));
+        let job = job(LabelSpec::classes("y", ["0", "1"]), &["red"]);
+        let data = DataDir::new(dir.path());
+        std::fs::write(data.test(), "x1,x2,x3,x4,kind,y\n1,2,3,4,red,zero\n").unwrap();
+        let problem = data.load(&[], &job.data).unwrap().check_test(&job.data).unwrap_err();
+        assert!(problem.to_string().contains("none of the job's classes"), "{problem}");
     }
 
     #[test]

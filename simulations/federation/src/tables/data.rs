@@ -35,6 +35,8 @@ pub struct DataDir {
     filter_columns: Vec<String>,
     /// Whether the test rows were held out from the user's training table, and did not come as a table of their own.
     is_test_held_out: bool,
+    /// Number of training rows that were dropped because the job does not list their label.
+    unlisted_labels: u64,
 }
 
 /// The tables in memory.
@@ -62,6 +64,7 @@ impl DataDir {
             dropped_rows: DroppedRows::default(),
             filter_columns: Vec::new(),
             is_test_held_out: false,
+            unlisted_labels: 0,
         }
     }
 
@@ -88,6 +91,16 @@ impl DataDir {
     /// Sets whether the test rows were held out from the user's training table.
     pub(crate) fn with_held_out_test(self, is_test_held_out: bool) -> Self {
         Self { is_test_held_out, ..self }
+    }
+
+    /// Sets [`Self::unlisted_labels`].
+    pub(crate) fn with_unlisted_labels(self, unlisted_labels: u64) -> Self {
+        Self { unlisted_labels, ..self }
+    }
+
+    /// Returns the number of rows that the agencies' tables lack because the job does not list their label.
+    pub fn unlisted_labels(&self) -> u64 {
+        self.unlisted_labels
     }
 
     /// Sets the root after the tables have been moved.
@@ -244,9 +257,13 @@ impl Tables {
 
     /// Returns the exact account of the user's training tables. Rows that were held out from them count as used.
     pub fn row_account(&self, job: &JobSpec) -> RowAccount {
-        let mut filter = RowCounter::new(vec![self.data.filter_columns.join(" + ")]);
+        let mut filter = RowCounter::new(vec![
+            self.data.filter_columns.join(" + "),
+            job.data.label.column.clone(),
+        ]);
         let DroppedRows { filtered, non_records, unusable_files } = self.data.dropped_rows;
-        filter.count_read(filtered + unusable_files);
+        filter.count_read(filtered + unusable_files + self.data.unlisted_labels);
+        filter.count_left_out(Omission::Unlisted, Some(1), self.data.unlisted_labels);
         filter.count_left_out(Omission::UnusableFile, None, unusable_files);
         filter.count_left_out(Omission::Filter, Some(0), filtered);
         let mut account = filter.account().with_non_records(non_records);
@@ -293,9 +310,14 @@ pub fn all_rows(data: &Dataset) -> Vec<u32> {
     (0..data.len() as u32).collect()
 }
 
-/// Returns the specification with which test tables are read: it keeps every row of a person.
+/// Returns the specification with which test tables are read: it keeps every row of a person, and unlisted labels.
 fn for_testing(spec: &DataSpec) -> DataSpec {
-    DataSpec { row_account: true, max_records_per_person: None, key_column: None, ..spec.clone() }
+    DataSpec {
+        row_account: true,
+        max_records_per_person: None,
+        key_column: None,
+        ..spec.for_scoring()
+    }
 }
 
 fn load(path: &Path, spec: &DataSpec, assets: &Assets) -> Result<Dataset, SimulationError> {

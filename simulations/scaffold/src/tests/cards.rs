@@ -136,8 +136,8 @@ fn rare_class_is_filtered_by_its_code_if_the_card_comes_from_the_records() {
         format!("{:.2},{}", random.normal(), if row == 0 { 9 } else { row % 3 })
     });
     let card = "from_records = true\n[columns.y]\ncategory = { values = ['a', 'b', 'c', 'rare'], codes = ['0', '1', '2', '9'] }\n";
-    for arguments in ["", "--positive b"] {
+    for (arguments, rows) in [("", 299), ("--positive b", 300)] {
         let drafted = run_new_with_card(&text, card, arguments).unwrap();
-        assert_eq!((drafted.rows_used(), drafted.job_text.contains("rare")), (299, false));
+        assert_eq!((drafted.rows_used(), drafted.job_text.contains("rare")), (rows, false));
     }
 }

@@ -120,9 +120,12 @@ impl Drafted {
     pub fn rows_used(&self) -> usize {
         let scenario = Scenario::load(&self.folder.path().join("new/scenario.toml")).unwrap();
         let data = scenario.data(&self.folder.path().join("out")).unwrap();
-        data.load(&self.job.agencies, &self.job.data).unwrap();
+        let test = data.load(&self.job.agencies, &self.job.data).unwrap().test;
+        let first_unlisted = self.job.data.class_count().map_or(u32::MAX, |count| count as u32);
+        let unlisted: u64 = test.class_counts().range(first_unlisted..).map(|(_, rows)| rows).sum();
         let files = self.job.agencies.iter().map(|agency| data.train(agency)).chain([data.test()]);
-        files.map(|file| std::fs::read_to_string(file).unwrap().lines().count() - 1).sum()
+        files.map(|file| std::fs::read_to_string(file).unwrap().lines().count() - 1).sum::<usize>()
+            - unlisted as usize
     }
 
     pub fn feature(&self, column: &str) -> Option<&FeatureSpec> {

@@ -160,7 +160,7 @@ impl<'a> Runner<'a> {
         tables.check(job, &data)?;
         let agency_specific = |agency: &String| {
             let path = data.train(agency).with_file_name("test.csv");
-            Dataset::load_csv(&path, &job.data, &tables.assets)
+            Dataset::load_csv(&path, &job.data.for_scoring(), &tables.assets)
         };
         let sites =
             job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(agency_specific);

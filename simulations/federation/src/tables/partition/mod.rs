@@ -13,8 +13,8 @@ mod writing;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use tributary_data::Assets;
 use tributary_data::source::Format;
+use tributary_data::{Assets, Classes};
 use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, MAX_SIMULATED_AGENCIES, SecureAggregationSpec};
 
@@ -47,6 +47,8 @@ pub struct Partition {
     /// by column, they also go to one agency, because the person-level privacy guarantee covers a person's rows at one
     /// agency, not across agencies.
     pub keep_together: Option<String>,
+    /// Whether a training row with none of a classifier's classes is left out, as at a node, instead of being an error.
+    pub skip_unlisted_labels: bool,
     /// Seed of the assignment.
     pub seed: u64,
 }
@@ -100,6 +102,8 @@ pub struct PartitionSection {
     alpha: Option<f64>,
     column: Option<String>,
     keep_together: Option<String>,
+    #[serde(default)]
+    skip_unlisted_labels: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -223,7 +227,15 @@ impl PartitionSection {
         } else {
             format
         };
-        Ok(Partition { table, format, test, by, keep_together, seed })
+        Ok(Partition {
+            table,
+            format,
+            test,
+            by,
+            keep_together,
+            skip_unlisted_labels: self.skip_unlisted_labels,
+            seed,
+        })
     }
 }
 
@@ -269,10 +281,16 @@ impl Partition {
             }
         };
         let mut test_output = TableWriter::new(test_output, reader.names())?;
+        let skips_labels = self.skip_unlisted_labels && job.data.class_count().is_some();
+        let label =
+            skips_labels.then(|| reader.column_index(&job.data.label.column)).transpose()?;
+        let (classes, mut unlisted_labels) = (Classes::new(&job.data), 0);
         let mut destinations = destination.iter();
         while let Some((row, destination)) = reader.next()?.zip(destinations.next()) {
+            let is_unlisted = |at: usize| classes.is_unlisted(row.cell(at).text(&mut Vec::new()));
             match *destination {
                 HELD_OUT => test_output.add(0, row)?,
+                _ if label.is_some_and(is_unlisted) => unlisted_labels += 1,
                 agency => train_writer.add(agency as usize, row)?,
             }
         }
@@ -288,6 +306,7 @@ impl Partition {
         }
         let root = root.with_held_out_test(matches!(self.test, TestRecords::Share(_)));
         Ok(root
+            .with_unlisted_labels(unlisted_labels)
             .with_dropped_rows(reader.dropped_rows(), Some(&table))
             .with_person_column(self.keep_together.clone()))
     }
@@ -311,7 +330,15 @@ impl Partition {
     /// Looks for an error in the source tables. Call this when the partitioned files fail to load, so that the error
     /// cites the user's own file and line.
     pub fn find_error(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
-        self.format_with_card().find_error(&self.tables(), spec, assets)
+        let (format, scored) = (self.format_with_card(), spec.for_scoring());
+        self.tables().iter().find_map(|path| {
+            let is_strict = *path == self.table && !self.skip_unlisted_labels;
+            format.find_error(
+                std::slice::from_ref(path),
+                if is_strict { spec } else { &scored },
+                assets,
+            )
+        })
     }
 
     /// Returns the format of a test table, which is read with the source table's card unless it has its own.

@@ -22,7 +22,15 @@ fn job(agencies: usize) -> JobSpec {
 /// Returns an IID partition of a table.
 fn iid_partition(table: PathBuf, test: TestRecords) -> Partition {
     let format = TableFormat::default();
-    Partition { table, format, test, by: PartitionRule::Iid, keep_together: None, seed: 1 }
+    Partition {
+        table,
+        format,
+        test,
+        by: PartitionRule::Iid,
+        keep_together: None,
+        skip_unlisted_labels: false,
+        seed: 1,
+    }
 }
 
 /// The training rows of each agency, and the held-out rows. A row is a list of cells.

@@ -120,6 +120,11 @@ fn load_scenario(folder: &Path, text: &str, file: &str) -> Result<Scenario> {
 fn simulate(mut scenario: Scenario, folder: &Path, seed: u64) -> Result<FinishedJob> {
     let out = tempfile::tempdir_in(folder).context("cannot create a temporary folder")?;
     let data = scenario.data(out.path())?;
+    if let rows @ 1.. = data.unlisted_labels() {
+        eprintln!(
+            "warning: {rows} of the rows have neither of the model's two labels, and are left out"
+        );
+    }
     let count = |agency: &String| {
         let path = data.train(agency);
         let table = Dataset::load_csv(&path, &scenario.job.data, &data.assets());

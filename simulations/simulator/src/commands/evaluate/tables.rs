@@ -124,12 +124,12 @@ impl<'a> Tables<'a> {
         read_in_any_format(&self.settings.tables.candidates_from_run(&of_run), |format| {
             let Some(folder) = self.agency_folders else {
                 TextTable::open(&format.detect_file_format(source, &numbers)?)?;
-                return scenario_text(source, out, self.split.site.as_deref(), format);
+                return scenario_text(source, out, self.split.site.as_deref(), format, true);
             };
             let settings = FileSettings { tables: format.clone(), ..self.settings.clone() };
             let table = out.join(POOLED_TABLE);
             let pooled = catalogue::pool(folder, &self.name, &settings, &numbers, &table)?;
-            scenario_text(&table, out, Some(&pooled.site), &TableFormat::default())
+            scenario_text(&table, out, Some(&pooled.site), &TableFormat::default(), true)
         })
     }
 }
