@@ -3,6 +3,7 @@
 //! Real and simulated runs are treated alike.
 
 mod background;
+mod classification;
 mod curve;
 mod harm;
 mod model_evaluator;
@@ -29,11 +30,11 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::spec::{DataSpec, LabelValues};
-use tributary_model_files::adapted;
 use tributary_model_files::card::MARKDOWN;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
 use tributary_model_files::hugging_face::write_config;
+use tributary_model_files::{adapted, readme};
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::Evaluation;
 
@@ -254,8 +255,11 @@ fn compute_results(
     summary
         .warnings
         .extend(adapted::is_inherited_by(&replayed.job).then(|| adapted::WARNING.to_owned()));
-    summary.sites =
+    let (sites, own_decisions) =
         sites::measure(task, &replayed, &mut evaluator.model_evaluator, &own_tests, &baselines)?;
+    summary.sites = sites;
+    summary.classification =
+        classification::measure(&replayed.job, &evaluator.decisions, &own_decisions, &baselines);
     let site_warning = sites::warning(task, &summary);
     summary.warnings.extend(site_warning);
     match replayed.job.plan().mean_check(replayed.job.spec(), Some(&replayed.state)) {
@@ -266,6 +270,8 @@ fn compute_results(
     write_released_model(&task.out.join(MODEL), &replayed)?;
     let card = card::build_from_run(task.run, &replayed)?;
     card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::results(task.out, e))?;
+    readme::write(&task.out.join(MODEL), false, &task.out.join(readme::FILE))
+        .map_err(|e| SimulationError::results(task.out, e))?;
     write_statement(task.out, &replayed)?;
     copy_job_log(&task.run.job_log_path(), &task.out.join(JOB_LOG_FILE))?;
     Ok(summary)

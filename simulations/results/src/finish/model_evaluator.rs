@@ -6,8 +6,9 @@ use tributary_data::language::masking::fingerprint;
 use tributary_data::{Assets, Dataset};
 use tributary_diagnostics::shortfall;
 use tributary_job::family::{Encoder, Graph};
-use tributary_job::spec::ModelSpec;
+use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{JobSpec, Normalisation};
+use tributary_training::scoring::classes::{Decision, decide};
 use tributary_training::scoring::evaluation::{CHUNK, evaluate, evaluate_in_parts, predict};
 use tributary_training::trainer::WINDOW_BATCH_SIZE;
 use tributary_training::{Evaluation, Trainer};
@@ -39,6 +40,14 @@ pub(super) fn has_base(model: &ModelSpec) -> bool {
             | ModelSpec::Encoder(Encoder { base: Some(_), .. })
             | ModelSpec::Graph(Graph { base: Some(_), .. })
     )
+}
+
+/// Returns a classifier's decisions from its predictions for every row of a table. Other models have none.
+pub(super) fn to_decisions(data: &DataSpec, table: &Dataset, predictions: &[f32]) -> Vec<Decision> {
+    if data.class_count().is_none() {
+        return Vec::new();
+    }
+    decide(predictions, data.output_width(), &table.labels(&all_rows(table)))
 }
 
 impl ModelEvaluator {

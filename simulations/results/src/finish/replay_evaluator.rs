@@ -15,10 +15,11 @@ use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_model_files::card::calibration::has_constant_baseline;
 use tributary_training::Evaluation;
+use tributary_training::scoring::classes::Decision;
 use tributary_training::scoring::network::AppliedNetwork;
 
 use super::curve::CurveSchedule;
-use super::model_evaluator::ModelEvaluator;
+use super::model_evaluator::{ModelEvaluator, to_decisions};
 use super::{FinishTask, accuracy, auc, explained_fraction, require_defined};
 use crate::summary::CurvePoint;
 
@@ -28,6 +29,8 @@ pub(super) struct ReplayEvaluator<'a> {
     pub(super) curve: Vec<CurvePoint>,
     /// The means of a custom network's own metrics, once [`Self::calibration`] has measured them.
     pub(super) own_metrics: BTreeMap<String, f64>,
+    /// Likewise, a classifier's decisions on the test table.
+    pub(super) decisions: Vec<Decision>,
     test: &'a Dataset,
     data: &'a DataSpec,
     schedule: CurveSchedule,
@@ -44,6 +47,7 @@ impl<'a> ReplayEvaluator<'a> {
             model_evaluator,
             curve: Vec::new(),
             own_metrics: BTreeMap::new(),
+            decisions: Vec::new(),
             test,
             data: &job.data,
             schedule: CurveSchedule::for_model(&job.model),
@@ -163,6 +167,7 @@ impl<'a> ReplayEvaluator<'a> {
         let predictions = trainers::with_all_cores(|| {
             self.model_evaluator.predict(self.test, (parameters, normalisation))
         })?;
+        self.decisions = to_decisions(self.data, self.test, &predictions);
         Ok(calibration::measure(
             replayed.job.spec(),
             (self.test, normalisation),

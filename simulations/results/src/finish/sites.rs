@@ -10,24 +10,27 @@ use tributary_federation::trainers;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_scenario_loader::scenario::DataSource;
 use tributary_training::Evaluation;
+use tributary_training::scoring::classes::Decision;
 
 use super::FinishTask;
 use super::harm::Reference;
-use super::model_evaluator::ModelEvaluator;
+use super::model_evaluator::{ModelEvaluator, to_decisions};
 use crate::summary::Summary;
 use crate::summary::sites::{Site, Sites};
 
 /// Scores the released model on `own_tests`, each agency's test rows in roster order. Returns `None` if there are none.
+/// Also returns a classifier's decisions on each agency's rows.
 pub(super) fn measure(
     task: &FinishTask<'_>,
     replayed: &Replay,
     evaluator: &mut ModelEvaluator,
     own_tests: &[Option<Dataset>],
     baselines: &Baselines,
-) -> Result<Option<Sites>, SimulationError> {
+) -> Result<(Option<Sites>, Vec<Vec<Decision>>), SimulationError> {
     let (spec, normalisation) = (replayed.job.spec(), &replayed.state.normalisation);
     let personal_models = personal::load_models(task.run, replayed)?;
     let (mut agencies, mut shared_scores, mut own_scores) = (Vec::new(), Vec::new(), Vec::new());
+    let mut decisions = vec![Vec::new(); own_tests.len()];
     for (index, (agency, test)) in spec.agencies.iter().zip(own_tests).enumerate() {
         let shared_parameters =
             personal_models.is_empty().then(|| replayed.state.released_parameters());
@@ -38,6 +41,7 @@ pub(super) fn measure(
         let mut mean = None;
         if test.has_labels() {
             let predictions = trainers::with_all_cores(|| evaluator.predict(test, model))?;
+            decisions[index] = to_decisions(&spec.data, test, &predictions);
             let found = tributary_diagnostics::calibration::measure(
                 spec,
                 (test, normalisation),
@@ -81,7 +85,7 @@ pub(super) fn measure(
         own_scores.extend(alone);
     }
     let (shared, alone) = (within(&spec.data, &shared_scores), within(&spec.data, &own_scores));
-    Ok((!agencies.is_empty()).then_some(Sites { shared, alone, agencies }))
+    Ok(((!agencies.is_empty()).then_some(Sites { shared, alone, agencies }), decisions))
 }
 
 /// Returns a language model's perplexity. That of a diverged model stays finite, because JSON has no infinity.

@@ -157,6 +157,7 @@ pub(super) fn summarise(
         table_warnings: Vec::new(),
         row_account: plan.row_account(spec, &replayed.state),
         sites: None,
+        classification: None,
         calibration,
         software_version: env!("CARGO_PKG_VERSION").into(),
     };

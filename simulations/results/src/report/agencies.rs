@@ -22,17 +22,23 @@ pub fn section(summary: &Summary) -> Markup {
         let shared = if has_own_rows { site(agency)?.shared? } else { summary.quality() };
         Some(format_gain(summary, shared, alone(agency)?))
     };
-    let means = |agency: &str| summary.site_means(site(agency)?);
-    let outcome = |site: &Site| Some(site.mean.as_ref()?.outcome.clone());
     let has_classes = summary.calibration.as_ref().is_some_and(|found| found.means.len() > 1);
+    // Among many classes, the largest gap is mostly chance.
+    let shows_means = !has_classes || !summary.miscalibrated_sites().is_empty();
+    let means = |agency: &str| summary.site_means(site(agency)?).filter(|_| shows_means);
+    let outcome = |site: &Site| Some(site.mean.as_ref().filter(|_| shows_means)?.outcome.clone());
     let model = |agency: &str| alone(agency).and(summary.silo_models.get(agency));
     let cells = |cell: &dyn Fn(&str) -> Option<String>| -> Vec<Option<String>> {
         summary.agencies.iter().map(|agency| cell(agency)).collect()
     };
+    let scores = |agency: &str| {
+        let all = summary.classification.as_ref().filter(|_| summary.test_auc.is_none())?;
+        all.agencies.iter().find(|scores| scores.agency == agency)
+    };
     let three_decimals = |value: f64| format!("{value:.3}");
     let rounds =
         |agency: &str| format!("{} of {}", summary.rounds_survived(agency), summary.rounds);
-    let columns: [(Column<'_>, Vec<Option<String>>); 14] = [
+    let columns: [(Column<'_>, Vec<Option<String>>); 16] = [
         (Text("agency"), cells(&|agency| Some(agency.to_owned()))),
         (
             Number("declared records"),
@@ -58,6 +64,14 @@ pub fn section(summary: &Summary) -> Markup {
         (Text("best local model"), cells(&|agency| Some(model(agency)?.best.clone()))),
         (Number(&headings[1]), cells(&|agency| alone(agency).map(three_decimals))),
         (Number("gain from federation"), cells(&gain)),
+        (
+            Number("macro-F1 shared"),
+            cells(&|agency| Some(three_decimals(scores(agency)?.shared.macro_f1))),
+        ),
+        (
+            Number("macro-F1 alone"),
+            cells(&|agency| Some(three_decimals(scores(agency)?.alone?.macro_f1))),
+        ),
         (
             Text("class with the largest gap"),
             cells(&|agency| outcome(site(agency)?).filter(|_| has_classes)),

@@ -4,6 +4,7 @@
 
 mod agencies;
 mod charts;
+mod classification;
 mod effects;
 mod evaluations;
 mod participation_chart;
@@ -51,12 +52,17 @@ pub fn page(summary: &Summary, job_log: &JobLog) -> String {
         main {
             (sections::figures(summary))
             (sections::remarks(summary))
+            @if let Some(scores) = &summary.classification {
+                (agencies::section(summary))
+                (classification::automation(scores))
+                (classification::classes(scores))
+            }
             (sections::learning(summary))
             @if let Some(found) = &summary.calibration { (calibration::section(found)) }
             (evaluations::section(summary))
             (effects::section(summary))
             @for part in summary.fairness.iter().flat_map(Fairness::sections) { (part) }
-            (agencies::section(summary))
+            @if summary.classification.is_none() { (agencies::section(summary)) }
             (sections::comparison(summary))
             (sections::participation(summary, job_log))
             (privacy::spent(summary))

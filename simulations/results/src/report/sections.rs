@@ -49,6 +49,12 @@ pub fn figures(summary: &Summary) -> Markup {
     };
     html! {
         div.figures {
+            @if let Some((shared, alone)) = summary.shared_and_alone().filter(|_| summary.classification.is_some()) {
+                div.figure.main {
+                    b { (format!("{:+.3}", shared - alone)) }
+                    span { (summary.metric_name()) " gained over training alone" }
+                }
+            }
             div.figure.main {
                 b { (format!("{:.3}", summary.quality())) }
                 span { "test " (summary.metric_name()) " of the shared model" }

@@ -37,11 +37,16 @@ const NOT_BETTER: &str = "In this run it does not beat the best single-agency mo
 const LOSS_TOLERANCE: f64 = 0.01;
 
 /// Returns the headline of a run, which states the privacy guarantee, how the model compares with the baselines, and
-/// which agencies it harms. That of a tuned language model begins with the agencies that gain on its base.
+/// which agencies it harms. That of a tuned language model begins with the agencies that gain on its base, and that
+/// of a classifier with those that gain on training alone. A defect of the model follows the result.
 pub fn headline(summary: &Summary) -> String {
     let mut sentences = Vec::new();
     sentences.extend(BaseComparison::new(summary).map(|base| base.verdict()));
-    sentences.push(overall_outcome(summary));
+    let gain = classifier_gain(summary);
+    let is_compared = gain.is_some();
+    sentences.extend(gain);
+    sentences.push(overall_outcome(summary, is_compared));
+    sentences.extend(defect(summary).map(str::to_owned));
     let harmed = summary.harmed_sites();
     if !harmed.is_empty() {
         let names = join_truncated(harmed.iter().map(|site| site.agency.as_str()), ", ");
@@ -50,7 +55,40 @@ pub fn headline(summary: &Summary) -> String {
     sentences.join(" ")
 }
 
-fn overall_outcome(summary: &Summary) -> String {
+/// Compares a classifier with the agencies' own models, and names the agencies that lose, the worst affected first.
+fn classifier_gain(summary: &Summary) -> Option<String> {
+    summary.classification.as_ref()?;
+    let Verdict { compared, better, worse } = summary.site_verdict()?;
+    let ((shared, alone), metric) = (summary.shared_and_alone()?, summary.metric_name());
+    let rows = if summary.sites.is_some() { "their own records" } else { "the common test table" };
+    let mut sentences = vec![format!(
+        "On {rows}, {better} of {compared} agencies are better off with the shared model: {metric} {shared:.3}, against {alone:.3} alone."
+    )];
+    if worse > 0 {
+        let losers = summary.agency_gains().into_iter().take(worse).map(|(agency, _)| agency);
+        sentences.push(format!("It is worse at {}.", join_truncated(losers, ", ")));
+        sentences.extend(convergence_caveat(summary).map(str::to_owned));
+    }
+    Some(sentences.join(" "))
+}
+
+/// Returns the most serious defect of the model, if it has one.
+fn defect(summary: &Summary) -> Option<&'static str> {
+    Some(match &summary.calibration {
+        Some(found) if found.is_worse_than_constant => "It is worse than a constant prediction.",
+        Some(found) if found.is_no_better_than_constant => {
+            "It is hardly better than a constant prediction."
+        }
+        Some(found) if found.is_miscalibrated() => "Its predictions are miscalibrated.",
+        _ if summary.only_tells_sites_apart() => {
+            "Within the agencies it is no better than guessing."
+        }
+        _ => return None,
+    })
+}
+
+/// States the privacy guarantee and, unless the model `is_compared` already, how it compares with the baselines.
+fn overall_outcome(summary: &Summary, is_compared: bool) -> String {
     let (n, private) = (summary.agencies.len(), summary.epsilon.is_some());
     let privacy_phrase = if private {
         format!("with a privacy guarantee for every {}", privacy_unit(summary))
@@ -58,21 +96,8 @@ fn overall_outcome(summary: &Summary) -> String {
         "without differential privacy".to_owned()
     };
     let opening = format!("{n} agencies trained one model together, {privacy_phrase}.");
-    match &summary.calibration {
-        Some(found) if found.is_worse_than_constant => {
-            return format!("{opening} It is worse than a constant prediction.");
-        }
-        Some(found) if found.is_no_better_than_constant => {
-            return format!("{opening} It is hardly better than a constant prediction.");
-        }
-        Some(found) if found.is_miscalibrated() => {
-            return format!("{opening} Its predictions are miscalibrated.");
-        }
-        _ if summary.only_tells_sites_apart() => {
-            return format!("{opening} Within the agencies it is no better than guessing.");
-        }
-        _ if summary.pooled_quality().is_none() => return opening,
-        _ => {}
+    if is_compared || summary.pooled_quality().is_none() {
+        return opening;
     }
     if summary.sites.is_some() {
         let verdict = summary.site_verdict().map(|verdict| describe_verdict(summary, verdict));
@@ -191,10 +216,16 @@ pub fn result(summary: &Summary) -> String {
 }
 
 /// Formats an agency's gain from joining the federation. `shared` and `alone` are the primary metrics of the federated
-/// model and of the agency's own. A negative gain is shown as unknown unless federated training is known to have converged.
+/// model and of the agency's own. A negative gain is shown as unknown unless federated training is known to have converged,
+/// or the model is a classifier, whose headline names the agencies that lose.
 pub fn format_gain(summary: &Summary, shared: f64, alone: f64) -> String {
     match summary.gain(shared, alone) {
-        gain if gain >= 0.0 || convergence_caveat(summary).is_none() => format!("{gain:+.3}"),
+        gain if gain >= 0.0
+            || summary.classification.is_some()
+            || convergence_caveat(summary).is_none() =>
+        {
+            format!("{gain:+.3}")
+        }
         _ => "not known yet".to_owned(),
     }
 }

@@ -23,6 +23,7 @@ pub fn example() -> Summary {
         table_warnings: Vec::new(),
         row_account: None,
         sites: None,
+        classification: None,
         job: "toy".into(),
         description: "Tell <good> from \"bad\".".into(),
         job_hash: "ab".repeat(32),
@@ -227,7 +228,8 @@ fn miscalibrated_model_is_reported_with_a_warning_and_a_calibration_curve() {
     ] {
         assert!(page.contains(text), "{text}");
     }
-    assert!(!page.contains("It beats") && !page.contains("<yes>"));
+    assert!(page.contains("It beats") && page.contains("record. It is worse than a constant"));
+    assert!(!page.contains("<yes>"));
 }
 
 #[test]
@@ -350,4 +352,34 @@ fn report_without_noise_states_there_is_no_differential_privacy() {
     unprotected.epsilon_against.clear();
     let page = page(&unprotected, &example_job_log());
     assert!(page.contains("no differential privacy") && !page.contains("id=\"privacy-statement\""));
+}
+
+#[test]
+fn a_classifier_leads_with_the_gain_and_names_the_agencies_that_lose() {
+    use crate::summary::classification::Classification;
+    use tributary_training::scoring::classes::{ClassScores, decide};
+
+    let label = tributary_job::spec::LabelSpec::classes("y", ["<arm>", "leg"]);
+    let decisions = decide(&[0.9, 0.1, 0.6, 0.4], 2, &[0.0, 5.0]);
+    let shared = ClassScores::new(&label, &decisions).unwrap();
+    let summary = Summary {
+        test_auc: None,
+        silo_test_accuracy: [("a".into(), 0.72), ("b".into(), 0.28), ("c".into(), 0.8)].into(),
+        classification: Some(Classification {
+            test: None,
+            shared,
+            alone: None,
+            agencies: Vec::new(),
+        }),
+        ..example()
+    };
+    let page = page(&summary, &example_job_log());
+    for text in [
+        "<h1>On the common test table, 1 of 3 agencies are better off",
+        "accuracy 0.700, against 0.600 alone. It is worse at c, a.",
+        "1 of 2 test records have none",
+        "&lt;arm&gt;",
+    ] {
+        assert!(page.contains(text), "{text}");
+    }
 }

@@ -169,7 +169,12 @@ impl RunFolder {
 
     fn staged_hashes(&self) -> Result<Hashes, SimulationError> {
         let staging = self.staging_dir();
-        hashes(&staging, &files(&staging, &staging)?)
+        let mut names = files(&staging, &staging)?;
+        // The user's own README stays, and is no reason to refuse the results.
+        names.retain(|name| {
+            name != tributary_model_files::readme::FILE || self.written.check([name]).is_ok()
+        });
+        hashes(&staging, &names)
     }
 
     /// Returns each existing file that has the same name as a staged file but different contents.

@@ -38,6 +38,13 @@ impl Summary {
         let mut lines = BaseComparison::new(self).map(|base| base.lines()).unwrap_or_default();
         lines.extend(self.quality_lines());
         lines.extend(site_table::lines(self));
+        if let Some(scores) = &self.classification {
+            // A binary model of a table estimates a risk, and is seldom used at the threshold 0.5.
+            if self.test_auc.is_none() || self.effects.is_none() {
+                lines.extend(scores.lines());
+            }
+            lines.extend(scores.describe_unlisted().map(|text| format!("unlisted   {text}")));
+        }
         lines.extend(self.backdoor_success.map(|share| {
             format!(
                 "backdoor   {share:.4} of the records with the trigger get the attacker's target label"

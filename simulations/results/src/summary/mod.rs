@@ -3,6 +3,7 @@
 //! Unknown fields are rejected on reading, so that a report is never rendered from a file of another format.
 
 pub(crate) mod base;
+pub mod classification;
 pub mod lines;
 mod site_table;
 pub mod sites;
@@ -23,6 +24,7 @@ use tributary_job::evaluation::{
 };
 use tributary_model_files::card::{Fairness, calibration};
 
+use crate::summary::classification::Classification;
 use crate::summary::sites::Sites;
 use crate::summary::trend::{Convergence, RunProperties};
 
@@ -82,6 +84,9 @@ pub struct Summary {
     /// The results on each agency's own test rows; absent if the agencies have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<Sites>,
+    /// A classifier's scores by class, confidence and agency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classification: Option<Classification>,
     /// Area under the ROC curve of the federated model on the test table; absent unless the label is binary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_auc: Option<f64>,

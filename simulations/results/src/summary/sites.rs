@@ -82,10 +82,37 @@ impl Summary {
         Some(self.gain(site.shared?, site.alone?))
     }
 
+    /// Returns each agency's gain in ascending order: on its own test rows or, if none has any, on the common test table.
+    pub fn agency_gains(&self) -> Vec<(&str, f64)> {
+        let mut gains: Vec<(&str, f64)> = if let Some(sites) = &self.sites {
+            sites
+                .agencies
+                .iter()
+                .filter_map(|site| Some((site.agency.as_str(), self.site_gain(site)?)))
+                .collect()
+        } else {
+            let alone = self.silo_quality().iter();
+            alone
+                .map(|(agency, alone)| (agency.as_str(), self.gain(self.quality(), *alone)))
+                .collect()
+        };
+        gains.sort_by(|a, b| a.1.total_cmp(&b.1));
+        gains
+    }
+
+    /// Returns the primary metric of the shared model and of the agencies' own, on the rows of [`Self::agency_gains`].
+    pub fn shared_and_alone(&self) -> Option<(f64, f64)> {
+        if let Some(sites) = &self.sites {
+            return sites.shared.zip(sites.alone);
+        }
+        let alone = self.silo_quality();
+        (!alone.is_empty())
+            .then(|| (self.quality(), alone.values().sum::<f64>() / alone.len() as f64))
+    }
+
     /// Compares the shared model with the agencies' own models, or returns `None` if no agency has both results.
     pub fn site_verdict(&self) -> Option<Verdict> {
-        let gains: Vec<f64> =
-            self.site_results().iter().filter_map(|site| self.site_gain(site)).collect();
+        let gains: Vec<f64> = self.agency_gains().into_iter().map(|(_, gain)| gain).collect();
         (!gains.is_empty()).then(|| Verdict {
             compared: gains.len(),
             better: gains.iter().filter(|gain| **gain >= MIN_GAIN).count(),

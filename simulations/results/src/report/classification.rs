@@ -1,0 +1,57 @@
+//! The report's sections on a classifier's automatic coding and its classes.
+
+use tributary_render::{Section, Table};
+
+use super::sentences::format_thousands;
+use crate::summary::classification::Classification;
+
+/// Returns the section on accuracy against the share of records that are coded automatically.
+pub fn automation(Classification { shared, alone, .. }: &Classification) -> Section {
+    let mut headings = vec!["confidence of at least", "coded automatically", "accuracy"];
+    if alone.is_some() {
+        headings.extend(["coded automatically alone", "accuracy alone"]);
+    }
+    let rows = shared.automation.iter().enumerate().map(|(index, point)| {
+        let own = alone.as_ref().and_then(|alone| alone.automation.get(index));
+        let cells = [point].into_iter().chain(own).flat_map(|point| {
+            [format!("{:.1} %", 100.0 * point.share), format_score(point.accuracy)]
+        });
+        [format!("{:.2}", point.confidence)].into_iter().chain(cells)
+    });
+    Section::new("Automatic coding")
+        .paragraph(
+            "An office can accept the predictions whose probability reaches a chosen confidence, and send the other \
+             records to people. The accuracy is that of the accepted predictions.",
+        )
+        .table(Table::new_numeric("Accuracy by confidence", headings).rows(rows))
+}
+
+/// Returns the section on macro-F1 and the scores of each class, the commonest first.
+pub fn classes(scores: &Classification) -> Section {
+    let Classification { shared, alone, .. } = scores;
+    let mut headings = vec!["class", "test records", "precision", "recall"];
+    headings.extend(alone.is_some().then_some("recall alone"));
+    let mut classes = Vec::from_iter(shared.classes.iter().enumerate());
+    classes.sort_by_key(|(_, class)| std::cmp::Reverse(class.records));
+    let rows = classes.into_iter().map(|(index, class)| {
+        let own = alone.as_ref().and_then(|alone| alone.classes.get(index));
+        let figures = [class.precision, class.recall].into_iter().chain(own.map(|own| own.recall));
+        [class.class.clone(), format_thousands(class.records)]
+            .into_iter()
+            .chain(figures.map(format_score))
+    });
+    let against = alone.as_ref().map(|alone| format!(", against {:.3} alone", alone.macro_f1));
+    Section::new("Classes")
+        .paragraph(format!(
+            "The shared model's macro-F1, in which rare and common classes count equally, is {:.3}{}. Precision is the \
+             share of a class's predictions that are right, and recall the share of its records that are found.",
+            shared.macro_f1,
+            against.unwrap_or_default()
+        ))
+        .paragraphs(scores.describe_unlisted().map(|clause| format!("{clause}.")))
+        .table(Table::new_numeric("Recall by class", headings).rows(rows))
+}
+
+fn format_score(score: Option<f64>) -> String {
+    score.map(|score| format!("{score:.3}")).unwrap_or_default()
+}
