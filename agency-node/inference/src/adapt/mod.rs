@@ -22,6 +22,7 @@ use self::scores::TestLosses;
 use self::strength::Adapters;
 use self::texts::Texts;
 use crate::error::InferenceError;
+use crate::held_out::HeldOut;
 use crate::host::Host;
 
 /// The learning rate of adapters that are already trained, as a share of the rate of new ones. Below full strength,
@@ -37,7 +38,7 @@ pub struct Request {
     /// The texts that choose the parameters and end the training [default: a tenth of DATA].
     #[arg(long, value_name = "FILE")]
     pub validation: Option<PathBuf>,
-    /// The texts on which the models are scored [default: a tenth of DATA].
+    /// The texts on which the models are scored [default: at a node, those that the job held out; else a tenth of DATA].
     #[arg(long, value_name = "FILE")]
     pub test: Option<PathBuf>,
     /// The factor of the shared adapters from which the training starts, from 0 (the base) to 1 (the shared model)
@@ -58,7 +59,8 @@ pub struct Request {
     pub seed: u64,
 }
 
-/// Adapts the model in the file `path` to the texts of `table`, writes it into `options.out`, and returns its card.
+/// Adapts the model in the file `path` to the texts of `table`, writes it into `options.out`, and returns its card. Without
+/// `options.test`, it is scored on the texts that are `held_out`, if a node knows them.
 ///
 /// # Errors
 /// If the file is not a tuned language model, the tables lack its columns or have too few texts, the output folder has
@@ -66,7 +68,7 @@ pub struct Request {
 pub fn run(
     host: &dyn Host,
     path: &Path,
-    table: &Path,
+    (table, held_out): (&Path, Option<&HeldOut<'_>>),
     options: &Request,
     on_status: &dyn Fn(&str),
 ) -> Result<AdaptedCard, InferenceError> {
@@ -79,7 +81,13 @@ pub fn run(
     }
     let assets = host.find_assets(&model)?;
     on_status("reading the texts");
-    let texts = Texts::read(host, (table, options), &model, &assets)?;
+    let texts = Texts::read(
+        host,
+        (table, options),
+        &model,
+        &assets,
+        held_out.filter(|_| options.test.is_none()),
+    )?;
     adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
     on_status("loading the base model");
     let trainer = host.create_trainer(&model, &assets)?;
@@ -101,13 +109,16 @@ pub fn run(
     // Another command may have written into the folder during the training.
     adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
     host.record_assets(&options.out, &assets)?;
-    adapted::write(
-        &options.out,
-        (path, &model, &shared),
-        &parameters,
-        (report, adapted::SEEN_TEXTS),
+    let caveat = if texts.is_test_held_out { adapted::HELD_OUT_TEXTS } else { adapted::SEEN_TEXTS };
+    adapted::write(&options.out, (path, &model, &shared), &parameters, (report, caveat))
+        .map_err(|error| InferenceError::Settings(error.to_string()))
+}
+
+/// Returns the warning that a node has to draw its own test texts, for this reason.
+pub fn describe_seen_texts(reason: &str) -> String {
+    format!(
+        "The shared model may have learned from the test texts, because {reason}. For fair scores, name other texts with --test."
     )
-    .map_err(|error| InferenceError::Settings(error.to_string()))
 }
 
 /// Returns what a command prints for the adapted model in the folder `out`: its card as JSON, or its scores in brief.

@@ -4,12 +4,12 @@
 //! no files.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::{DefaultHasher, Hasher as _};
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore as _, SeedableRng as _};
 use tributary_data::{Dataset, Persons};
-use tributary_job::Normalisation;
+
+use crate::learning::hash_content;
 
 /// The numbers of token windows at which the held-out sides stop growing. Validation is scored many times.
 pub(super) const MAX_VALIDATION_WINDOWS: usize = 500;
@@ -57,16 +57,13 @@ pub(super) fn count_needed_groups(held_out_sides: usize) -> usize {
 /// Returns a dataset's groups in random order. Those that are larger than a held-out side come last, because one of them
 /// would decide that side's score.
 pub(super) fn group_texts(dataset: &Dataset, seed: u64) -> Vec<Group> {
-    let mut tokens = Vec::new();
-    let mut read_text = |windows: &[u32]| {
-        dataset.features(windows, &Normalisation::identity(0), &mut tokens);
-        let mut hasher = DefaultHasher::new();
-        tokens.iter().for_each(|token| hasher.write_u32(token.to_bits()));
-        Text { windows: windows.to_vec(), content: hasher.finish() }
+    let read_text = |windows: &[u32]| Text {
+        windows: windows.to_vec(),
+        content: hash_content(dataset, windows),
     };
     let mut groups: Vec<Group> = Vec::new();
     for rows in dataset.persons().into_iter().flat_map(rows_of_each) {
-        groups.push(rows.chunks(1).map(&mut read_text).collect());
+        groups.push(rows.chunks(1).map(read_text).collect());
     }
     // A language model's dataset has either persons or texts.
     let mut positions = HashMap::new();
@@ -94,6 +91,27 @@ pub(super) fn hold_out(groups: &mut Vec<Group>, total: usize, max_windows: usize
         (count, windows) = (count + 1, windows + count_windows(group));
     }
     groups.drain(..count).collect()
+}
+
+/// Removes and returns test groups all of whose rows are `held_out`. Any that are spare come first, for validation. Returns
+/// `None` if too few are held out, or too few would remain for the training and the `other_sides`.
+pub(super) fn take_held_out(
+    groups: &mut Vec<Group>,
+    held_out: &[bool],
+    other_sides: usize,
+) -> Option<Vec<Group>> {
+    let is_unseen = |group: &Group| {
+        group
+            .iter()
+            .flat_map(|text| &text.windows)
+            .all(|row| held_out.get(*row as usize) == Some(&true))
+    };
+    let spare = groups.len().saturating_sub(count_needed_groups(other_sides));
+    let count = groups.iter().filter(|group| is_unseen(group)).count().min(spare);
+    (count >= MIN_HELD_OUT_GROUPS).then(|| {
+        groups.sort_by_key(|group| !is_unseen(group));
+        hold_out(groups, count * HELD_OUT_DIVISOR, MAX_TEST_WINDOWS)
+    })
 }
 
 /// Returns the hashes of the groups' texts.
@@ -163,6 +181,22 @@ mod tests {
             assert_eq!(hold_out(&mut groups, 201, 12).len(), 12);
             assert_eq!(hold_out(&mut groups, 201, 1).len(), MIN_HELD_OUT_GROUPS);
         }
+    }
+
+    #[test]
+    fn a_text_is_tested_only_if_the_job_held_out_all_its_copies() {
+        let dataset = read((0..80).map(|row| format!("x,{}", row % 40)), "");
+        let take = |second_copies: usize| {
+            let held_out: Vec<bool> =
+                (0..80).map(|row| row < 10 || (40..40 + second_copies).contains(&row)).collect();
+            let mut groups = group_texts(&dataset, 1);
+            let mut rows =
+                Side::from_groups(&take_held_out(&mut groups, &held_out, 1)?).groups.concat();
+            rows.sort_unstable();
+            Some((rows, groups.len()))
+        };
+        assert_eq!(take(6), Some(((0..6).chain(40..46).collect(), 34)));
+        assert_eq!(take(4), None);
     }
 
     #[test]

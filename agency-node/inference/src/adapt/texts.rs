@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use tributary_data::{Assets, DataError, Dataset};
+use tributary_data::{Assets, Dataset};
 use tributary_job::account::RowAccount;
 use tributary_job::spec::DataSpec;
 use tributary_model_files::adapted::TextCounts;
@@ -14,14 +14,17 @@ use tributary_model_files::description::ModelDescription;
 use super::Request;
 use super::split::{self, MAX_TEST_WINDOWS, MAX_VALIDATION_WINDOWS, Side};
 use crate::error::InferenceError;
+use crate::held_out::HeldOut;
 use crate::host::{Host, read_table};
-use crate::source::{Source, read_dataset};
+use crate::learning::{load, local_spec};
 
 /// The texts of an adaptation.
 pub(super) struct Texts {
     pub training: Part,
     pub validation: Part,
     pub test: Part,
+    /// Whether every stage of the shared model held the test texts out.
+    pub is_test_held_out: bool,
     /// The account of all tables' rows.
     pub row_account: Option<RowAccount>,
     pub warnings: Vec<String>,
@@ -34,36 +37,32 @@ pub(super) struct Part {
 }
 
 impl Texts {
-    /// Reads `table`, and the tables that the options name.
+    /// Reads `table`, and the tables that the options name. Without a test table, the test texts follow the `rule`.
     pub fn read(
         host: &dyn Host,
         (table, options): (&Path, &Request),
         model: &ModelDescription,
         assets: &Assets,
+        rule: Option<&HeldOut<'_>>,
     ) -> Result<Self, InferenceError> {
-        // A job limits the rows of a person only for privacy.
-        let spec = DataSpec {
-            max_records_per_person: None,
-            row_account: true,
-            secret_split: false,
-            text_marks: model.data.text_marks.or(Some(true)),
-            key_column: None,
-            groups: Vec::new(),
-            ..model.data.clone()
-        };
+        let spec = rule.map_or_else(|| local_spec(&model.data), |rule| rule.data().clone());
         let mut row_account: Option<RowAccount> = None;
-        let mut read = |path: &Path| {
-            let dataset = read_table(host, path, (&model.model, &spec), |source| {
-                load(path, source, &spec, assets)
+        let mut read = |path: &Path, spec: &DataSpec| {
+            let dataset = read_table(host, path, (&model.model, spec), |source| {
+                load(path, source, spec, assets)
             })?;
-            let account = dataset.row_account(&spec, false);
+            let account = dataset.row_account(spec, false);
             match &mut row_account {
                 Some(total) => total.merge(&account),
                 None => row_account = Some(account),
             }
-            Ok::<_, InferenceError>(Rc::new(dataset))
+            Ok::<_, InferenceError>(dataset)
         };
-        let dataset = read(table)?;
+        let (dataset, held_out_rows) = match rule {
+            Some(rule) => rule.select(read(table, &spec)?),
+            None => (read(table, &spec)?, Vec::new()),
+        };
+        let dataset = Rc::new(dataset);
         let mut groups = split::group_texts(&dataset, options.seed);
         let held_out =
             [&options.validation, &options.test].iter().filter(|file| file.is_none()).count();
@@ -76,19 +75,31 @@ impl Texts {
                 table.display()
             )));
         }
+        let unseen = split::take_held_out(&mut groups, &held_out_rows, held_out.saturating_sub(1));
+        let is_test_held_out = unseen.is_some();
         let mut take = |file: Option<&Path>, max_windows| {
             Ok::<_, InferenceError>(match file {
                 Some(file) => {
-                    let own = read(file)?;
+                    let own = Rc::new(read(file, &local_spec(&model.data))?);
                     let groups = split::group_texts(&own, options.seed);
                     (own, groups)
                 }
                 None => (Rc::clone(&dataset), split::hold_out(&mut groups, found, max_windows)),
             })
         };
-        let test = take(options.test.as_deref(), MAX_TEST_WINDOWS)?;
+        let test = match unseen {
+            Some(unseen) => (Rc::clone(&dataset), unseen),
+            None => take(options.test.as_deref(), MAX_TEST_WINDOWS)?,
+        };
         let validation = take(options.validation.as_deref(), MAX_VALIDATION_WINDOWS)?;
         let mut warnings = row_account.as_ref().map(RowAccount::warnings).unwrap_or_default();
+        match rule {
+            Some(rule) if is_test_held_out => warnings.extend_from_slice(&rule.warnings),
+            Some(_) => warnings.push(super::describe_seen_texts(
+                "the job's split leaves too few texts on one side",
+            )),
+            None => {}
+        }
         let mut seen = split::contents(&groups);
         let mut separate = |name: &str, file: Option<&Path>, (dataset, mut groups): (_, Vec<_>)| {
             let repeated = split::count_repeated(&groups, &seen);
@@ -116,7 +127,7 @@ impl Texts {
         let validation = separate("validation", options.validation.as_deref(), validation)?;
         let test = separate("test", options.test.as_deref(), test)?;
         let training = Part { dataset, side: Side::from_groups(&groups) };
-        Ok(Self { training, validation, test, row_account, warnings })
+        Ok(Self { training, validation, test, is_test_held_out, row_account, warnings })
     }
 
     pub fn counts(&self) -> TextCounts {
@@ -124,46 +135,4 @@ impl Texts {
             [&self.training, &self.validation, &self.test].map(|part| part.side.texts);
         TextCounts { training, validation, test }
     }
-}
-
-fn load(
-    path: &Path,
-    source: &dyn Source,
-    spec: &DataSpec,
-    assets: &Assets,
-) -> Result<Dataset, InferenceError> {
-    let read =
-        source.open_for(spec).and_then(|mut table| read_dataset(source, &mut table, spec, assets));
-    let dataset =
-        read.and_then(
-            |(dataset, _)| if dataset.is_empty() { Err(DataError::Empty) } else { Ok(dataset) },
-        );
-    dataset.map_err(|error| match error {
-        DataError::MissingColumn { .. } => match source.explain(error) {
-            InferenceError::Data(problem) => InferenceError::Data(format!(
-                "{problem}. Name the columns as in the model's job: {}",
-                list_columns(spec)
-            )),
-            other => other,
-        },
-        // JSON lines have no header, so other columns show only as a lack of rows.
-        DataError::Empty => InferenceError::Data(format!(
-            "{} has no row with the columns of the model's job: {}",
-            path.display(),
-            list_columns(spec)
-        )),
-        other => source.explain(other),
-    })
-}
-
-/// Lists the columns that a model reads, each with its role.
-fn list_columns(spec: &DataSpec) -> String {
-    let mut columns = Vec::new();
-    if let Some(text) = &spec.text {
-        columns.extend(text.prompt_columns().map(|name| format!("{name:?} for the prompt")));
-        let role = if text.conversation.is_some() { "messages" } else { "text to learn" };
-        columns.push(format!("{:?} for the {role}", text.column));
-    }
-    columns.extend(spec.person_column.iter().map(|name| format!("{name:?} for the person")));
-    columns.join(", ")
 }

@@ -9,9 +9,9 @@ use tributary_job::calibration::OutputLayer;
 use tributary_job::family::graph::Step;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
+use super::has_base;
 use super::regression::{Example, Regression};
 use super::split::training_folds;
-use super::{has_base, is_classifier};
 use crate::batch::{Batch, Rows};
 use crate::local::Source;
 use crate::local::validated::Records;
@@ -38,7 +38,7 @@ impl<'a> Head<'a> {
     /// Returns the head of a model with `dimension` parameters, if it has one whose inputs are not random.
     pub fn find(model: &ModelSpec, data: &'a DataSpec, dimension: usize) -> Option<Self> {
         let is_random = |step: &Step| matches!(step, Step::Dropout(_) | Step::Random(_));
-        if !is_classifier(data)
+        if data.class_count().is_none()
             || matches!(model, ModelSpec::Graph(graph) if graph.steps.iter().any(is_random))
         {
             return None;

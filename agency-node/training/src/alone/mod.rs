@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use tributary_job::family::{Cox, Mlp};
 use tributary_job::model::state::Noise;
 use tributary_job::spec::recipe::local_learning_rate;
-use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
+use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{Normalisation, ParameterLayout};
 
 use crate::boosting::BoostedTrees;
@@ -94,7 +94,7 @@ impl Model {
         data: &DataSpec,
         Source { dataset, rows }: Source<'_>,
     ) -> Result<(Evaluation, Vec<Decision>), TrainerError> {
-        if !is_classifier(data) {
+        if data.class_count().is_none() {
             let evaluation = match self {
                 Self::Parameters(values, norm) => evaluate(trainer, values, dataset, rows, norm)?,
                 Self::Trees(trees) => trees.evaluate(dataset, rows),
@@ -233,11 +233,6 @@ fn display_name(model: &ModelSpec) -> &'static str {
         ModelSpec::Cox(_) => "proportional hazards",
         _ => "neural network",
     }
-}
-
-fn is_classifier(data: &DataSpec) -> bool {
-    data.label.duration.is_none()
-        && matches!(data.label.values, LabelValues::Binary { .. } | LabelValues::Classes(_))
 }
 
 fn has_base(model: &ModelSpec) -> bool {

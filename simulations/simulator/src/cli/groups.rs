@@ -7,7 +7,7 @@ use clap::Subcommand;
 use tributary_arguments::{DeviceOption, Output};
 
 use super::{Command, FinishArgs, PrivacyAction, TablesArgs, VerifyArgs, WithTraining};
-use crate::released::{AdaptOptions, GenerateOptions};
+use crate::released::{AdaptOptions, CompareOptions, GenerateOptions};
 use crate::tokenizer;
 
 const VERIFY_EXAMPLES: &str = "\
@@ -50,6 +50,18 @@ pub enum ModelCommand {
     ///
     /// Answers a question in the prompt format used for training, or continues a text.
     Generate(WithTraining<GenerateOptions>),
+    /// Compare a shared model with the best model that one agency can train alone.
+    ///
+    /// Runs on this machine, and spends no privacy budget. At an agency, `tributary node model compare` needs no test table,
+    /// because it knows which records the jobs held out.
+    Compare {
+        /// The model, the tables and the trainer.
+        #[command(flatten)]
+        args: Box<WithTraining<CompareOptions>>,
+        /// The format of the scores.
+        #[command(flatten)]
+        output: Output,
+    },
     /// Train a tuned language model further on one agency's own texts, without differential privacy.
     ///
     /// Runs on this machine alone, spends no privacy budget, and stops when the validation texts no longer improve. Scores

@@ -4,6 +4,7 @@ mod adapt;
 mod analysis;
 mod audit;
 mod chosen_job;
+mod compare;
 mod demo;
 pub mod evaluate;
 mod experiment;
@@ -101,6 +102,7 @@ fn run_model(command: ModelCommand) -> Result<()> {
             println!("{texts}");
             Ok(())
         }
+        ModelCommand::Compare { args, output } => compare::run(&args, output),
         ModelCommand::Adapt { args, output } => adapt::run(&args, output),
         ModelCommand::Tokenizer { options, device } => {
             configure_device(device)?;

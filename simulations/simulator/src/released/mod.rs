@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::user_tables::TableFormat;
 use tributary_federation::trainers::{self, TrainerKind};
+use tributary_inference::compare::{self, Comparison, Test};
 use tributary_inference::generate::GeneratedTexts;
 use tributary_inference::{adapt, generate, prediction, unfinished_warning};
 use tributary_model_files::adapted::AdaptedCard;
@@ -83,6 +84,27 @@ pub struct AdaptOptions {
     pub tables: TableOptions,
 }
 
+/// The options of `tributary model compare`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct CompareOptions {
+    /// The shared model: the folder of its results, export or release, or its model.safetensors.
+    #[arg(value_name = "MODEL")]
+    pub model: PathBuf,
+    /// The agency's records to train on: a table or folder with the columns that the model was trained on.
+    #[arg(value_name = "DATA")]
+    pub table: PathBuf,
+    /// The records to score, on which the shared model must not have trained.
+    #[arg(long, value_name = "FILE")]
+    pub test: PathBuf,
+    /// Folder with the tokenizer and the base model [default: the assets folder that the training run used, or else the
+    /// base model's folder].
+    #[arg(long, value_name = "DIR")]
+    pub assets: Option<PathBuf>,
+    /// How the tables are read.
+    #[command(flatten)]
+    pub tables: TableOptions,
+}
+
 /// Writes the predictions, and returns warnings about the table.
 pub fn predict(
     options: &PredictOptions,
@@ -119,7 +141,21 @@ pub fn adapt(
     tables.check()?;
     let (model, assets) = (&model_file(model), assets.as_deref());
     let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
-    trainers::with_all_cores(|| adapt::run(&host, model, table, request, on_status))
+    trainers::with_all_cores(|| adapt::run(&host, model, (table, None), request, on_status))
+        .map_err(to_simulation_error)
+}
+
+/// Compares the model with training alone.
+pub fn compare(
+    options: &CompareOptions,
+    trainer: TrainerKind,
+    on_status: &dyn Fn(&str),
+) -> Result<Comparison, SimulationError> {
+    let CompareOptions { model, table, test, assets, tables } = options;
+    tables.check()?;
+    let (model, assets) = (&model_file(model), assets.as_deref());
+    let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
+    trainers::with_all_cores(|| compare::run(&host, model, (table, Test::Table(test)), on_status))
         .map_err(to_simulation_error)
 }
 

@@ -58,8 +58,11 @@ impl<'a> Runner<'a> {
         let name = match (cell.method, cell.passes, self.sweep.experiment.comparisons) {
             (TrainingMethod::Federated, ..) => cell.name.clone(),
             (method, Some(passes), _) => format!("{sweep} {method:?} {passes:?}"),
-            (_, None, BaselineModels::SameNetwork) => sweep.clone(),
-            (method, None, baseline_models) => format!("{sweep} {method:?} {baseline_models:?}"),
+            (_, None, BaselineModels::SameNetwork) if cell.job.data.text.is_none() => sweep.clone(),
+            // The suffix keeps out the undertrained baselines of releases before 0.7.0.
+            (method, None, baseline_models) => {
+                format!("{sweep} {method:?} {baseline_models:?} converged")
+            }
         };
         let tables = sweep_cell.source.digest(self.written.root())?;
         let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];

@@ -79,6 +79,16 @@ pub(super) async fn last_dataset_version(
     Ok(job.and_then(|mut job| job.parts.pop()).map(|period| period.dataset_version))
 }
 
+/// Whether the audit log shows that a job has read this dataset version, and no other.
+pub(super) async fn has_read_only(
+    storage: &Storage,
+    job: &str,
+    version: &str,
+) -> anyhow::Result<bool> {
+    let periods = find_recorded_job(storage, job).await?.map(|job| job.parts).unwrap_or_default();
+    Ok(!periods.is_empty() && periods.iter().all(|period| period.dataset_version == version))
+}
+
 /// Finds a job by hash prefix in the audit log. Only lines that contain the prefix or record a dataset event are read.
 async fn find_recorded_job(storage: &Storage, prefix: &str) -> anyhow::Result<Option<RecordedJob>> {
     audit_history::find(

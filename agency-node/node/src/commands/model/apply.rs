@@ -1,4 +1,4 @@
-//! The `tributary node model predict`, `generate` and `adapt` commands, and `export --merged`.
+//! The `tributary node model predict`, `generate`, `compare` and `adapt` commands, and `export --merged`.
 //!
 //! They share their code and options with the researcher's commands of the same names. They use no network and spend no
 //! budget, and their results stay at the agency.
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tokio::task::block_in_place;
 use tributary_arguments::{DeviceOption, Output, Wait};
+use tributary_inference::compare::{self, Test};
 use tributary_inference::prediction::STANDARD_OUTPUT;
 use tributary_inference::{adapt, generate, prediction};
 use tributary_model_files::bundle::{self, Form};
@@ -52,6 +53,27 @@ pub struct Generate {
     request: generate::Request,
     #[command(flatten)]
     device: DeviceOption,
+}
+
+/// The arguments of `model compare`.
+#[derive(Debug, clap::Args)]
+pub struct Compare {
+    #[command(flatten)]
+    dir: DataDirArg,
+    #[command(flatten)]
+    model: ModelArgument,
+    /// The records to train on, in the layout of the dataset, or `-` for standard input [default: the dataset itself].
+    #[arg(value_name = "DATA")]
+    table: Option<PathBuf>,
+    #[command(flatten)]
+    dataset: DatasetOption,
+    /// The records to score, on which no job may have trained [default: those that every stage held out].
+    #[arg(long, value_name = "FILE")]
+    test: Option<PathBuf>,
+    #[command(flatten)]
+    device: DeviceOption,
+    #[command(flatten)]
+    output: Output,
 }
 
 /// The arguments of `model adapt`.
@@ -122,6 +144,40 @@ impl Generate {
     }
 }
 
+impl Compare {
+    pub(super) async fn run(self) -> anyhow::Result<()> {
+        let (dir, context) = (self.dir.open()?, CommandContext::open(&self.dir).await?);
+        let model =
+            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let (dataset, test) = (self.dataset.find(&context, &model)?, self.test.as_deref());
+        access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), test.as_slice())
+            .await?;
+        let table = access::Table::open(self.table.as_deref(), dataset)?;
+        let salt = context.storage.salt().await?;
+        let (separate, held_out);
+        let test = if test.is_some() {
+            separate = access::Table::open(test, dataset)?;
+            Test::Table(separate.path())
+        } else {
+            let found = model.find_held_out(&context, (table.path(), dataset), &salt).await?;
+            held_out = found.map_err(|reason| {
+                anyhow::anyhow!("{reason}: use --test to name records on which no job has trained")
+            })?;
+            Test::HeldOut(&held_out)
+        };
+        audit(&context, "model compare", &model, dataset).await?;
+        let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
+        let comparison = block_in_place(|| {
+            compare::run(&host, model.file(), (table.path(), test), &show_status)
+        });
+        show_status("");
+        let comparison = comparison?;
+        warn(&comparison.warnings);
+        print!("{}", comparison.format(self.output.is_json()));
+        Ok(())
+    }
+}
+
 impl Adapt {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, request) = (self.dir.open()?, &self.request);
@@ -137,13 +193,21 @@ impl Adapt {
             access::check_readable(path, "let that user read it")?;
         }
         access::check_writable_folder(&request.out)?;
+        let salt = context.storage.salt().await?;
+        let mut held_out = None;
+        if request.test.is_none() {
+            held_out = Some(model.find_held_out(&context, (table.path(), dataset), &salt).await?);
+        }
+        let data = (table.path(), held_out.as_ref().and_then(|found| found.as_ref().ok()));
         audit(&context, "model adapt", &model, dataset).await?;
         let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
-        let card =
-            block_in_place(|| adapt::run(&host, model.file(), table.path(), request, &show_status));
+        let card = block_in_place(|| adapt::run(&host, model.file(), data, request, &show_status));
         show_status("");
         let card = card?;
         warn(&card.report.warnings);
+        if let Some(Err(reason)) = &held_out {
+            warn(&[adapt::describe_seen_texts(reason)]);
+        }
         print!("{}", adapt::format_card(&card, &request.out, self.output.is_json())?);
         Ok(())
     }

@@ -5,12 +5,17 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tempfile::NamedTempFile;
 use tributary_arguments::Wait;
-use tributary_inference::unfinished_warning;
+use tributary_inference::{HeldOut, unfinished_warning};
+use tributary_job::Job;
 use tributary_model_files::provenance::MODEL;
 
 use super::{access, held};
+use crate::commands::lineage;
+use crate::commands::support::context::CommandContext;
 use crate::data_dir::DataDir;
-use crate::state::storage::Storage;
+use crate::datasets::records::Kind;
+use crate::datasets::version::VersionTracker;
+use crate::state::storage::{DatasetRow, Storage};
 
 /// The argument that names a model.
 #[derive(Debug, clap::Args)]
@@ -32,8 +37,8 @@ pub(super) struct ChosenModel {
     file: PathBuf,
     /// The release with this agency's personalised tensors, if the job has any. Only this user can read the file.
     personalised: Option<NamedTempFile>,
-    /// The dataset of the job, if the user has named a job.
-    dataset: Option<String>,
+    /// The job, if the user has named one.
+    job: Option<Job>,
     description: String,
 }
 
@@ -64,7 +69,7 @@ impl ChosenModel {
             let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
             access::check_readable(&file, "let that user read it")?;
             let description = "the model in a local file".to_owned();
-            return Ok(Self { file, personalised: None, dataset: None, description });
+            return Ok(Self { file, personalised: None, job: None, description });
         }
         let held = held::find_delivered(dir, storage, argument, wait).await?;
         let (release, files) = held.open_release(dir)?;
@@ -77,7 +82,7 @@ impl ChosenModel {
         Ok(Self {
             file: release.folder.join(MODEL),
             personalised,
-            dataset: Some(held.dataset),
+            job: Some(release.job),
             description: format!("the model of job {}", held.hash),
         })
     }
@@ -87,7 +92,39 @@ impl ChosenModel {
     }
 
     pub(super) fn dataset(&self) -> Option<&str> {
-        self.dataset.as_deref()
+        self.job.as_ref().map(|job| job.spec().dataset.as_str())
+    }
+
+    /// Returns the records of `table` that no stage of the model has trained on, or the reason why they are unknown. `salt`
+    /// is the node's.
+    pub(super) async fn find_held_out<'a>(
+        &self,
+        context: &CommandContext,
+        (table, dataset): (&Path, &DatasetRow),
+        salt: &'a [u8],
+    ) -> anyhow::Result<Result<HeldOut<'a>, String>> {
+        let Some(job) = &self.job else {
+            return Ok(Err(
+                "a model file, unlike a job, does not say which records were held out".to_owned()
+            ));
+        };
+        if job.spec().dataset != dataset.name {
+            return Ok(Err(format!("the job did not read the dataset {}", dataset.name)));
+        }
+        let rule = HeldOut::new(job.spec(), &job.stages()?, &context.config.agency, salt);
+        let jobs = rule.as_ref().map(|rule| rule.jobs_without_identity.clone()).unwrap_or_default();
+        for job in jobs {
+            // An edited record may have changed sides, and the version of a database does not follow its rows.
+            let is_registered_file = Kind::parse(&dataset.source.kind) != Ok(Kind::Postgres)
+                && table.canonicalize().ok() == Path::new(&dataset.path).canonicalize().ok();
+            let version = VersionTracker::for_dataset(dataset, salt).current().unwrap_or_default();
+            if !is_registered_file
+                || !lineage::has_read_only(&context.storage, &job, &version).await?
+            {
+                return Ok(Err("the job has no key or person column, and this table may differ from the one that it read".to_owned()));
+            }
+        }
+        Ok(rule)
     }
 
     /// Describes the model for the audit log.

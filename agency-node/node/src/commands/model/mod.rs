@@ -37,6 +37,11 @@ pub enum Model {
     /// prediction follows the row's person identifier and line or, in a folder, the file's name and label. A row that
     /// cannot be read gets NaN and a warning.
     Predict(Box<apply::Predict>),
+    /// Compare a job's model with the best model that this agency can train alone.
+    ///
+    /// Both are scored on the records that every stage of the shared model held out, or on a separate table. The command spends
+    /// no privacy budget and sends nothing. Its scores have no noise, so keep them as confidential as the records.
+    Compare(Box<apply::Compare>),
     /// Generate text with a job's language model, and with its base model for comparison.
     Generate(Box<apply::Generate>),
     /// Train a job's language model further on this agency's own texts, without differential privacy.
@@ -79,6 +84,7 @@ impl Model {
             Self::Export(export) => export.run().await,
             Self::Predict(predict) => predict.run().await,
             Self::Generate(generate) => generate.run().await,
+            Self::Compare(compare) => compare.run().await,
             Self::Adapt(adapt) => adapt.run().await,
             Self::Fetch(fetch) => fetch.run().await,
             Self::Download(download) => download.run(),

@@ -4,6 +4,7 @@
 //! the agency without differential privacy.
 
 use tributary_job::Normalisation;
+use tributary_job::spec::{DataSpec, LabelValues};
 
 use crate::batch::{Batch, Rows};
 use crate::scoring::concordance::concordance;
@@ -33,6 +34,17 @@ pub struct Evaluation {
 }
 
 impl Evaluation {
+    /// Returns the metric by which models of these data are compared, if it is defined.
+    pub fn primary_metric(&self, data: &DataSpec) -> Option<f64> {
+        let value = match data.label.values {
+            LabelValues::Binary { .. } => self.auc,
+            LabelValues::Number { .. } | LabelValues::Count { .. } => self.errors?.explained,
+            _ if data.targets_are_features() => self.log_loss,
+            _ => self.accuracy,
+        };
+        value.filter(|value| value.is_finite())
+    }
+
     /// Computes classification metrics from each record's positive-class probability or class probabilities.
     pub(crate) fn from_probabilities(
         probabilities: &[f32],

@@ -1,0 +1,81 @@
+//! Reads an agency's table with its labels or answers, for training and scoring without privacy.
+//!
+//! This module needs no trainer.
+
+use std::hash::{DefaultHasher, Hasher as _};
+use std::path::Path;
+
+use tributary_data::{Assets, DataError, Dataset};
+use tributary_job::Normalisation;
+use tributary_job::spec::DataSpec;
+
+use crate::error::InferenceError;
+use crate::source::{Source, read_dataset};
+
+/// Returns a model's data specification without the limits and columns that only a private job needs.
+pub(crate) fn local_spec(data: &DataSpec) -> DataSpec {
+    DataSpec {
+        max_records_per_person: None,
+        row_account: true,
+        secret_split: false,
+        text_marks: data.text_marks.or(data.is_language_model().then_some(true)),
+        key_column: None,
+        groups: Vec::new(),
+        ..data.clone()
+    }
+}
+
+/// Returns a hash of the inputs and labels of some rows.
+pub(crate) fn hash_content(dataset: &Dataset, rows: &[u32]) -> u64 {
+    let (mut values, mut hasher) = (dataset.labels(rows), DefaultHasher::new());
+    dataset.add_features(rows, &Normalisation::identity(dataset.numeric_count()), &mut values);
+    values.iter().for_each(|value| hasher.write_u32(value.to_bits()));
+    hasher.finish()
+}
+
+/// Reads a table, which must have a usable row.
+pub(crate) fn load(
+    path: &Path,
+    source: &dyn Source,
+    spec: &DataSpec,
+    assets: &Assets,
+) -> Result<Dataset, InferenceError> {
+    let read =
+        source.open_for(spec).and_then(|mut table| read_dataset(source, &mut table, spec, assets));
+    let dataset =
+        read.and_then(
+            |(dataset, _)| if dataset.is_empty() { Err(DataError::Empty) } else { Ok(dataset) },
+        );
+    dataset.map_err(|error| match error {
+        DataError::MissingColumn { .. } => match source.explain(error) {
+            InferenceError::Data(problem) => InferenceError::Data(format!(
+                "{problem}. Name the columns as in the model's job: {}",
+                list_columns(spec)
+            )),
+            other => other,
+        },
+        // JSON lines have no header, so other columns show only as a lack of rows.
+        DataError::Empty => InferenceError::Data(format!(
+            "{} has no row with the columns of the model's job: {}",
+            path.display(),
+            list_columns(spec)
+        )),
+        other => source.explain(other),
+    })
+}
+
+/// Lists the columns that a model reads, each with its role.
+fn list_columns(spec: &DataSpec) -> String {
+    let mut columns = Vec::new();
+    if let Some(text) = &spec.text {
+        columns.extend(text.prompt_columns().map(|name| format!("{name:?} for the prompt")));
+        let role = if text.conversation.is_some() { "messages" } else { "text to learn" };
+        columns.push(format!("{:?} for the {role}", text.column));
+    }
+    columns.extend(
+        spec.features.iter().map(|feature| format!("{:?}", spec.source_column(feature.name()))),
+    );
+    columns.extend(spec.has_label().then(|| format!("{:?} for the label", spec.label.column)));
+    columns.extend(spec.person_column.iter().map(|name| format!("{name:?} for the person")));
+    columns.join(", ")
+}
