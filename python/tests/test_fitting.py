@@ -133,6 +133,36 @@ class Fitting(unittest.TestCase):
         self.assertEqual((model.run.model.columns, model.classes_.tolist()), (["income", "written_off"], [True, False]))
         self.assertRegex(printed, r"(?s)\ntest AUC   \d\.\d+ federated\n.*\nprivacy    no differential privacy guarantee\n")
 
+    def test_every_labelled_test_row_is_scored_as_by_scikit_learn(self):
+        from sklearn import metrics
+
+        chance = numpy.random.default_rng(2)
+        for count in (2, 3):
+            codes = chance.integers(count, size=600)
+            frame = pandas.DataFrame({"x": (codes + chance.normal(0, 0.4, 600)).round(2), "code": [f"c{code}" for code in codes]})
+            frame["site"] = ["a", "b", "c"] * 200
+            frame.loc[:59, "code"] = [f"rare{row}" for row in range(60)]
+            with self.subTest(classes=count), tempfile.TemporaryDirectory() as folder:
+                printed, out = io.StringIO(), Path(folder) / "out"
+                with contextlib.redirect_stdout(printed), self.assertWarnsRegex(Warning, "never predicts"):
+                    model = tributary.fit(frame, target="code", site="site", epsilon=None, progress=False, out=out)
+                run = model.run
+                test = pandas.read_csv(run.folder / "data" / "test.csv")
+                predicted, scores = model.predict(test), run.summary["classification"]["test"]
+                is_right, is_confident = predicted == test["code"], model.predict_proba(test).max(axis=1) >= 0.8
+                self.assertEqual((scores["records"], scores["unlisted"]), (120, test["code"].str.startswith("rare").sum()))
+                self.assertAlmostEqual(run.summary["test_accuracy"], is_right.mean())
+                self.assertAlmostEqual(model.score(test), is_right.mean())
+                self.assertAlmostEqual(scores["macro_f1"], metrics.f1_score(test["code"], predicted, average="macro"))
+                recall = metrics.recall_score(test["code"], predicted, labels=run.classes["class"], average=None)
+                numpy.testing.assert_allclose(run.classes["recall"], recall)
+                automatic = run.automation.set_index("confidence").loc[0.8, ["share", "accuracy"]]
+                numpy.testing.assert_allclose(automatic, [is_confident.mean(), is_right[is_confident].mean()])
+                numpy.testing.assert_allclose(run.gains["accuracy"], is_right.groupby(test["site"]).mean())
+                alone = numpy.average(run.gains["accuracy_alone"], weights=run.gains["test_records"])
+                self.assertAlmostEqual(run.automation["accuracy_alone"][0], alone)
+                self.assertRegex(printed.getvalue(), r"(?m)^On their own records, \d of 3 agencies are better off")
+
     def test_a_question_names_the_argument_that_answers_it(self):
         frame = loans().assign(status=lambda rows: 1 + rows["defaulted"], days=lambda rows: rows["number"] % 90 + 1)
         frame = frame[["income", "status", "days"]]

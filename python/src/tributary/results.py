@@ -143,6 +143,38 @@ class Run:
         return _table(lines)
 
     @cached_property
+    def gains(self) -> pandas.DataFrame:
+        """A classifier's ``accuracy`` and ``macro_f1`` at each agency, with the agency's number of training ``records``.
+
+        Here and in ``classes`` and ``automation``, the columns that end in ``_alone`` are those of the agencies' own
+        models. The three frames are empty for other models.
+        """
+        lines = []
+        for site in self.summary.get("classification", {}).get("agencies", []):
+            sizes = {name: site[name] for name in ("agency", "records", "test_records")}
+            alone = {f"{name}_alone": score for name, score in (site["alone"] or {}).items()}
+            lines.append({**sizes, **site["shared"], **alone})
+        return _table(lines)
+
+    @cached_property
+    def classes(self) -> pandas.DataFrame:
+        """A classifier's ``recall`` and ``precision`` for each ``class``."""
+        return self._class_scores("classes", ("recall", "precision"))
+
+    @cached_property
+    def automation(self) -> pandas.DataFrame:
+        """The ``share`` of test records whose prediction reaches each ``confidence``, and the ``accuracy`` on them."""
+        return self._class_scores("automation", ("share", "accuracy"))
+
+    def _class_scores(self, part: str, compared: Iterable[str]) -> pandas.DataFrame:
+        scores = self.summary.get("classification", {})
+        frame = _table(scores.get("shared", {}).get(part, []))
+        if scores.get("alone"):
+            for name in compared:
+                frame[f"{name}_alone"] = [line[name] for line in scores["alone"][part]]
+        return frame
+
+    @cached_property
     def privacy(self) -> pandas.DataFrame:
         """Epsilon against each adversary, weakest adversary first; empty without differential privacy."""
         delta = self.summary["delta"]
