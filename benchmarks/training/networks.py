@@ -1,7 +1,7 @@
 """Compares ``tributary.fit`` with Opacus on five custom networks: their quality, and the processor time of a whole run.
 
 Opacus gets the noise, clip norm, sampling rate, steps and optimiser that Tributary's defaults chose, without paying for the
-search that found the clip norm. Needs opacus.
+search that found the clip norm. Needs opacus. With --trainers, it instead compares the time of a round in two builds of Tributary.
 """
 
 from __future__ import annotations
@@ -18,11 +18,13 @@ import statistics
 import warnings
 from collections.abc import Callable, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import tomllib
 import torch
 import tributary
+from network_rounds import compare_trainers
 from network_tasks import TASKS, Task
 from opacus import GradSampleModule
 from opacus.layers import DPLSTM
@@ -33,6 +35,8 @@ from torch import Tensor, nn
 PR_SET_CHILD_SUBREAPER = 36
 #: The decay of Adam's second moment at the aggregator.
 BETA2 = 0.99
+#: The defaults of ``fit`` for these records.
+AGENCIES, ROUNDS = 5, 100
 
 Records = tuple[Tensor, ...]
 
@@ -44,12 +48,18 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--rounds", type=int, help="default: Tributary's")
     parser.add_argument("--task", action="append", choices=TASKS, help="default: all")
+    parser.add_argument("--trainers", nargs=2, type=Path, metavar=("EARLIER", "LATER"), help="two folders with a tributary-trainer")
     options = parser.parse_args()
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
     # Both systems get one core. With more, Opacus' threads would add their waiting, and each further trainer its start.
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
     torch.set_num_threads(1)
     warnings.simplefilter("ignore")
+    if options.trainers:
+        programs = [folder.resolve() / "tributary-trainer" for folder in options.trainers]
+        tasks = {name: TASKS[name] for name in options.task or TASKS}
+        compare_trainers(programs, tasks, options.records // AGENCIES, options.rounds or ROUNDS)
+        return
     # Both libraries import much on their first use, which is not timed.
     compare(TASKS["multi-label with gaps"], 300, 1, 0)
     lines = ["| network | measure | Tributary | Opacus | seconds, Tributary | seconds, Opacus | ratio |", "|---" * 7 + "|"]
