@@ -303,6 +303,23 @@ pub trait Trainer: Send {
         0
     }
 
+    /// Returns a survival model's negative log-likelihood for each row.
+    ///
+    /// # Errors
+    /// As [`Trainer::event_losses`].
+    fn event_loss_by_row(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+    ) -> Result<Vec<f64>, TrainerError> {
+        let (width, mut losses) = (batch.rows().width(), Vec::new());
+        for (row, label) in batch.rows().values().chunks(width).zip(batch.labels().chunks(1)) {
+            let record = Batch::new(Rows::new(row, width)?, label)?;
+            losses.push(self.event_losses(parameters, &record)?.nats);
+        }
+        Ok(losses)
+    }
+
     /// Returns a survival model's losses on a batch whose labels are encoded as in
     /// [`Dataset::labels`](tributary_data::Dataset::labels). The batch's grouping into privacy units is ignored.
     ///

@@ -9,6 +9,7 @@ use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
 use tributary_job::{OperationPlan, Plan};
+use tributary_training::scoring::event_times::EventCounts;
 use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
 
@@ -51,15 +52,32 @@ impl Contribution for Evaluation {
             1 => Bins::Probability,
             _ => Bins::Confidence,
         };
-        let mut sum = quality::contribution(
-            input.trainer,
-            full_parameters,
-            data,
-            &units,
-            normalisation,
-            (bins, bin_count),
-            scale.map(|scale| scale.rows).or(operation.counts_once.then_some(1.0)),
-        )?;
+        let min_divisor = scale.map(|scale| scale.rows).or(operation.counts_once.then_some(1.0));
+        let trainer = &mut *input.trainer;
+        let mut sum = if let Some((job, _)) = input.job
+            && let Bins::Times { periods } = operation.bins(job.spec())
+        {
+            let ends = job.spec().model.family().intervals();
+            let counts = EventCounts { ends, periods, risks: bin_count / periods as usize };
+            counts.contribution(
+                trainer,
+                full_parameters,
+                (data, normalisation),
+                &units,
+                min_divisor,
+            )?
+        } else {
+            let bins = (bins, bin_count);
+            quality::contribution(
+                trainer,
+                full_parameters,
+                data,
+                &units,
+                normalisation,
+                bins,
+                min_divisor,
+            )?
+        };
         if input.job.is_some_and(|(job, _)| measures_person_rows(job.spec(), operation.version)) {
             let persons = data.persons().ok_or(ContributionError::MissingPersonColumn)?;
             sum =

@@ -16,6 +16,7 @@ use tributary_dp::SecretRng;
 use tributary_job::evaluation::{Bins, NetworkScoring};
 use tributary_job::{ModelState, OperationPlan};
 use tributary_training::Trainer;
+use tributary_training::scoring::event_times::EventCounts;
 use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
 
@@ -84,6 +85,10 @@ pub(super) fn score_padding(
             let mut network =
                 AppliedNetwork { trainer, parameters: &parameters, data, normalisation };
             network.contribution(&scoring, &units)?
+        }
+        (None, None) if data.has_durations() => {
+            let counts = EventCounts { ends: &[1.0], periods: 2, risks: 2 };
+            counts.contribution(trainer, &parameters, (data, normalisation), &units, None)?
         }
         (None, None) => {
             let bins = (Bins::Probability, 2);

@@ -4,6 +4,7 @@ pub mod calibration;
 pub mod classes;
 pub mod concordance;
 pub mod evaluation;
+pub mod event_times;
 pub mod metrics;
 pub mod network;
 pub mod numeric_targets;

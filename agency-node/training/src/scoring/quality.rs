@@ -65,13 +65,26 @@ pub fn contribution(
             write_rows(records.as_flattened(), REGRESSION_LEN, min_divisor, out);
         });
     }
-    let (classes, loss_index) = (trainer.outputs(), bins.1 * 2);
+    let classes = trainer.outputs();
     let score = |rows: &[u32]| {
         let probabilities = predict(trainer, parameters, dataset, rows, normalisation)?;
         let records = probabilities.chunks(classes).zip(dataset.labels(rows));
         Ok(records.map(|(row, label)| coordinate_and_loss(row, label, bins)).collect())
     };
-    sum_scored_units(sum(loss_index + 1), units, 1, score, |records: &[Option<_>], out| {
+    sum_counts(bins.1, units, min_divisor, score)
+}
+
+/// Sums two counts for each of `bins` bins, and the loss. `score` returns each row's index of a count and its loss between
+/// 0 and 1, or `None` for a row that adds nothing.
+pub(super) fn sum_counts(
+    bins: usize,
+    units: &[&[u32]],
+    min_divisor: Option<f64>,
+    score: impl FnMut(&[u32]) -> Result<Vec<Option<(usize, f64)>>, TrainerError>,
+) -> Result<BoundedSum, TrainerError> {
+    let loss_index = bins * 2;
+    let sum = Accumulator::new(loss_index + 1, Bound::new(RECORD_NORM));
+    sum_scored_units(sum, units, 1, score, |records: &[Option<_>], out| {
         let weight = 1.0 / divisor(records.len(), min_divisor);
         for (coordinate, loss) in records.iter().flatten() {
             out.add(*coordinate, weight);

@@ -263,6 +263,26 @@ impl Trainer for TreesTrainer {
         forest.map(|forest| forest.baseline().to_vec()).unwrap_or_default()
     }
 
+    /// Scores the rows together, because single rows would displace the cached tables.
+    fn event_loss_by_row(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+    ) -> Result<Vec<f64>, TrainerError> {
+        let unsupported =
+            TrainerError::Unsupported { trainer: NAME, what: "compute survival losses" };
+        let survival_times = self.survival_times.as_ref().ok_or(unsupported)?;
+        check_call(self.dimension, self.trees.inputs(), parameters, batch.rows())?;
+        let forest = forest(&self.trees, self.outputs, parameters)?;
+        let records = self.cache.for_rows(&self.trees, &forest, batch.rows(), self.threads);
+        let loss = |(output, label): (&f32, &f32)| {
+            let mut own = EventLosses::default();
+            survival_times.add_loss(forest.baseline(), (*output, *label), &mut own);
+            own.nats
+        };
+        Ok(records.outputs.iter().zip(batch.labels()).map(loss).collect())
+    }
+
     fn event_losses(
         &mut self,
         parameters: &[f32],

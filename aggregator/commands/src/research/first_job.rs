@@ -227,8 +227,7 @@ pub(super) async fn draft(
     tributary_process::events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
     let text = settings.apply(&text)?;
     notes.iter().for_each(|note| eprintln!("{note}"));
-    let could_evaluate = request.evaluation.is_none() && request.options.duration.is_none();
-    if could_evaluate && !text.contains("\n[evaluation]") {
+    if request.evaluation.is_none() && !text.contains("\n[evaluation]") {
         eprintln!(
             "note: the job trains on all records; to measure the model's quality, add --evaluate"
         );

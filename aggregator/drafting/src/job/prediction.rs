@@ -205,7 +205,7 @@ impl Draft {
     }
 
     /// Whether the draft enables early stopping, without which non-private trees overfit. Time-to-event targets are
-    /// excluded, because evaluation rounds do not support them.
+    /// excluded, because only nodes of release 0.7.0 evaluate them.
     fn stops_early(&self) -> bool {
         let is_non_private_trees =
             self.settings.epsilon.is_none() && self.settings.family == FAMILIES[0];

@@ -39,7 +39,12 @@ pub struct Metric {
 
 /// The metrics, in order of preference. `misses` holds those of a numeric or count label. For a network that predicts
 /// features, `log_loss` holds the squared error or its own loss.
-const METRICS: [Metric; 5] = [
+const METRICS: [Metric; 6] = [
+    Metric {
+        name: "concordance",
+        baseline: Some(Baseline { value: 0.5, source: "by chance" }),
+        select: EvaluationMetrics::concordance,
+    },
     Metric {
         name: "AUC",
         baseline: Some(Baseline { value: 0.5, source: "by chance" }),

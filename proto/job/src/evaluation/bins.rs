@@ -12,6 +12,16 @@ const MAX_LOG_ODDS: f64 = 8.0;
 /// Number of log-odds bins in a job without noise, enough for an AUC that is exact to three digits.
 const NOISELESS_BINS: u32 = 1000;
 
+/// The logarithms of the cumulative hazard at the outer edges of the risk bins. Above this range, the probability of the
+/// event is 1 in f32.
+const LOG_HAZARDS: [f64; 2] = [-7.0, 3.0];
+
+/// Number of risk bins in each period of a job without noise.
+const NOISELESS_RISKS: u32 = 200;
+
+/// Maximum number of periods into which a model's intervals are grouped, without and with noise.
+const MAX_PERIODS: [usize; 2] = [10, 5];
+
 /// The binning scheme of an evaluation sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bins {
@@ -23,6 +33,12 @@ pub enum Bins {
     Confidence,
     /// Numeric targets of a custom network: one bin, with a loss but no accuracy.
     Numbers,
+    /// Censored records and events of a time-to-event model: by the period in which their follow-up ended, and within it by
+    /// the logarithm of their predicted cumulative hazard.
+    Times {
+        /// Number of periods. The last begins at the end of the model's last interval.
+        periods: u32,
+    },
     /// Numeric or count labels. Each record's weight of 1 is split over four counts (two bins of two counts each); see
     /// [`regression_contribution`](super::regression_contribution).
     Regression {
@@ -39,6 +55,12 @@ impl Bins {
     pub fn from_spec(spec: &JobSpec, version: Version) -> Self {
         if spec.data.targets_are_features() {
             return Self::Numbers;
+        }
+        if spec.data.label.duration.is_some() {
+            let limit = MAX_PERIODS[usize::from(spec.privacy.mode.is_private())];
+            return Self::Times {
+                periods: spec.model.family().intervals().len().min(limit) as u32 + 1,
+            };
         }
         if spec.data.label.is_number() {
             let counts = matches!(spec.data.label.values, LabelValues::Count { .. });
@@ -60,6 +82,8 @@ impl Bins {
         match self {
             Self::LogOdds if private => bins * 2,
             Self::LogOdds => NOISELESS_BINS,
+            Self::Times { periods } if private => periods * bins,
+            Self::Times { periods } => periods * NOISELESS_RISKS,
             Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => bins,
         }
     }
@@ -72,7 +96,7 @@ impl Bins {
 
     /// Whether predictions are either correct or wrong, so that accuracy is defined.
     pub(super) fn has_accuracy(self) -> bool {
-        !matches!(self, Self::Numbers | Self::Regression { .. })
+        !matches!(self, Self::Numbers | Self::Times { .. } | Self::Regression { .. })
     }
 
     /// Returns the index, among `bins` bins, for a probability in `[0, 1]`.
@@ -81,6 +105,10 @@ impl Bins {
         let share = match self {
             Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => {
                 probability
+            }
+            Self::Times { .. } => {
+                let [low, high] = LOG_HAZARDS;
+                ((-(-probability).ln_1p()).ln() - low) / (high - low)
             }
             Self::LogOdds => {
                 let log_odds = (probability / (1.0 - probability)).ln();
@@ -101,6 +129,10 @@ impl Bins {
     pub(super) fn probability_at(self, share: f64) -> f64 {
         match self {
             Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => share,
+            Self::Times { .. } => {
+                let [low, high] = LOG_HAZARDS;
+                -(-(low + share * (high - low)).exp()).exp_m1()
+            }
             Self::LogOdds => 1.0 / (1.0 + (MAX_LOG_ODDS * (1.0 - 2.0 * share)).exp()),
         }
     }

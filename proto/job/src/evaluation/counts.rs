@@ -151,7 +151,7 @@ impl<'a> Counts<'a> {
             let (middle, records) = (self.bins.middle(i, self.bin_count()), low + high);
             let group_index = match self.bins {
                 Bins::LogOdds => (middle * CALIBRATION_GROUPS as f64) as usize,
-                Bins::Probability | Bins::Confidence | Bins::Numbers | Bins::Regression { .. } => i,
+                _ => i,
             };
             if last != Some(group_index) {
                 groups.push(Group::default());

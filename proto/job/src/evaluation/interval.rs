@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::LOSS_CAP;
 use super::bins::Bins;
+use super::concordance::concordance;
 use super::counts::Counts;
 use super::per_record::ScoreSums;
 use super::regression::RegressionMetrics;
@@ -68,6 +69,7 @@ pub struct EvaluationMetrics {
     /// mean of `deviance / (2 max(1, variance / mean))`, with the label's variance and mean.
     pub log_loss: Interval,
     /// A binary model's AUC. The interval covers the sampling variance (Hanley and McNeil 1982) and the binning error.
+    /// For a time-to-event model, this is the [concordance](Self::concordance).
     pub auc: Option<Interval>,
     /// Expected calibration error (Naeini et al. 2015), which noise biases upwards. Absent for language models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -97,6 +99,12 @@ impl Interval {
 }
 
 impl EvaluationMetrics {
+    /// Returns the concordance of a time-to-event model, the only kind that ranks records but has no accuracy.
+    #[must_use]
+    pub fn concordance(&self) -> Option<Interval> {
+        self.auc.filter(|_| self.accuracy.is_none())
+    }
+
     /// Computes the metrics from a sum, as [`super::Quality::from_sum`] does. `deviations` is the intervals' z-score,
     /// from [`z_score`].
     #[must_use]
@@ -133,7 +141,7 @@ impl EvaluationMetrics {
                 margin(loss * (LOSS_CAP - loss), counts.log_loss_noise(sigma)),
                 LOSS_CAP,
             ),
-            auc,
+            auc: auc.or_else(|| concordance(&counts, source, deviations)),
             calibration_error: counts
                 .calibration_error()
                 .map(|error| Interval::around(error, calibration, 1.0)),

@@ -3,6 +3,7 @@
 //! Only the noisy sum over all agencies is revealed. Each record adds its loss to the last coordinate, and:
 //!
 //! - for a classifier, 1 to the count of the bin that contains its predicted probability;
+//! - for a time-to-event model, 1 to the count of its period of follow-up and its predicted risk;
 //! - for a language model, the fractions of the context window that were predicted wrongly and correctly;
 //! - for a custom network with numeric targets (`model.target`, used instead of a label), 1 to the record count; from
 //!   manifest version 15, it has the vector of [`NetworkScoring`];
@@ -18,6 +19,7 @@ mod auc;
 mod bins;
 mod calibration;
 mod calibration_sum;
+mod concordance;
 mod counts;
 mod interval;
 mod network;

@@ -26,7 +26,7 @@ pub struct Quality {
     /// where `variance` and `mean` are those of the label.
     pub log_loss: f64,
     /// Area under the ROC curve, computed from the noisy histogram of predicted probabilities. Present only for a
-    /// binary model.
+    /// binary model, and for a time-to-event model, whose concordance it is.
     pub auc: Option<f64>,
     /// The AUC's 95 % interval, covering sampling error, noise and binning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -80,7 +80,7 @@ impl Quality {
             accuracy,
             accuracy_within: accuracy.map(margin),
             log_loss: counts.log_loss(),
-            auc: counts.auc(),
+            auc: counts.auc().or_else(|| Some(metrics?.concordance()?.value)),
             auc_between: auc_interval,
             calibration_error: counts.calibration_error(),
             misses,

@@ -275,9 +275,14 @@ impl JobSpec {
         let problem = "needs data.label.classes and a job that only evaluates: remove this setting";
         require(is_allowed, "data.score_unlisted", problem)?;
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
-        let problem = "counts correct and incorrect predictions, which are undefined for censored records: remove \
-            [evaluation]";
-        require(self.data.label.duration.is_none(), "evaluation", problem)?;
+        let stops_by_loss =
+            evaluation.stopping.is_none_or(|rule| rule.metric == self::evaluation::Metric::LogLoss);
+        let problem = "a time-to-event model has neither accuracy nor AUC; use log_loss";
+        require(
+            stops_by_loss || self.data.label.duration.is_none(),
+            "evaluation.stopping.metric",
+            problem,
+        )?;
         let can_close = !evaluation.pays_once() || self.secure_aggregation.max_attempts > 1;
         let problem = "needs a second, free attempt to close a lost evaluation: raise secure_aggregation.max_attempts";
         require(can_close, "evaluation.single_attempt", problem)?;

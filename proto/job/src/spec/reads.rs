@@ -127,7 +127,9 @@ impl JobSpec {
 }
 
 impl DataSpec {
-    fn columns_read(&self) -> Vec<ColumnRead<'_>> {
+    /// Returns every column that this section names, possibly with duplicates.
+    #[must_use]
+    pub fn columns_read(&self) -> Vec<ColumnRead<'_>> {
         let Self {
             label,
             features,

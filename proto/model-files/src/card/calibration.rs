@@ -49,7 +49,13 @@ impl CardCalibration {
     ) -> Option<Self> {
         let data = &job.spec().data;
         let is_scored = data.has_label() || job.network_scoring().is_some();
-        if !is_scored || data.is_language_model() || !has_constant_baseline(job.spec()) {
+        // The evaluation of a time-to-event model has no observed rates.
+        let counts_events = data.label.duration.is_some() && job.spec().evaluation.is_some();
+        if !is_scored
+            || counts_events
+            || data.is_language_model()
+            || !has_constant_baseline(job.spec())
+        {
             return None;
         }
         let is_evaluation =

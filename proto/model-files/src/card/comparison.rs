@@ -180,6 +180,12 @@ impl Evaluated<'_> {
         if name == BITS_PER_TOKEN && !self.has_tokens_of(first) {
             return None;
         }
+        // The likelihood of an event time depends on the lengths of the model's intervals.
+        if name == "log_loss"
+            && self.job.model.family().intervals() != first.job.model.family().intervals()
+        {
+            return None;
+        }
         let (own, other) = (self.figure(name)?, first.figure(name)?);
         let value = own.value - other.value;
         let reversed = || first.paired_difference(self, name).map(|base| (-base.high, -base.low));

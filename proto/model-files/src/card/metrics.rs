@@ -62,7 +62,7 @@ pub struct Quality {
 #[serde(deny_unknown_fields)]
 pub struct Figure {
     /// The metric's name. Classifiers: `accuracy`, `log_loss`, `auc`, `calibration_error`. Language models: `accuracy`,
-    /// `bits_per_token`, `perplexity`, `exact_match`.
+    /// `bits_per_token`, `perplexity`, `exact_match`. Time-to-event models: `log_loss`, `concordance`.
     /// Models that predict the features of an unlabelled table: `mean_squared_error` or their own `loss`, that name
     /// followed by `_of_a_constant`, and their own metrics.
     /// Numeric labels: `mean_squared_error`, `r_squared`, `mean_absolute_error`. Count labels: `explained_deviance`,
@@ -156,6 +156,10 @@ pub(super) fn quality(
         figure("accuracy", unit, method, intervals)
     });
     let auc = pointwise.auc.zip(simultaneous.auc).map(|intervals| {
+        if data.label.duration.is_some() {
+            let method = "Harrell's C on grouped times and risks, with sampling error and noise by the delta method";
+            return figure("concordance", "probability", method, intervals);
+        }
         let method = wording.pick(
             "Hanley and McNeil 1982 on binned scores, with noise propagated by the delta method",
             legacy::AUC_METHOD,

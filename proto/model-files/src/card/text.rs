@@ -254,6 +254,12 @@ impl ModelCard {
                 Some(vec![format_with_margin(&m.log_loss)])
             });
         }
+        if measured.clone().any(|m| m.concordance().is_some()) {
+            return (vec!["records", "log loss, nats", "concordance"], |m| {
+                let concordance = m.auc.as_ref().map(format_with_margin).unwrap_or_default();
+                Some(vec![format_with_margin(&m.log_loss), concordance])
+            });
+        }
         if measured.clone().any(|m| m.accuracy.is_none() && m.misses.is_none()) {
             return (vec!["records", OWN_LOSS], |m| Some(vec![format_with_margin(&m.log_loss)]));
         }

@@ -288,7 +288,7 @@ impl<'a> AdjustableSettings<'a> {
         self.request.evaluation.filter(|_| self.allows_evaluation())
     }
 
-    /// Whether the target, the study and all agencies' policies allow an evaluation.
+    /// Whether the study and all agencies' policies allow an evaluation.
     pub(super) fn allows_evaluation(&self) -> bool {
         let is_allowed = |kind: Operation| {
             let allows_operation = |limits: &Limits| {
@@ -298,11 +298,10 @@ impl<'a> AdjustableSettings<'a> {
             study.is_none_or(|status| status.study.operations.contains(&kind))
                 && self.limits.iter().all(allows_operation)
         };
-        self.request.options.duration.is_none()
-            && Operation::allowed_by_default()
-                .into_iter()
-                .filter(|kind| kind.is_evaluation())
-                .all(is_allowed)
+        Operation::allowed_by_default()
+            .into_iter()
+            .filter(|kind| kind.is_evaluation())
+            .all(is_allowed)
     }
 
     /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.

@@ -76,4 +76,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "an evaluation of rows with unlisted labels",
         outdated_message: "the installed version cannot count unlisted labels as errors",
     },
+    Feature {
+        is_used_by: |spec| spec.evaluation.is_some() && spec.data.label.duration.is_some(),
+        field: "evaluation",
+        name: "the evaluation of a time-to-event model",
+        outdated_message: "the installed version cannot evaluate a time-to-event model",
+    },
 ];
