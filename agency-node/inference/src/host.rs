@@ -1,11 +1,13 @@
 //! What differs between the programs that apply a model: where public files are, which trainer runs, and how a table's
 //! format is known.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
+use tributary_model_files::reading::ReadingRules;
 use tributary_training::Trainer;
 
 use crate::error::InferenceError;
@@ -32,7 +34,8 @@ pub trait Host {
         assets: &Assets,
     ) -> Result<Box<dyn Trainer>, InferenceError>;
 
-    /// Passes the table at `path` to `read`. After an error, the host may call `read` again with another format.
+    /// Passes the table at `path` to `read`. After an error, the host may call `read` again with another format. A host
+    /// that detects the format reads the table with the `rules` of the model's file, because they affect the detection.
     ///
     /// # Errors
     /// If the table cannot be opened, or `read` fails.
@@ -40,6 +43,7 @@ pub trait Host {
         &self,
         path: &Path,
         model: (&ModelSpec, &DataSpec),
+        rules: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError>;
 
@@ -52,16 +56,26 @@ pub trait Host {
     }
 }
 
-/// Like [`Host::read_table`], for a function that returns what it has read.
+/// Like [`Host::read_table`], for a function that returns what it has read. The rules in the model file's `metadata`
+/// apply to every column that the table's own card does not describe.
 pub(crate) fn read_table<T>(
     host: &dyn Host,
     path: &Path,
     model: (&ModelSpec, &DataSpec),
+    metadata: &BTreeMap<String, String>,
     read: impl Fn(&dyn Source) -> Result<T, InferenceError>,
 ) -> Result<T, InferenceError> {
     let mut found = None;
-    host.read_table(path, model, &mut |source| {
-        found = Some(read(source)?);
+    let rules = ReadingRules::from_metadata(metadata);
+    let rules = rules.map_err(|error| InferenceError::Settings(error.to_string()))?;
+    host.read_table(path, model, rules.as_ref(), &mut |source| {
+        found = Some(match source.as_records().zip(rules.as_ref()) {
+            Some((records, rules)) => {
+                let combined = source.card_rules().clone().with_fallback(&rules.card);
+                read(&records.clone().with_card_rules(combined))?
+            }
+            None => read(source)?,
+        });
         Ok(())
     })?;
     found.ok_or_else(|| InferenceError::file(path, "was not read"))

@@ -24,6 +24,9 @@ pub trait Source {
     /// Returns an error that names the table, with advice for this program's user.
     fn explain(&self, error: DataError) -> InferenceError;
 
+    /// Returns the rules of the card with which the table is read.
+    fn card_rules(&self) -> &CardRules;
+
     /// Returns the records, if the table is read as a node reads it for a job. Such a reading leaves out rows, and no
     /// row can make it fail. Any other reading keeps every row, and stops at an invalid one.
     fn as_records(&self) -> Option<&Records> {
@@ -32,6 +35,10 @@ pub trait Source {
 }
 
 impl Source for Records {
+    fn card_rules(&self) -> &CardRules {
+        self.mapping().card_rules()
+    }
+
     fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
         self.open_for_job(spec)
     }

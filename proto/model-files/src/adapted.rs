@@ -213,8 +213,9 @@ pub fn write(
     (report, caveat): (Report, &'static str),
 ) -> Result<AdaptedCard, ExportError> {
     let mut metadata: BTreeMap<String, String> = description.to_metadata()?;
-    let simulation = shared.metadata.get_key_value(KEY_SIMULATION);
-    metadata.extend(simulation.map(|(key, warning)| (key.clone(), warning.clone())));
+    for key in [KEY_SIMULATION, crate::reading::KEY] {
+        metadata.extend(shared.metadata.get(key).map(|value| (key.to_owned(), value.clone())));
+    }
     metadata.extend(description.job.clone().map(|job| (KEY_FROM_JOB.to_owned(), job)));
     metadata.insert(KEY_ADAPTED.to_owned(), WARNING.to_owned());
     let layout = description.layout();

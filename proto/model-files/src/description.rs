@@ -183,7 +183,7 @@ impl ModelDescription {
 }
 
 impl DescriptionError {
-    fn new(key: &'static str, problem: impl ToString) -> Self {
+    pub(crate) fn new(key: &'static str, problem: impl ToString) -> Self {
         Self { key, problem: problem.to_string() }
     }
 }

@@ -224,6 +224,16 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
 /// # Errors
 /// [`ExportError::Io`], [`ExportError::Format`], [`ExportError::Header`], or [`ExportError::Description`].
 pub fn read_description(path: &Path) -> Result<ModelDescription, ExportError> {
+    let description = ModelDescription::from_metadata(&read_metadata(path)?)?;
+    description.check_model()?;
+    Ok(description)
+}
+
+/// Reads a model file's metadata, without loading tensors.
+///
+/// # Errors
+/// [`ExportError::Io`], [`ExportError::Format`] or [`ExportError::Header`].
+pub fn read_metadata(path: &Path) -> Result<BTreeMap<String, String>, ExportError> {
     let io = ExportError::io(path);
     let mut file = File::open(path).map_err(io)?;
     let mut length = [0; 8];
@@ -236,9 +246,7 @@ pub fn read_description(path: &Path) -> Result<ModelDescription, ExportError> {
     file.take(length).read_to_end(&mut header).map_err(io)?;
     let header: Header =
         serde_json::from_slice(&header).map_err(|e| ExportError::Header(e.to_string()))?;
-    let description = ModelDescription::from_metadata(&header.metadata)?;
-    description.check_model()?;
-    Ok(description)
+    Ok(header.metadata)
 }
 
 /// Atomically writes a file derived from `source`, with the same permissions as `source`.

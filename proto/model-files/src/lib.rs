@@ -14,6 +14,7 @@ mod legacy;
 pub mod merged;
 pub mod peft;
 pub mod provenance;
+pub mod reading;
 pub mod readme;
 pub mod release;
 pub mod xgboost;

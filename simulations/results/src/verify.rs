@@ -14,6 +14,7 @@ use tributary_job::query::Answer;
 use tributary_model_files::card::{Fairness, Stages};
 use tributary_model_files::description::{KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_model_files::export::{ModelFile, read_with_metadata};
+use tributary_model_files::reading::ReadingRules;
 use tributary_sql::show;
 
 use crate::{card, finish, statement};
@@ -89,7 +90,7 @@ pub fn verify_with_roster(
     let model = dir.join(finish::MODEL);
     let model = model.is_file().then_some(model);
     if let Some(path) = &model {
-        check_model(path, &replay)?;
+        check_model(path, &run, &replay)?;
     }
     let card = dir.join(card::FILE);
     let card = card.is_file().then_some(card);
@@ -121,7 +122,11 @@ pub fn verify_with_roster(
 ///
 /// # Errors
 /// [`SimulationError::Evidence`] with the mismatch.
-pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), SimulationError> {
+pub(crate) fn check_model(
+    path: &Path,
+    run: &RunDir,
+    replay: &Replay,
+) -> Result<(), SimulationError> {
     let refuse = |problem: &str| SimulationError::evidence(path.display().to_string(), problem);
     let (description, ModelFile { parameters, metadata }) =
         read_with_metadata(path).map_err(|e| refuse(&e.to_string()))?;
@@ -138,6 +143,16 @@ pub(crate) fn check_model(path: &Path, replay: &Replay) -> Result<(), Simulation
         && description.personal == replay.job.plan().personal_names();
     if !same {
         return Err(refuse("describes its inputs differently from the job"));
+    }
+    // The evidence of a simulation has no cards, and files of earlier releases have no rules.
+    let stated = ReadingRules::from_metadata(&metadata).map_err(|e| refuse(&e.to_string()))?;
+    if let Some(stated) = stated.filter(|_| !replay.job.manifest().is_simulated()) {
+        let sources = tributary_evidence::sources(run, replay)?;
+        let signed = ReadingRules::from_sources(&replay.job, replay.state.completed, &sources);
+        let lacks_cards = signed.is_none() && sources.iter().any(|source| source.card.is_none());
+        if !lacks_cards && stated != signed.unwrap_or_default() {
+            return Err(refuse("its reading rules are not those of the agencies' signed cards"));
+        }
     }
     match mismatched_metadata_key(&metadata, replay)? {
         None => Ok(()),

@@ -334,6 +334,16 @@ impl Scenario {
         (format != TableFormat::default()).then_some(format)
     }
 
+    /// Returns the formats of the user's training tables, with their cards; empty if the data are synthetic.
+    #[must_use]
+    pub fn training_formats(&self) -> Vec<TableFormat> {
+        match &self.source {
+            DataSource::Folder(own_tables) => own_tables.training_formats(&self.job.agencies),
+            DataSource::Partition(partition) => partition.training_formats(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the paths of the user's original tables; empty if the data are synthetic.
     pub fn inputs(&self) -> Vec<PathBuf> {
         match &self.source {

@@ -23,10 +23,12 @@ pub struct CardRules {
     columns: Arc<BTreeMap<String, Option<CellRule>>>,
     /// Each category column with one of its values or codes. These change no cell, and do not count for equality.
     listed: Arc<Vec<(String, String)>>,
+    /// The folded names of the columns to which the card gives a type or a rule. They do not count for equality either.
+    described: Arc<BTreeSet<String>>,
 }
 
 /// The reading rule of one column.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct CellRule {
     /// Every text that has a meaning, including the listed values, which stay unchanged.
     by_text: HashMap<Box<[u8]>, Reading>,
@@ -66,7 +68,36 @@ impl CardRules {
             let values = card.category.iter().flat_map(|all| all.values.iter().chain(&all.codes));
             listed.extend(values.map(|value| (name.clone(), value.clone())));
         }
-        Self { columns: Arc::new(columns), listed: Arc::new(listed) }
+        let typed = codebook.columns.iter().filter(|(_, card)| card.has_type());
+        let described = typed.map(|(name, _)| fold(name)).chain(keys).collect();
+        Self {
+            columns: Arc::new(columns),
+            listed: Arc::new(listed),
+            described: Arc::new(described),
+        }
+    }
+
+    /// Like [`Self::new`], for a card that was read from the records. Its types do not show that a column has no codes.
+    pub fn from_proposal(codebook: &Codebook) -> Self {
+        let rules = Self::new(codebook);
+        let described = rules.columns.keys().map(|name| fold(name)).collect();
+        Self { described: Arc::new(described), ..rules }
+    }
+
+    /// Whether the card itself says how a column is read.
+    pub fn describes(&self, column: &str) -> bool {
+        self.described.contains(&fold(column))
+    }
+
+    /// Adds the rules of `fallback` for the columns that the card does not describe.
+    #[must_use]
+    pub fn with_fallback(mut self, fallback: &Codebook) -> Self {
+        let mut fallback = fallback.clone();
+        fallback.columns.retain(|name, _| !self.describes(name));
+        let Self { columns, listed, .. } = Self::new(&fallback);
+        Arc::make_mut(&mut self.columns).extend(Arc::unwrap_or_clone(columns));
+        Arc::make_mut(&mut self.listed).extend(Arc::unwrap_or_clone(listed));
+        self
     }
 
     /// Returns each category column with each of its values and codes.

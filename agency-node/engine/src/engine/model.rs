@@ -8,6 +8,7 @@ use tributary_job::fairness::Verdict;
 use tributary_job::{Job, ModelState};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::{decode_model, encode_model};
+use tributary_model_files::reading::ReadingRules;
 
 use super::StoredJob;
 use super::job::client_state::ClientState;
@@ -64,11 +65,15 @@ impl AgencyModel {
         Ok(Self { certificate: certificate.clone(), job, state, parameters, warning })
     }
 
-    /// Encodes the model as safetensors, with its provenance in the metadata.
+    /// Encodes the model as safetensors, with its provenance and the reading `rules` in the metadata.
     ///
     /// # Errors
     /// Fails if a number cannot be serialised.
-    pub fn encode(&self, agency: &str) -> Result<Vec<u8>, AgencyModelError> {
+    pub fn encode(
+        &self,
+        agency: &str,
+        rules: Option<&ReadingRules>,
+    ) -> Result<Vec<u8>, AgencyModelError> {
         let (plan, state) = (self.job.plan(), &self.state);
         let mut description = ModelDescription::from_job(&self.job, &state.normalisation);
         description.agency = (!description.personal.is_empty()).then(|| agency.to_owned());
@@ -80,6 +85,7 @@ impl AgencyModel {
         ] {
             metadata.insert(key.to_owned(), value);
         }
+        metadata.extend(rules.map(ReadingRules::to_entry));
         metadata.extend(self.warning.clone().map(|text| (KEY_WORKING_STATE.to_owned(), text)));
         Ok(encode_model(plan.full_layout(), &self.parameters, &metadata)?)
     }

@@ -18,13 +18,13 @@ use std::path::{Path, PathBuf};
 use tributary_job::LabelScale;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::{ExportError, read_with_description};
+use tributary_model_files::export::{ExportError, ModelFile, read_with_metadata};
 use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::numeric_targets::to_label_units;
 
 pub use self::output::STANDARD_OUTPUT;
 use self::output::{Identifiers, is_npy_path};
-use self::rows::{Rows, load};
+use self::rows::{Rows, card_warning, load};
 use crate::error::InferenceError;
 use crate::host::{Host, read_table};
 
@@ -80,10 +80,11 @@ pub fn run(
             ));
         }
     }
-    let (model, parameters) = read_with_description(path).map_err(|error| match error {
-        ExportError::Io { path, source } => InferenceError::Io { path, source },
-        other => refuse(other.to_string()),
-    })?;
+    let (model, ModelFile { parameters, metadata }) =
+        read_with_metadata(path).map_err(|error| match error {
+            ExportError::Io { path, source } => InferenceError::Io { path, source },
+            other => refuse(other.to_string()),
+        })?;
     if model.data.is_language_model() {
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
@@ -98,7 +99,7 @@ pub fn run(
         )));
     }
     if *labels {
-        let csv = read_table(host, table, (&model.model, &model.data), |source| {
+        let csv = read_table(host, table, (&model.model, &model.data), &metadata, |source| {
             true_labels::read(table, source, &model.data)
         })?;
         let written = output::create(out, true).and_then(|mut file| file.write_all(&csv));
@@ -106,8 +107,11 @@ pub fn run(
     }
     let (assets, spec) = (host.find_assets(&model)?, input_spec(&model));
     let Rows { data, observations: observed, id_names, mut warnings, are_records } =
-        read_table(host, table, (&model.model, &spec), |source| {
-            load((table, source), (id.as_deref(), xgboost.is_some()), &spec, &assets)
+        read_table(host, table, (&model.model, &spec), &metadata, |source| {
+            let mut rows =
+                load((table, source), (id.as_deref(), xgboost.is_some()), &spec, &assets)?;
+            rows.warnings.extend(card_warning(source, &metadata, &spec));
+            Ok(rows)
         })?;
     warnings.extend(warnings::input_warnings(&spec, &data, &observed));
     let rows: Vec<u32> = (0..data.len() as u32).collect();

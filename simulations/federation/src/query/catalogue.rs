@@ -185,6 +185,7 @@ pub fn pool(
         // original error.
         let _ = std::fs::remove_file(out);
     })?;
+    settings.tables.record_sources(out, files.iter().map(|(_, file)| file.path()))?;
     Ok(PooledTable {
         site,
         left_out: left_out.into_iter().cloned().collect(),

@@ -26,14 +26,16 @@ use tributary_federation::error::{SimulationError, make_folder, to_json_bytes, w
 use tributary_federation::evidence::{JOB_LOG_FILE, RunDir};
 use tributary_federation::tables::checks::Findings;
 use tributary_federation::tables::data::{DataDir, Tables};
+use tributary_federation::tables::user_tables::TableFormat;
 use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_model_files::card::MARKDOWN;
 use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::write_model;
+use tributary_model_files::export::{read_model, write_model};
 use tributary_model_files::hugging_face::write_config;
+use tributary_model_files::reading::ReadingRules;
 use tributary_model_files::{adapted, readme};
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::Evaluation;
@@ -267,7 +269,7 @@ fn compute_results(
         Some(check) if check.is_warning() => summary.warnings.push(check.describe(task.job)),
         Some(check) => summary.remarks.push(check.describe(task.job)),
     }
-    write_released_model(&task.out.join(MODEL), &replayed)?;
+    write_released_model(task, &replayed)?;
     let card = card::build_from_run(task.run, &replayed)?;
     card.write(&task.out.join(MODEL)).map_err(|e| SimulationError::results(task.out, e))?;
     readme::write(&task.out.join(MODEL), false, &task.out.join(readme::FILE))
@@ -336,11 +338,28 @@ fn require_defined(metric_name: &str, value: Option<f64>) -> Result<f64, Simulat
     })
 }
 
-fn write_released_model(path: &Path, replayed: &Replay) -> Result<(), SimulationError> {
+fn write_released_model(task: &FinishTask<'_>, replayed: &Replay) -> Result<(), SimulationError> {
+    let path = &task.out.join(MODEL);
     let refuse = |e: &dyn std::fmt::Display| SimulationError::results(path, e);
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let description = ModelDescription::from_job(job, &replayed.state.normalisation);
-    let metadata = description.to_metadata_of(job).map_err(|e| refuse(&e))?;
+    let mut metadata = description.to_metadata_of(job).map_err(|e| refuse(&e))?;
+    if let Some(scenario) = task.scenario {
+        let rules = TableFormat::to_reading_rules(&scenario.training_formats(), &description.data);
+        metadata.extend([rules.to_entry()]);
+        // Simulated agencies see only converted tables, so their personalised models lack the rules.
+        let personalised = job.spec().agencies.iter().map(|agency| task.run.model(agency));
+        for path in personalised.filter(|path| plan.personal.is_some() && path.is_file()) {
+            let mut file = read_model(&path, plan.full_layout()).map_err(|e| refuse(&e))?;
+            file.metadata.extend([rules.to_entry()]);
+            write_model(&path, plan.full_layout(), &file.parameters, &file.metadata)
+                .map_err(|e| refuse(&e))?;
+        }
+    } else if !job.manifest().is_simulated() {
+        let sources = tributary_evidence::sources(task.run, replayed)?;
+        let rules = ReadingRules::from_sources(job, replayed.state.completed, &sources);
+        metadata.extend(rules.as_ref().map(ReadingRules::to_entry));
+    }
     let parameters = replayed.state.released_parameters();
     let written = if adapted::is_inherited_by(job) {
         adapted::write_later_stage(path, job, parameters, metadata)

@@ -82,7 +82,7 @@ fn check_model_and_card(
 ) -> Result<(), SimulationError> {
     let (model, card_path) = (dir.join(MODEL), dir.join(card::FILE));
     if model.is_file() {
-        verdict.record_refusal(verify::check_model(&model, replayed))?;
+        verdict.record_refusal(verify::check_model(&model, run, replayed))?;
     }
     if card_path.is_file() {
         verdict.record_refusal(card::check_figures(&card_path, run, replayed))?;

@@ -9,6 +9,7 @@ use tributary_job::family::Origin;
 use tributary_job::family::pretrained::BaseFiles;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
+use tributary_model_files::reading::ReadingRules;
 use tributary_results::results_folder::{self, RunFolder};
 use tributary_scenario_loader::pretrained::base_folder;
 use tributary_training::Trainer;
@@ -58,9 +59,10 @@ impl Host for Workstation<'_> {
         &self,
         path: &Path,
         model: (&ModelSpec, &DataSpec),
+        rules: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
-        self.tables.read((path, self.rows), self.model_folder(), model, read)
+        self.tables.read((path, self.rows), (self.model_folder(), rules), model, read)
     }
 
     fn record_assets(&self, folder: &Path, assets: &Assets) -> Result<(), InferenceError> {

@@ -1,5 +1,4 @@
-//! Applies a released model on a researcher's machine, where a results folder may record the model's assets and the
-//! format of its tables.
+//! Applies a released model on a researcher's machine, where a results folder may record the model's assets.
 //!
 //! `tributary-inference` does the work. This module supplies its options, tables, assets and trainer.
 
@@ -23,7 +22,7 @@ use tributary_results::finish::MODEL;
 use self::errors::to_simulation_error;
 use self::host::Workstation;
 use self::tables::Rows;
-pub use self::tables::{TableOptions, format_of_run, read_in_any_format};
+pub use self::tables::TableOptions;
 
 /// The options of `tributary predict`.
 #[derive(Debug, Clone, clap::Args)]
@@ -116,7 +115,7 @@ pub fn predict(
     let host = Workstation { model, assets: assets.as_deref(), trainer, tables, rows: Rows::All };
     let mut warnings =
         prediction::run(&host, model, table, request).map_err(to_simulation_error)?;
-    warnings.extend(tables.card_warning(table));
+    warnings.extend(tables.card_warning(table, model));
     Ok(warnings)
 }
 

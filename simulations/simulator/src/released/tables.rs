@@ -1,5 +1,5 @@
 //! Opens a table for a released model, through an agency's mapping or in a detected format. That format defaults to the
-//! one of the tables on which a simulation trained the model.
+//! one that the model's file states.
 
 use std::path::{Path, PathBuf};
 
@@ -10,12 +10,13 @@ use tributary_data::records::{self, Records};
 use tributary_data::source::Description;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::user_tables::{
-    NumberColumns, TableFile, TableFormat, with_options,
+    NumberColumns, TableFile, TableFormat, read_in_any_format, rules_of, with_options,
 };
 use tributary_inference::{InferenceError, ReadSource, Source, records_with_detected_format};
 use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_results::summary::{self, Summary};
+use tributary_model_files::export::read_metadata;
+use tributary_model_files::reading::ReadingRules;
 
 use super::errors::{to_inference_error, to_simulation_error};
 
@@ -26,9 +27,9 @@ pub struct TableOptions {
     /// then read as a node reads it for a job, and each prediction has the line number of its row.
     #[arg(long, value_name = "FILE")]
     pub mapping: Option<PathBuf>,
-    /// The dataset's card, whose codes and missing-value markers apply with the mapping. `tributary node dataset card
-    /// NAME --show` prints it [default: the card beside the table].
-    #[arg(long, value_name = "FILE", requires = "mapping")]
+    /// The table's card. For the columns that it describes, its codes and missing-value markers replace those in the model's
+    /// file. `tributary node dataset card NAME --show` prints a node's card [default: the card beside the table].
+    #[arg(long, value_name = "FILE")]
     pub card: Option<PathBuf>,
     /// Format settings that cannot be detected from the table.
     #[command(flatten)]
@@ -56,10 +57,16 @@ impl TableOptions {
         self.format.check().map_err(to_option)
     }
 
-    /// Returns a warning if the table at `path` is read through a mapping, but without the card that a node applies.
-    pub(super) fn card_warning(&self, path: &Path) -> Option<String> {
-        let lacks_card =
-            self.mapping.is_some() && self.card.is_none() && matches!(find_card(path), Ok(None));
+    /// Returns a warning if the table at `path` is read through a mapping, and neither a card nor the file of the `model`
+    /// supplies all other rules.
+    pub(super) fn card_warning(&self, path: &Path, model: &Path) -> Option<String> {
+        // A pipe can be read only once.
+        let metadata = model.is_file().then(|| read_metadata(model).unwrap_or_default());
+        let rules = ReadingRules::from_metadata(&metadata.unwrap_or_default()).ok().flatten();
+        let lacks_card = self.mapping.is_some()
+            && self.card.is_none()
+            && matches!(find_card(path), Ok(None))
+            && rules.is_none_or(|rules| rules.tables.is_some());
         lacks_card.then(|| {
             "no card was applied: if the dataset's card has codes or missing-value markers, these predictions differ \
              from the node's. Save the output of `tributary node dataset card NAME --show`, and name that file in --card"
@@ -67,18 +74,21 @@ impl TableOptions {
         })
     }
 
-    /// Passes the table at `path` to `read`, for the model in `model_folder`.
+    /// Passes the table at `path` to `read`, for the model in `model_folder`, whose file has these `rules`.
     pub(super) fn read(
         &self,
         (path, rows): (&Path, Rows),
-        model_folder: &Path,
+        (model_folder, rules): (&Path, Option<&ReadingRules>),
         (model, spec): (&ModelSpec, &DataSpec),
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
+        let card = self.card.as_deref().map(read_card).transpose()?;
+        let of_run = TableFormat::from_reading_rules(rules, model_folder, path)
+            .map_err(to_inference_error)?;
         if let Some(mapping) = &self.mapping {
-            return read(&mapped_records(path, mapping, self.card.as_deref())?);
+            return read(&mapped_records(path, mapping, card.as_ref(), rules)?);
         }
-        let of_run = format_of_run(model_folder, path).with_picture_of(model);
+        let of_run = card.iter().fold(of_run.with_picture_of(model), TableFormat::with_columns_of);
         let numbers = NumberColumns::from_spec(spec);
         let found = read_in_any_format(&self.format.candidates_from_run(&of_run), |format| {
             let file = match rows {
@@ -88,50 +98,23 @@ impl TableOptions {
                 }
                 Rows::Records => format.detect_file_format(path, &numbers)?,
             };
+            // A named card takes the place of the one beside the table.
+            let named = format.fallback_card().filter(|_| card.is_some());
+            let file = named.into_iter().fold(file, TableFile::with_codebook);
             read(&DetectedFile(file)).map_err(to_simulation_error)
         });
         found.map_err(|error| to_inference_error(with_options(error)))
     }
 }
 
-/// Returns the format of the input tables of the run in `folder`. If `table` is below `folder/data`, the run itself
-/// wrote that table, so the default format is returned instead.
-#[must_use]
-pub fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
-    let canonical = |path: &Path| path.canonicalize().ok();
-    let canonical_paths = canonical(table).zip(canonical(&folder.join("data")));
-    let is_written_by_run = canonical_paths.is_some_and(|(table, data)| table.starts_with(data));
-    let run = Summary::read(&folder.join(summary::FILE)).ok().filter(|_| !is_written_by_run);
-    run.and_then(|run| run.tables).unwrap_or_default()
-}
-
-/// Reads a table in the first of three candidate formats that gives no error.
-///
-/// # Errors
-/// If `read` fails for every format.
-pub fn read_in_any_format<T>(
-    [first, others @ ..]: &[TableFormat; 3],
-    mut read: impl FnMut(&TableFormat) -> Result<T, SimulationError>,
-) -> Result<T, SimulationError> {
-    let mut found = read(first);
-    for format in others.iter().filter(|format| *format != first) {
-        let Err(SimulationError::Data(problem)) = &found else { break };
-        // If the error asks for a format setting, which the next format may supply, use the next format's result even
-        // if it is an error too.
-        let asks_for_setting =
-            ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
-        let next = read(format);
-        if asks_for_setting || next.is_ok() {
-            found = next;
-        }
-    }
-    found
-}
-
 /// A file whose format has been detected.
 struct DetectedFile(TableFile);
 
 impl Source for DetectedFile {
+    fn card_rules(&self) -> &CardRules {
+        self.0.mapping().card_rules()
+    }
+
     fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
         Ok(self.0.apply_mapping(self.0.open()?).with_person_column(spec.person_column.as_deref()))
     }
@@ -146,7 +129,8 @@ impl Source for DetectedFile {
 fn mapped_records(
     path: &Path,
     mapping: &Path,
-    card: Option<&Path>,
+    card: Option<&Codebook>,
+    of_model: Option<&ReadingRules>,
 ) -> Result<Records, InferenceError> {
     let mapping = read_text(mapping).map_err(to_inference_error)?;
     let mut kind = records::Source::File;
@@ -156,16 +140,17 @@ fn mapped_records(
         let found = Description::new(path, stated.mapping().part().pattern.as_ref());
         kind = records::Source::Format(found.map_err(|error| stated.explain(error))?.format);
     }
-    let codebook = if let Some(card) = card {
-        let codebook = Codebook::from_toml(&read_text(card).map_err(to_inference_error)?);
-        Some(
-            codebook
-                .map_err(|error| InferenceError::Data(format!("{}: {error}", card.display())))?,
-        )
+    let own = if let Some(card) = card {
+        CardRules::new(card)
     } else {
         let found = find_card(path).map_err(|error| InferenceError::Data(error.to_string()))?;
-        found.map(|card| card.codebook)
+        found.as_ref().map(rules_of).unwrap_or_default()
     };
-    let rules = codebook.as_ref().map(CardRules::new).unwrap_or_default();
+    let rules = of_model.iter().map(|rules| &rules.card).fold(own, CardRules::with_fallback);
     records_with_detected_format(path, &kind, (&mapping, &rules))
+}
+
+fn read_card(path: &Path) -> Result<Codebook, InferenceError> {
+    let codebook = Codebook::from_toml(&read_text(path).map_err(to_inference_error)?);
+    codebook.map_err(|error| InferenceError::Data(format!("{}: {error}", path.display())))
 }

@@ -10,9 +10,11 @@ use anyhow::{Context, ensure};
 use tributary_arguments::Wait;
 use tributary_files::{create_folder, if_exists, save};
 use tributary_job::Job;
+use tributary_job::catalogue::DatasetCard;
 use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, SIGNATURE};
+use tributary_model_files::reading::ReadingRules;
 
 use super::held::{self, HeldJob};
 use super::{access, apply};
@@ -157,7 +159,12 @@ async fn export_state(
             held.describe_missing_release()
         );
     }
-    let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
+    // Without a release, a node knows only its own card.
+    let card = storage.cards().await?.remove(&model.job.spec().dataset);
+    let card = card.and_then(|text| DatasetCard::from_canonical(&text).ok());
+    let rules =
+        card.map(|card| ReadingRules::from_cards(&model.job.spec().data, &[card.codebook()]));
+    let bytes = model.encode(&dir.config()?.agency, rules.as_ref()).map_err(anyhow::Error::msg)?;
     write_model(storage, &model.job, &bytes, out).await?;
     write_config(out, &model.job.spec().model, &model.job.spec().data)?;
     let (out, identifier, rounds) = (out.display(), &held.identifier, model.state.completed);

@@ -9,6 +9,7 @@ use tributary_data::records::{self, Records};
 use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
+use tributary_model_files::reading::ReadingRules;
 use tributary_training::Trainer;
 
 use crate::commands::support::context::CommandContext;
@@ -87,6 +88,7 @@ impl Host for NodeHost<'_> {
         &self,
         path: &Path,
         _: (&ModelSpec, &DataSpec),
+        _: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
         let no_dataset = || InferenceError::Settings("this command reads no dataset".to_owned());

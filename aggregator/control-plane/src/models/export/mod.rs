@@ -5,6 +5,7 @@ use bytes::Bytes;
 use tributary_evidence::{MANIFEST, SOURCES, WITHDRAWALS, roster, statement};
 use tributary_job::evaluation::Quality;
 use tributary_job::{ModelState, canonical_json};
+use tributary_model_files::reading::ReadingRules;
 use tributary_model_files::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
@@ -153,6 +154,9 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     (state.momentum, state.second_moment, state.control) = (Vec::new(), None, None);
     let description = ModelDescription::from_job(&planned_job, &state.normalisation);
     let mut metadata = description.to_metadata_of(&planned_job)?;
+    let sources = lineage::sources::load_statements(store, &job.id).await?;
+    let rules = ReadingRules::from_sources(&planned_job, state.completed, &sources);
+    metadata.extend(rules.as_ref().map(ReadingRules::to_entry));
     let sums = evaluation_sums(store, &job.id, plan).await?;
     let card = build_card(store, job, &planned_job, &state, &sums)
         .await?

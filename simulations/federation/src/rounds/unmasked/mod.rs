@@ -374,7 +374,7 @@ impl<'a> Federation<'a> {
             for agency in &self.agencies {
                 let Some(agency_state) = &agency.client_state else { continue };
                 let model = AgencyModel::from_simulation(job, &self.state, agency_state);
-                let model = model.and_then(|model| model.encode(&agency.name));
+                let model = model.and_then(|model| model.encode(&agency.name, None));
                 let model = model.map_err(|e| federation_error(&e))?;
                 self.evidence.models.insert(agency.name.clone(), model);
             }

@@ -346,6 +346,11 @@ impl Partition {
         self.format.clone().with_card_of(std::slice::from_ref(&self.table))
     }
 
+    /// Returns that format or, for a pooled table, those of its sources.
+    pub fn training_formats(&self) -> Vec<TableFormat> {
+        self.format_with_card().into_source_formats(&self.table)
+    }
+
     /// Returns the paths of the source table and of the separate test table, if any.
     pub fn tables(&self) -> Vec<PathBuf> {
         let test = if let TestRecords::Table(test) = &self.test { Some(test) } else { None };

@@ -57,6 +57,12 @@ impl UserTables {
         self.format_of(&self.root.join("test.csv"), agencies)
     }
 
+    /// Returns the format of each agency's training table, with the rules of its card.
+    pub fn training_formats(&self, agencies: &[String]) -> Vec<TableFormat> {
+        let tables = self.paths(agencies).into_iter().take(agencies.len());
+        tables.map(|path| self.format_of(&path, agencies).with_card_of(&[path])).collect()
+    }
+
     /// Returns the format of the table at `path`. If that table has no card, it is read with the card of the dataset or
     /// of the training table. The common test table can also use the first agency's card.
     fn format_of(&self, path: &Path, agencies: &[String]) -> TableFormat {

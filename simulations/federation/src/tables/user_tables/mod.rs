@@ -9,6 +9,7 @@ mod examination;
 mod file;
 mod folder;
 mod lookup;
+mod model_rules;
 mod pictures;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use toml::Value;
-use tributary_data::card_file::find_card;
+use tributary_data::card_file::{CardFile, find_card};
 use tributary_data::mapping::{CardRules, Mapping, MappingError, MissingOption};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
@@ -35,6 +36,7 @@ pub use self::file::{NumberColumns, TableFile};
 pub use self::folder::UserTables;
 pub use self::folder::is_table;
 pub(crate) use self::lookup::{has_table_name, tables_named};
+pub use self::model_rules::read_in_any_format;
 pub use self::pictures::FIRST_PIXEL;
 use crate::error::SimulationError;
 
@@ -95,7 +97,7 @@ pub struct TableFormat {
     /// Derived columns, defined by rules as in an agency's mapping.
     #[arg(skip)]
     columns: toml::Table,
-    /// The column descriptions for tables that have no card beside them.
+    /// The descriptions of the columns that no card beside a table describes.
     #[arg(skip)]
     card: Option<Codebook>,
     /// Whether a total or a note is only warned about. It spoils a sum or a model, but no other row's prediction.
@@ -147,14 +149,16 @@ impl TableFormat {
     pub fn with_card_of(self, tables: &[PathBuf]) -> Self {
         // An invalid card is reported when its own table is read.
         let found = tables.iter().find_map(|table| find_card(table).ok().flatten());
-        let found = found.map(|card| {
-            let mut columns = card.codebook.columns;
-            let spares_rows =
-                |column: &ColumnCard| self.skip_rows.is_some() && column.category.is_some();
-            columns.retain(|_, column| CardRules::changes_cells(column) || spares_rows(column));
-            Codebook { columns, ..Codebook::default() }
-        });
-        Self { card: found.filter(|card| !card.columns.is_empty()).or(self.card), ..self }
+        let Some(found) = found else { return self };
+        let own = rules_of(&found);
+        let mut columns = found.codebook.columns;
+        let spares_rows =
+            |column: &ColumnCard| self.skip_rows.is_some() && column.category.is_some();
+        columns.retain(|_, column| CardRules::changes_cells(column) || spares_rows(column));
+        let fallback = self.card.into_iter().flat_map(|card| card.columns);
+        columns.extend(fallback.filter(|(name, _)| !own.describes(name)));
+        let card = (!columns.is_empty()).then(|| Codebook { columns, ..Codebook::default() });
+        Self { card, ..self }
     }
 
     /// Drops every setting except the card.
@@ -282,7 +286,8 @@ impl TableFormat {
         }
         let card = find_card(path).map_err(|error| SimulationError::Data(error.to_string()))?;
         let codebook = card.as_ref().map(|card| &card.codebook).or(self.card.as_ref());
-        let mapping = mapping.with_card_rules(codebook.map(CardRules::new).unwrap_or_default());
+        let own = card.as_ref().map(rules_of).unwrap_or_default();
+        let mapping = mapping.with_card_rules(self.card.iter().fold(own, CardRules::with_fallback));
         read_options.listed = mapping.read_options(path).listed;
         if read_options.format == Format::Images {
             read_options.shape = Some(self.picture_shape(path, &read_options, codebook)?);
@@ -429,6 +434,15 @@ pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) ->
     }
     names.extend(others);
     names
+}
+
+/// Returns the rules of the card beside a table.
+pub fn rules_of(card: &CardFile) -> CardRules {
+    if card.is_from_records {
+        CardRules::from_proposal(&card.codebook)
+    } else {
+        CardRules::new(&card.codebook)
+    }
 }
 
 /// Returns whether the ambiguity must be resolved by setting the decimal mark.

@@ -12,13 +12,14 @@ use tributary_drafting::sanitise_name;
 use tributary_federation::SimulationError;
 use tributary_federation::query::{FileSettings, LocalFiles, catalogue};
 use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
+use tributary_federation::tables::user_tables::{
+    NumberColumns, TableFile, TableFormat, read_in_any_format,
+};
 use tributary_job::JobSpec;
 use tributary_scaffold::{Options, Split, scenario_text};
 use tributary_scenario_loader::scenario::load_job;
 
 use super::{JOB, without_job_path};
-use crate::released::{format_of_run, read_in_any_format};
 
 /// The name of the agencies' pooled tables in a temporary folder.
 const POOLED_TABLE: &str = "table.csv";
@@ -73,7 +74,9 @@ impl<'a> Tables<'a> {
             );
         }
         let trained = candidates.iter().rfind(|model| model.trained.is_some());
-        let of_run = trained.map(|model| format_of_run(Path::new(&model.base), &table));
+        let of_run = trained
+            .map(|model| TableFormat::from_model_folder(Path::new(&model.base), &table))
+            .transpose()?;
         let formats = settings.tables.candidates_from_run(&of_run.unwrap_or_default());
         let options = Options { site: args.site.clone(), ..options_of_new(args, &table)? };
         let (split, format) = read_in_any_format(&formats, |format| {
@@ -119,7 +122,7 @@ impl<'a> Tables<'a> {
     /// job's model read its own, because other values would also change which records are held out.
     pub fn scenario_for(&self, job: &PlannedJob, out: &Path) -> Result<String, SimulationError> {
         let source = self.agency_folders.unwrap_or(&self.table);
-        let of_run = format_of_run(Path::new(&job.candidate.base), source);
+        let of_run = TableFormat::from_model_folder(Path::new(&job.candidate.base), source)?;
         let numbers = NumberColumns::from_spec(&job.data);
         read_in_any_format(&self.settings.tables.candidates_from_run(&of_run), |format| {
             let Some(folder) = self.agency_folders else {
