@@ -293,8 +293,10 @@ impl DataDir {
     ) -> anyhow::Result<EngineSetup> {
         let policy = self.policy(config)?;
         let trainers = self.trainers(config, trainer, &policy);
-        let (policy, trainers) =
-            (Policy { machine: trainers.machine(), ..policy }, trainers.factory());
+        let (policy, trainers) = (
+            Policy { machine: trainers.machine(), ..policy },
+            trainers.factory(config.agency.clone()),
+        );
         let (threads, assets) = (policy.threads(config.threads()), self.assets());
         let data_dir = self.0.clone();
         Ok(EngineSetup {

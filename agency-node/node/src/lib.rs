@@ -26,6 +26,7 @@ pub mod stop;
 #[cfg(test)]
 mod tests;
 pub mod trainers;
+mod trial;
 
 use tributary_engine::{budget_ledger, consent, engine, policy};
 // The engine's fixtures, which this crate compiles too, import `crate::audit`.

@@ -13,6 +13,7 @@ use std::thread;
 use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
 use tributary_job::spec::{DataSpec, ModelSpec, TokenizerSpec};
+use tributary_job::{Job, JobSpec};
 use tributary_training::compute::Device;
 use tributary_training::remote::{
     Library, PROGRAM, ProcessPool, Program, RemoteTrainer, SplitTrainer, TRANSFORMERS_PROGRAM,
@@ -23,6 +24,8 @@ use tributary_training::{Compute, TrainerKind, trainers};
 
 use crate::engine::{MakeTrainerError, TrainerFactory, TrainerHandle, TrainerResult};
 use crate::policy::Policy;
+use crate::trial::speed::store_seconds_per_row;
+use crate::trial::{WorstCase, declared_records};
 
 /// File in the data directory in which the daemon records the trainer program's device and model families, for
 /// `status`.
@@ -80,17 +83,19 @@ impl Unconfined {
 }
 
 impl Trainers {
-    /// Returns the factory that creates each job's trainer. The factory loads a model on a separate thread if that
-    /// model is slow to load.
-    pub fn factory(self) -> TrainerFactory {
-        Box::new(move |model, data, policy| {
+    /// Returns the factory that creates each of `agency`'s trainers. A model that is slow to load gets a separate thread,
+    /// and must pass its trial there. The others take the same memory for every record.
+    pub fn factory(self, agency: String) -> TrainerFactory {
+        Box::new(move |job, policy| {
+            let JobSpec { model, data, .. } = job.spec();
             if !trainers::is_slow_to_open(model, self.program.compute.device) {
                 return TrainerHandle::Ready(self.create_trainer(model, data, policy));
             }
             let policy = policy.clone();
-            let (trainer_config, model, data) = (self.clone(), model.clone(), data.clone());
+            let (trainer_config, job, declared) =
+                (self.clone(), job.clone(), declared_records(job, &agency));
             let thread = thread::Builder::new().name("load-model".into());
-            match thread.spawn(move || trainer_config.create_trainer(&model, &data, &policy)) {
+            match thread.spawn(move || trainer_config.create_and_try(&job, declared, &policy)) {
                 Ok(thread) => TrainerHandle::Loading(thread),
                 Err(error) => TrainerHandle::Ready(Err(MakeTrainerError::Factory(format!(
                     "cannot start a thread to load the model: {error}"
@@ -147,7 +152,26 @@ impl Trainers {
         transformers::open(&self.transformers(), self.machine().processes_for(model.0), &network)
     }
 
-    fn create_trainer(&self, model: &ModelSpec, data: &DataSpec, policy: &Policy) -> TrainerResult {
+    fn create_and_try(&self, job: &Job, declared_records: u64, policy: &Policy) -> TrainerResult {
+        let mut trainer = self.create_trainer(&job.spec().model, &job.spec().data, policy)?;
+        let seconds =
+            WorstCase::new(job, declared_records, policy).impose(trainer.as_mut(), None)?;
+        tracing::info!(
+            "the job's largest batches fit, and a record of full length takes {seconds:.4} s"
+        );
+        if let Err(error) = store_seconds_per_row(&self.data_dir, job, seconds) {
+            tracing::warn!("the measured speed cannot be stored: {error}");
+        }
+        Ok(trainer)
+    }
+
+    /// Creates a trainer without a trial, which suffices if its failures stay at the agency.
+    pub(crate) fn create_trainer(
+        &self,
+        model: &ModelSpec,
+        data: &DataSpec,
+        policy: &Policy,
+    ) -> TrainerResult {
         let (assets, allowed) = (self.assets_for(model, data)?, policy.allowed_model_types());
         if self.machine().uses_transformers((model, data), Some(allowed)) {
             let opened = self.open_transformers((model, data), &assets, allowed);
@@ -395,15 +419,23 @@ mod tests {
     #[test]
     fn slow_models_load_on_a_separate_thread() {
         let folder = tempfile::tempdir().unwrap();
-        let factory = trainers(TrainerKind::Auto, Device::Cpu, folder.path()).factory();
-        let data = &tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;
+        let factory =
+            trainers(TrainerKind::Auto, Device::Cpu, folder.path()).factory("north".into());
+        let spec = JobSpec::from_toml(crate::fixtures::JOB).unwrap();
         let open_trainer = |model: &str| {
-            factory(&serde_json::from_str(model).unwrap(), data, &crate::fixtures::policy())
+            let spec = JobSpec { model: serde_json::from_str(model).unwrap(), ..spec.clone() };
+            factory(
+                &crate::fixtures::Federation::new(&spec.to_toml()).job,
+                &crate::fixtures::policy(),
+            )
         };
         let small = open_trainer(r#"{"family": "mlp", "hidden": [3]}"#);
         assert!(matches!(small, TrainerHandle::Ready(Ok(_))));
-        let graph_trainer =
-            open_trainer(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
+        let shape = [1, spec.data.input_width()];
+        let graph = serde_json::json!({"family": "graph", "inputs": [{"shape": shape}],
+            "steps": [{"op": "linear", "x": 0, "weight": "head.weight"}],
+            "tensors": [{"name": "head.weight", "shape": shape, "initial": {"uniform": 0.3}}]});
+        let graph_trainer = open_trainer(&graph.to_string());
         let TrainerHandle::Loading(thread) = graph_trainer else {
             panic!("a graph model must load on a separate thread")
         };

@@ -36,7 +36,7 @@ pub struct TrainerCore<N> {
     pub(crate) network: N,
     pub(crate) parameters: Parameters,
     /// Number of rows that are computed at a time.
-    microbatch: usize,
+    pub(crate) microbatch: usize,
     /// See [`Trainer::allow_packing`](tributary_training::Trainer::allow_packing).
     pub(crate) may_pack: bool,
     /// See [`Trainer::allow_batching`](tributary_training::Trainer::allow_batching).

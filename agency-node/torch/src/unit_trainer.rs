@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use tributary_job::Centre;
 use tributary_training::cache::CacheStatus;
 use tributary_training::decoding::Decoding;
-use tributary_training::trainer::{NetworkValues, check_call, check_parameters};
+use tributary_training::trainer::{NetworkValues, PassShape, check_call, check_parameters};
 use tributary_training::{
     Batch, Batches, ClippedSum, EventLosses, Rows, TokenLosses, Trainer, TrainerError,
 };
@@ -170,6 +170,10 @@ impl<F: Family> Trainer for UnitTrainer<F> {
     fn allow_batching(&mut self, allowed: bool) {
         self.core.may_batch = allowed;
         F::allow_batching(&mut self.core.network, allowed);
+    }
+
+    fn largest_passes(&self) -> Vec<PassShape> {
+        vec![PassShape::from_full_rows(self.core.microbatch, crate::compute::settings().threads)]
     }
 
     fn allow_packing(&mut self, allowed: bool) {

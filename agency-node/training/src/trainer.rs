@@ -4,6 +4,10 @@
 //! per-record cache (at most [`crate::cache::MAX_CACHE_BYTES`]) saves time and leaves results bit-identical. A
 //! trainer must not depend on noise, budgets or peers.
 
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 use tributary_data::Dataset;
 use tributary_data::sparse::SparseRows;
 pub use tributary_data::sums::MAX_RECORDS;
@@ -97,6 +101,21 @@ pub trait Trainer: Send {
     /// Whether clipped sums follow [`Batch::draws`] and [`Batch::padding`].
     fn uses_positions(&self) -> bool {
         false
+    }
+
+    /// Returns the passes that may need the most memory, or nothing if each thread computes one row at a time.
+    fn largest_passes(&self) -> Vec<PassShape> {
+        Vec::new()
+    }
+
+    /// Runs `trial` in all of the trainer's processes at once, and returns their combined rows per second. After a restart
+    /// or a failure, a process must pass it again before it gets another call. Returns `None` and does nothing if the
+    /// trainer has no process of its own.
+    ///
+    /// # Errors
+    /// A process fails the trial.
+    fn require_trial(&mut self, _trial: &Arc<dyn Trial>) -> Result<Option<f64>, TrainerError> {
+        Ok(None)
     }
 
     /// Whether [`Trainer::table_sum`] and [`Trainer::table_counts`] are supported.
@@ -333,6 +352,34 @@ pub trait Trainer: Send {
         let what = "compute survival losses";
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
+}
+
+/// The size of one forward and backward pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PassShape {
+    /// Number of rows.
+    pub rows: u16,
+    /// Number of such passes that run at once.
+    pub workers: u16,
+    /// The tokens of the prompt, and all tokens, of the longest row; `None` if that row fills the model's input.
+    pub text: Option<(usize, usize)>,
+}
+
+impl PassShape {
+    /// Describes passes over rows that fill the model's input.
+    pub fn from_full_rows(rows: usize, workers: usize) -> Self {
+        let [rows, workers] = [rows, workers].map(|count| u16::try_from(count).unwrap_or(u16::MAX));
+        Self { rows, workers, text: None }
+    }
+}
+
+/// A computation on synthetic records that needs as much memory as any call with real ones.
+pub trait Trial: Debug + Send + Sync {
+    /// Runs the computation, and returns the rows of full length that the trainer computes per second.
+    ///
+    /// # Errors
+    /// A call fails.
+    fn run(&self, trainer: &mut dyn Trainer) -> Result<f64, TrainerError>;
 }
 
 /// What [`Trainer::network_values`] returns for each row.

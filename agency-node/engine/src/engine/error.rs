@@ -100,6 +100,9 @@ pub enum MakeTrainerError {
     /// A public file that the job needs, such as a base model, is not at this node yet. The message names the file.
     #[error("{0}")]
     MissingFile(String),
+    /// The trainer failed on the job's worst case, which consists of synthetic records. The message names the remedy.
+    #[error("{0}")]
+    Trial(String),
     /// The thread that loads the trainer panicked.
     #[error("the thread that loads the trainer panicked")]
     Panicked,

@@ -113,7 +113,7 @@ impl JobInput {
             let (sums, version) = compute_query_sums(setup, source, (job, query), hidden_columns)?;
             return Ok((Self::Sums(sums), version));
         }
-        let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, spec)).wait();
+        let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, job)).wait();
         if let Err(MakeTrainerError::MissingFile(problem)) = &trainer {
             let short_hash: String = job.hash().to_string().chars().take(12).collect();
             return Err(Deferral::model_missing(if let Some(earlier) = job_of_base(spec) {
@@ -125,6 +125,14 @@ impl JobInput {
             } else {
                 format!("{problem}, or run `tributary node model fetch {short_hash}`")
             }));
+        }
+        if let Err(MakeTrainerError::Trial(local)) = &trainer {
+            let public = "this node cannot compute the job's largest batch: use a shorter context, a smaller microbatch or \
+                          a smaller model";
+            return Err(Deferral {
+                local: local.clone(),
+                ..Refusal::new(RefusalCode::Unsupported, public).into()
+            });
         }
         if let Some(origin) = spec.model.base_sha256().and_then(&setup.base_origin) {
             check_base_stages(job, &origin)?;

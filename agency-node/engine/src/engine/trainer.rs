@@ -6,8 +6,7 @@
 
 use std::thread::JoinHandle;
 
-use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_job::{Job, JobSpec};
+use tributary_job::Job;
 use tributary_training::Trainer;
 
 use super::{Engine, EngineSetup};
@@ -17,8 +16,8 @@ use crate::policy::Policy;
 /// The result of creating a trainer.
 pub type TrainerResult = Result<Box<dyn Trainer>, MakeTrainerError>;
 
-/// Creates, or starts creating, a trainer for a job's model and data specifications under the current policy.
-pub type TrainerFactory = Box<dyn Fn(&ModelSpec, &DataSpec, &Policy) -> TrainerHandle + Send>;
+/// Creates, or starts creating, a trainer for a job under the current policy.
+pub type TrainerFactory = Box<dyn Fn(&Job, &Policy) -> TrainerHandle + Send>;
 
 /// A trainer that is ready or still being created.
 pub enum TrainerHandle {
@@ -30,8 +29,8 @@ pub enum TrainerHandle {
 
 impl TrainerHandle {
     /// Starts creating the trainer for a job.
-    pub(super) fn for_job(setup: &EngineSetup, spec: &JobSpec) -> Self {
-        (setup.trainers)(&spec.model, &spec.data, &setup.policy)
+    pub(super) fn for_job(setup: &EngineSetup, job: &Job) -> Self {
+        (setup.trainers)(job, &setup.policy)
     }
 
     /// Returns whether creation has finished.
@@ -64,7 +63,7 @@ impl Engine {
             Some((_, trainer)) if !trainer.is_ready() => return false,
             _ => {}
         }
-        let trainer = TrainerHandle::for_job(&self.setup, job.spec());
+        let trainer = TrainerHandle::for_job(&self.setup, job);
         let is_ready = trainer.is_ready();
         self.trainer = Some((hash, trainer));
         is_ready

@@ -61,8 +61,6 @@ pub struct AdapterRequest {
     /// which the sensitivity does not allow for, so only simulations set this.
     #[serde(default)]
     pub may_batch: bool,
-    /// The estimated device memory use in bytes. The trainer refuses a GPU with less free memory.
-    pub device_bytes: u64,
     /// Maximum size in bytes of the cache of the frozen base model's outputs.
     pub cache_bytes: u64,
 }

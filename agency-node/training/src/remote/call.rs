@@ -14,7 +14,7 @@ use super::confinement::Confinement;
 use crate::cache::CacheStatus;
 use crate::compute::Compute;
 use crate::decoding::Decoding;
-use crate::trainer::TrainerError;
+use crate::trainer::{PassShape, TrainerError};
 
 /// The version of the trainer protocol, which changes with every incompatible change. The caller and the trainer
 /// program are installed together, and a version mismatch is an error.
@@ -153,6 +153,9 @@ pub(super) enum Answer {
         /// Whether the model runs on the built-in trainer's kernels, which take neither draws nor padding.
         #[serde(default)]
         ignores_positions: bool,
+        /// See [`Trainer::largest_passes`](crate::Trainer::largest_passes).
+        #[serde(default)]
+        passes: Vec<PassShape>,
     },
     /// Followed by `length` f64 values. `non_finite` counts the privacy units that were left out of the sum because
     /// their gradient was not finite.

@@ -17,8 +17,8 @@ use crate::decoding::Decoding;
 use crate::numerics::clipping::ClipNorm;
 use crate::positions::draws_of;
 use crate::trainer::{
-    Batches, ClippedSum, EventLosses, NetworkValues, TokenLosses, Trainer, TrainerError,
-    check_call, check_parameters,
+    Batches, ClippedSum, EventLosses, NetworkValues, PassShape, TokenLosses, Trainer, TrainerError,
+    Trial, check_call, check_parameters,
 };
 
 use super::call::{Answer, Call, Method, Network, Refusal, Usage};
@@ -55,6 +55,11 @@ pub struct RemoteTrainer {
     ignores_positions: bool,
     /// The maximum number of values that a response has for each row.
     max_row_len: usize,
+    passes: Vec<PassShape>,
+    /// See [`Trainer::require_trial`].
+    trial: Option<Arc<dyn Trial>>,
+    /// Whether the process has failed or died since it last passed the trial.
+    has_failed: bool,
 }
 
 /// The arguments of a call. `batched` lets the program compute several text windows in one forward pass.
@@ -76,7 +81,13 @@ struct Arguments<'a> {
 /// A decoded response. `Losses` holds three numbers per entry: the loss in nats, the number of targets, and the number
 /// of correct predictions.
 enum Response {
-    Opened { dimension: usize, outputs: usize, window_tokens: usize, ignores_positions: bool },
+    Opened {
+        dimension: usize,
+        outputs: usize,
+        window_tokens: usize,
+        ignores_positions: bool,
+        passes: Vec<PassShape>,
+    },
     Sum(ClippedSum),
     Numbers(Vec<f32>),
     Losses(Vec<f64>),
@@ -123,13 +134,20 @@ impl RemoteTrainer {
             may_pack: false,
             ignores_positions: false,
             max_row_len: max_row_len.max(outputs),
+            passes: Vec::new(),
+            trial: None,
+            has_failed: false,
         };
         let rows = Rows::new(&[], inputs.max(1))?;
         match trainer.call(Arguments::from_rows(Method::Open, &[], rows))? {
-            Response::Opened { dimension, outputs: logits, window_tokens, ignores_positions }
-                if dimension == expected_dimension && logits == outputs =>
-            {
-                Ok(Self { dimension, window_tokens, ignores_positions, ..trainer })
+            Response::Opened {
+                dimension,
+                outputs: logits,
+                window_tokens,
+                ignores_positions,
+                passes,
+            } if dimension == expected_dimension && logits == outputs => {
+                Ok(Self { dimension, window_tokens, ignores_positions, passes, ..trainer })
             }
             _ => Err(unexpected_response()),
         }
@@ -147,7 +165,39 @@ impl RemoteTrainer {
         }
     }
 
+    /// Performs a call, and repeats it once if the process dies. The memory that the process held may have gone to
+    /// another program by then, and only the trial may find that out, because it depends on no record.
     fn call(&mut self, arguments: Arguments<'_>) -> Result<Response, TrainerError> {
+        let mut may_retry = true;
+        loop {
+            if self.has_failed {
+                self.run_trial()?;
+            }
+            let response = self.send(arguments, may_retry);
+            self.has_failed = matches!(response, Ok(None) | Err(TrainerError::Backend { .. }));
+            if let Some(response) = response? {
+                return Ok(response);
+            }
+            may_retry = false;
+        }
+    }
+
+    fn run_trial(&mut self) -> Result<Option<f64>, TrainerError> {
+        // The trial's own calls must not start another.
+        let Some(trial) = self.trial.take() else { return Ok(None) };
+        let writes_cache = self.writes_cache;
+        let speed = trial.run(self);
+        (self.trial, self.writes_cache, self.has_failed) =
+            (Some(trial), writes_cache, speed.is_err());
+        speed.map(Some)
+    }
+
+    /// Returns `None` if the process has died and the caller `may_retry`.
+    fn send(
+        &self,
+        arguments: Arguments<'_>,
+        may_retry: bool,
+    ) -> Result<Option<Response>, TrainerError> {
         let Arguments {
             method, parameters, rows, labels, units, centre, decoding, batched, ..
         } = arguments;
@@ -176,13 +226,13 @@ impl RemoteTrainer {
             bytemuck::cast_slice(units.unwrap_or_default()),
             bytemuck::cast_slice(arguments.draws),
         ];
-        let response = self.process.call(|stream, threads| {
+        let response = self.process.call(may_retry, |stream, threads| {
             frame::write(stream, &call(threads), &arrays)?;
             self.read_response(stream, passes)
         });
         let trainer = self.name();
         let response = response.map_err(|message| TrainerError::Backend { trainer, message })?;
-        response.map_err(|refusal| refusal.into_error(trainer))
+        response.transpose().map_err(|refusal| refusal.into_error(trainer))
     }
 
     /// Reads the response to a call with `rows` rows. Lengths are validated before memory is allocated.
@@ -209,8 +259,8 @@ impl RemoteTrainer {
         };
         Ok(Ok(match answer {
             Answer::Refused(refusal) => return Ok(Err(refusal)),
-            Answer::Opened { dimension, outputs, window_tokens, ignores_positions } => {
-                Response::Opened { dimension, outputs, window_tokens, ignores_positions }
+            Answer::Opened { dimension, outputs, window_tokens, ignores_positions, passes } => {
+                Response::Opened { dimension, outputs, window_tokens, ignores_positions, passes }
             }
             Answer::Progress => {
                 return Err(io::Error::new(ErrorKind::InvalidData, "too many progress reports"));
@@ -326,6 +376,15 @@ impl Trainer for RemoteTrainer {
 
     fn allow_batching(&mut self, allowed: bool) {
         self.may_batch = allowed;
+    }
+
+    fn largest_passes(&self) -> Vec<PassShape> {
+        self.passes.clone()
+    }
+
+    fn require_trial(&mut self, trial: &Arc<dyn Trial>) -> Result<Option<f64>, TrainerError> {
+        self.trial = Some(trial.clone());
+        self.run_trial()
     }
 
     fn allow_packing(&mut self, allowed: bool) {

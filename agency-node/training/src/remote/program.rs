@@ -247,13 +247,14 @@ impl ProcessPool {
         Ok(self.lock_idle().connect(&self.program)?.info.clone())
     }
 
-    /// Performs a call, and retries once if the process dies. `exchange` sends the request and reads the response; it
-    /// receives the process's socket and an optional override of the thread count. Calls are self-contained, so a retry
-    /// is safe.
+    /// Performs a call. `exchange` sends the request and reads the response; it receives the process's socket and an
+    /// optional override of the thread count. Returns `None` if the process dies and the caller `may_retry`, which is safe
+    /// because calls are self-contained.
     pub(super) fn call<T>(
         &self,
-        exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
-    ) -> Result<T, String> {
+        may_retry: bool,
+        exchange: impl FnOnce(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
+    ) -> Result<Option<T>, String> {
         let _permit = self.queue.enter(1 + self.others.len());
         let mut state = self.lock_idle();
         if state.failures.0 >= MAX_FAILED_CALLS {
@@ -263,34 +264,30 @@ impl ProcessPool {
             ));
         }
         let threads = super::thread_override();
-        let mut may_retry = true;
-        loop {
-            let connection = state.connect(&self.program)?;
-            let error = match exchange(&mut connection.stream, threads) {
-                Ok(answer) => {
-                    state.successes = state.successes.saturating_add(1);
-                    if state.successes > FAILURE_RESET_CALLS {
-                        state.failures.0 = 0;
-                    }
-                    return Ok(answer);
+        let connection = state.connect(&self.program)?;
+        let error = match exchange(&mut connection.stream, threads) {
+            Ok(answer) => {
+                state.successes = state.successes.saturating_add(1);
+                if state.successes > FAILURE_RESET_CALLS {
+                    state.failures.0 = 0;
                 }
-                Err(error) => error,
-            };
-            let hung = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-            let status = state.connection.take().and_then(Connection::terminate);
-            let reason = if hung {
-                format!("did not respond within {} s", self.program.timeout.as_secs())
-            } else {
-                describe_failure(status, &error)
-            };
-            if may_retry && !hung {
-                may_retry = false;
-                continue;
+                return Ok(Some(answer));
             }
-            let reason = format!("the trainer program {reason}");
-            (state.failures, state.successes) = ((state.failures.0 + 1, reason.clone()), 0);
-            return Err(reason);
+            Err(error) => error,
+        };
+        let hung = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
+        let status = state.connection.take().and_then(Connection::terminate);
+        let reason = if hung {
+            format!("did not respond within {} s", self.program.timeout.as_secs())
+        } else {
+            describe_failure(status, &error)
+        };
+        if may_retry && !hung {
+            return Ok(None);
         }
+        let reason = format!("the trainer program {reason}");
+        (state.failures, state.successes) = ((state.failures.0 + 1, reason.clone()), 0);
+        Err(reason)
     }
 
     /// Returns the first process's ID, if it is running.

@@ -176,9 +176,9 @@ impl Arguments {
         Ok(match call.method {
             Method::Open => {
                 let (dimension, outputs) = (trainer.dimension(), trainer.outputs());
-                let window_tokens = trainer.window_tokens();
+                let (window_tokens, passes) = (trainer.window_tokens(), trainer.largest_passes());
                 (
-                    Answer::Opened { dimension, outputs, window_tokens, ignores_positions },
+                    Answer::Opened { dimension, outputs, window_tokens, ignores_positions, passes },
                     ResponsePayload::None,
                 )
             }

@@ -4,10 +4,12 @@
 //! record could move other units to another GPU and change their gradients, which the sensitivity bound does not cover.
 //! The unit's own [draw](crate::positions) therefore selects the GPU.
 
+use std::sync::Arc;
+
 use crate::batch::{Batch, Rows};
 use crate::decoding::Decoding;
 use crate::positions::draws_of;
-use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError};
+use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError, Trial};
 
 /// Several trainers of one model. Each computes a part of every gradient sum, and the first trainer handles all other
 /// calls.
@@ -39,6 +41,24 @@ impl<T: Trainer> SplitTrainer<T> {
         std::iter::once(&mut self.first).chain(&mut self.others)
     }
 
+    /// Runs `work` on all trainers at once, and returns the results in their order.
+    fn run_concurrently<R: Send>(
+        &mut self,
+        work: impl Fn(usize, &mut T) -> Result<R, TrainerError> + Sync,
+    ) -> Result<Vec<R>, TrainerError> {
+        let (trainer, work) = (self.first.name(), &work);
+        let results: Vec<_> = std::thread::scope(|scope| {
+            let start = |(index, trainer)| scope.spawn(move || work(index, trainer));
+            let threads: Vec<_> = self.trainers_mut().enumerate().map(start).collect();
+            threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
+        });
+        let panicked = || TrainerError::Backend {
+            trainer,
+            message: "a gradient worker thread panicked".into(),
+        };
+        results.into_iter().map(|result| result.unwrap_or_else(|_| Err(panicked()))).collect()
+    }
+
     /// Runs `sum` on every trainer's shard concurrently, and adds the results in a fixed order.
     fn sum_over_shards(
         &mut self,
@@ -50,7 +70,7 @@ impl<T: Trainer> SplitTrainer<T> {
         }
         let (shards, width) =
             (split_into_shards(batch, 1 + self.others.len()), batch.rows().width());
-        let (mut total, trainer) = (ClippedSum::zeros(self.first.sum_len()), self.first.name());
+        let mut total = ClippedSum::zeros(self.first.sum_len());
         let compute = |trainer: &mut T, shard: &Shard| {
             let rows = Rows::new(&shard.values, width)?;
             let sub_batch = match batch.units() {
@@ -60,17 +80,7 @@ impl<T: Trainer> SplitTrainer<T> {
             let sub_batch = sub_batch.with_draws(&shard.draws, shard.padding)?;
             sum(trainer, &sub_batch.with_centre(batch.centre()))
         };
-        let results: Vec<_> = std::thread::scope(|scope| {
-            let start = |(trainer, shard)| scope.spawn(move || compute(trainer, shard));
-            let threads: Vec<_> = self.trainers_mut().zip(&shards).map(start).collect();
-            threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
-        });
-        for result in results {
-            let panic_error = |_| TrainerError::Backend {
-                trainer,
-                message: "a gradient worker thread panicked".into(),
-            };
-            let part = result.map_err(panic_error)??;
+        for part in self.run_concurrently(|index, trainer| compute(trainer, &shards[index]))? {
             total.sum.iter_mut().zip(&part.sum).for_each(|(sum, value)| *sum += value);
             total.non_finite += part.non_finite;
             total.unclipped += part.unclipped;
@@ -119,6 +129,10 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
 
     fn allow_cache_writes(&mut self, allowed: bool) {
         self.first.allow_cache_writes(allowed);
+    }
+
+    fn require_trial(&mut self, trial: &Arc<dyn Trial>) -> Result<Option<f64>, TrainerError> {
+        Ok(self.run_concurrently(|_, trainer| trainer.require_trial(trial))?.into_iter().sum())
     }
 
     fn allow_packing(&mut self, allowed: bool) {

@@ -75,6 +75,16 @@ fn serve_in_thread(assets: Assets) -> Arc<ProcessPool> {
     Arc::new(ProcessPool::connected(client_socket))
 }
 
+fn opened_answer() -> call::Answer {
+    call::Answer::Opened {
+        dimension: 2,
+        outputs: 1,
+        window_tokens: 0,
+        ignores_positions: false,
+        passes: Vec::new(),
+    }
+}
+
 /// The same batch for several steps.
 struct Repeated<'a>(Batch<'a>, std::ops::Range<u32>);
 
@@ -144,12 +154,7 @@ fn impossible_sums_and_wrong_response_types_are_errors() {
     for (answer, numbers) in answers {
         let case = format!("{answer:?} {numbers:?}");
         let process = with_peer(move |mut stream| {
-            let opened = call::Answer::Opened {
-                dimension: 2,
-                outputs: 1,
-                window_tokens: 0,
-                ignores_positions: true,
-            };
+            let opened = opened_answer();
             let _: call::Call = frame::read(&mut stream).unwrap().unwrap();
             frame::write(&mut stream, &opened, &[]).unwrap();
             let call: call::Call = frame::read(&mut stream).unwrap().unwrap();
@@ -190,12 +195,7 @@ fn reports_of_progress_precede_an_answer_and_are_limited() {
     for (reports, is_accepted) in [(3, true), (100, false)] {
         let process = with_peer(move |mut stream| {
             let _: call::Call = frame::read(&mut stream).unwrap().unwrap();
-            let opened = call::Answer::Opened {
-                dimension: 2,
-                outputs: 1,
-                window_tokens: 0,
-                ignores_positions: true,
-            };
+            let opened = opened_answer();
             for answer in std::iter::repeat_n(call::Answer::Progress, reports).chain([opened]) {
                 let _ = frame::write(&mut stream, &answer, &[]);
             }

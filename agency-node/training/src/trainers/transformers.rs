@@ -94,7 +94,6 @@ pub fn network(
         checkpointing: footprint
             .map_or(compute.checkpointing == Some(true), |own| own.checkpointing),
         may_batch: false,
-        device_bytes: footprint.map_or(0, |own| own.total_bytes()),
         cache_bytes: MAX_CACHE_BYTES,
     };
     let (inputs, outputs) = (data.input_width(), data.output_width());

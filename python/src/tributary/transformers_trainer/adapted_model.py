@@ -63,7 +63,6 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
             f"a {config.model_type} model cannot do the task {task}: pin the job again with `tributary model pin`"
         )
     _check_claims(config, request)
-    device.check_room(request["device_bytes"])
     # The tensors are memory-mapped, and are converted one at a time.
     weights = {name: tensor for path in request["weights"] for name, tensor in safetensors.torch.load_file(path).items()}
     # The automatic classes load only from a folder or the hub, so they choose the class and its configuration here.

@@ -46,19 +46,6 @@ class Device:
         versions = f"torch {torch.__version__}, transformers {transformers.__version__}, PEFT {peft.__version__}"
         return f"{place}, in {PRECISIONS[self.precision]} ({versions})"
 
-    def check_room(self, needed_bytes: int) -> None:
-        """Refuses a model that is estimated not to fit into the GPU. The node's policy limits main memory."""
-        if not self.is_gpu:
-            return
-        torch.cuda.empty_cache()
-        # `needed_bytes` includes the CUDA context, which is already allocated, so 512 MiB for it count as free.
-        free = torch.cuda.mem_get_info(self.name)[0] + (1 << 29)
-        if needed_bytes > free:
-            raise Refusal(
-                f"the model needs about {needed_bytes / 2**30:.1f} GiB in {PRECISIONS[self.precision]}, and the GPU has "
-                f'{free / 2**30:.1f} GiB free: set precision to "mixed" or "4bit", or use a shorter data.text.context'
-            )
-
     def peak_memory(self) -> dict[str, int | None]:
         """The most bytes that this process has held, in main memory and on its GPU."""
         status = Path("/proc/self/status")

@@ -208,7 +208,8 @@ impl VirtualNode {
             datasets: BTreeMap::from([(node_setup.dataset.clone(), source)]),
             reread_interval: std::time::Duration::MAX,
             on_table_loaded: Box::new(|_, _| {}),
-            trainers: Box::new(move |model, data, _| {
+            trainers: Box::new(move |job, _| {
+                let (model, data) = (&job.spec().model, &job.spec().data);
                 TrainerHandle::Ready(
                     trainers::make(trainer, (model, data), &assets)
                         .map_err(|e| MakeTrainerError::Factory(e.to_string())),

@@ -129,6 +129,9 @@ pub struct WorkSummary {
     /// Estimated seconds per round on one processor core. Absent if the time cannot be estimated for this model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_a_round: Option<f64>,
+    /// Seconds per round on records of full length, at the speed of this node's trial. Absent before the trial.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub measured_seconds_a_round: Option<f64>,
     /// A warning if the job's noise is too large for it to learn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -343,6 +346,7 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         memory_mib: resources::memory_mib(job, declared_records, policy),
         seconds_a_round: resources::seconds_per_round(job, declared_records)
             .filter(|_| !spec.only_evaluates()),
+        measured_seconds_a_round: None,
         warning: plan.learning_warning(spec),
     }
 }

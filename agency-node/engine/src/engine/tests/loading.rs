@@ -22,7 +22,8 @@ pub(super) fn with_slow_loading() -> (Federation, mpsc::Sender<()>, Arc<AtomicU3
     let (finish_receiver, started_loads) =
         (Arc::new(Mutex::new(finish_receiver)), Arc::new(AtomicU32::new(0)));
     let (mut setup, count) = (federation.setup(0), started_loads.clone());
-    setup.trainers = Box::new(move |model, data, _| {
+    setup.trainers = Box::new(move |job, _| {
+        let (model, data) = (&job.spec().model, &job.spec().data);
         count.fetch_add(1, Ordering::Relaxed);
         let (finish_receiver, trainer) =
             (finish_receiver.clone(), BuiltInTrainer::from_spec(model, data));
@@ -125,7 +126,8 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     let mut federation = Federation::new(JOB);
     let is_fetched = Arc::new(AtomicBool::new(false));
     let (mut setup, fetched) = (federation.setup(0), is_fetched.clone());
-    setup.trainers = Box::new(move |model, data, _| {
+    setup.trainers = Box::new(move |job, _| {
+        let (model, data) = (&job.spec().model, &job.spec().data);
         TrainerHandle::Ready(if fetched.load(Ordering::Relaxed) {
             Ok(Box::new(BuiltInTrainer::from_spec(model, data)))
         } else {
@@ -161,7 +163,7 @@ fn a_model_may_be_fetched_only_for_an_approved_job_and_if_the_policy_says_so() {
         let mut setup = federation.setup(0);
         setup.policy.fetch_bases = fetch_bases;
         setup.policy.approval.required = needs_approval;
-        setup.trainers = Box::new(|_, _, _| {
+        setup.trainers = Box::new(|_, _| {
             TrainerHandle::Ready(Err(MakeTrainerError::MissingFile("no such file".into())))
         });
         federation.engines[0] =

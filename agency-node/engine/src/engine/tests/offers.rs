@@ -189,7 +189,7 @@ fn person_column_cannot_be_a_feature() {
 fn trainer_error_text_is_not_sent_to_the_aggregator() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
-    setup.trainers = Box::new(|_, _, _| {
+    setup.trainers = Box::new(|_, _| {
         TrainerHandle::Ready(Err(crate::engine::MakeTrainerError::Factory(
             "libtorch at /secret/place".into(),
         )))
@@ -199,6 +199,22 @@ fn trainer_error_text_is_not_sent_to_the_aggregator() {
     let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::Unsupported);
     assert!(!text.to_string().contains("secret"), "{text}");
+}
+
+#[test]
+fn failed_trial_is_refused_with_a_remedy_before_the_dataset_is_opened() {
+    let mut federation = Federation::new(JOB);
+    let mut setup = federation.setup(0);
+    let failure = crate::engine::MakeTrainerError::Trial("a secret GPU is full".into());
+    setup.trainers = Box::new(move |_, _| TrainerHandle::Ready(Err(failure.clone())));
+    for source in setup.datasets.values_mut() {
+        source.load = Box::new(|_| panic!("the dataset was opened"));
+    }
+    federation.engines[0] =
+        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
+    let JobDecision::Refused { text, .. } = federation.answer(0) else { panic!("accepted") };
+    let text = text.to_string();
+    assert!(text.contains("shorter context") && !text.contains("secret"), "{text}");
 }
 
 #[test]

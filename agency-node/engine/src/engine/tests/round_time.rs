@@ -91,7 +91,8 @@ fn measure_job(job: &str, rows: &str, capacity: usize, restart: Option<u32>) -> 
     let mut federation = Federation::with_declared_records(1000, job, tables, MANIFEST_VERSION);
     let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
-    setup.trainers = Box::new(move |model, data, _| {
+    setup.trainers = Box::new(move |job, _| {
+        let (model, data) = (&job.spec().model, &job.spec().data);
         let (inner, shared) = (BuiltInTrainer::from_spec(model, data), trainer_cache.clone());
         TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, allows_writes: true })))
     });

@@ -109,6 +109,13 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     // Add the fairness gate, and the intended use and limitations for the model card (`papers`).
     lines.extend(work.gate.iter().chain(&work.papers).cloned());
     lines.push(format!("about {} MiB of memory", work.memory_mib));
+    if let Some(seconds) = work.measured_seconds_a_round {
+        let time = format_duration(seconds);
+        lines.push(format!(
+            "about {time} for each round on records of full length, by this node's trial"
+        ));
+        return lines;
+    }
     lines.extend(work.seconds_a_round.map(|seconds| {
         format!(
             "about {} of one processor core for each round of training",

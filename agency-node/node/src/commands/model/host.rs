@@ -15,7 +15,6 @@ use tributary_training::Trainer;
 use crate::commands::support::context::CommandContext;
 use crate::data_dir::DataDir;
 use crate::datasets::records::Kind;
-use crate::engine::{MakeTrainerError, TrainerHandle};
 use crate::state::storage::DatasetRow;
 use crate::trainers::Trainers;
 
@@ -74,13 +73,7 @@ impl Host for NodeHost<'_> {
         if let Some(text) = self.trainers.machine().describe((&model.model, &model.data), allowed) {
             self.announcement.call_once(|| eprintln!("note: {text}"));
         }
-        let factory = self.trainers.clone().factory();
-        let trainer = match factory(&model.model, &model.data, &self.context.policy) {
-            TrainerHandle::Ready(trainer) => trainer,
-            TrainerHandle::Loading(thread) => {
-                thread.join().unwrap_or(Err(MakeTrainerError::Panicked))
-            }
-        };
+        let trainer = self.trainers.create_trainer(&model.model, &model.data, &self.context.policy);
         trainer.map_err(|error| InferenceError::Trainer(error.to_string()))
     }
 

@@ -9,7 +9,6 @@ mod forget;
 pub(crate) mod held;
 mod host;
 pub(crate) mod list;
-pub(crate) mod speed;
 mod trial;
 
 use clap::Subcommand;

@@ -7,19 +7,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use tributary_job::plan::{TableSize, TuningTime};
-use tributary_job::spec::DataSpec;
+use tributary_job::plan::TableSize;
 use tributary_job::{Job, JobSpec};
 use tributary_render::{Section, format_sections};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::remote::{ProcessPool, Usage};
-use tributary_training::{Batch, Rows, Trainer, trainers};
+use tributary_training::{Trainer, trainers};
 
-use super::speed::store_relative_time;
 use crate::commands::DataDirArg;
 use crate::commands::support::context::CommandContext;
 use crate::policy::{Policy, resources};
 use crate::trainers::{Trainers, describe_runtime};
+use crate::trial::speed::store_seconds_per_row;
+use crate::trial::{WorstCase, declared_records, time_gradients};
 
 /// Maximum relative L2 difference from the CPU's gradient: for full precision, for bfloat16, and for a base model
 /// quantised to 4 bits, which is a slightly different model.
@@ -28,9 +28,10 @@ const TOLERANCES: [f64; 3] = [1e-2, 0.25, 1.0];
 /// Options of `model try`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Number of synthetic records to time. For a language model, each has the job's full context length.
-    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=4096))]
-    records: u16,
+    /// Number of synthetic records to time. For a language model, each has the job's full context length. By default
+    /// the number depends on the model's speed.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=4096))]
+    records: Option<u16>,
     /// Do not compare a gradient with the one that the CPU computes. That comparison loads the base model a second time
     /// in 32-bit floats.
     #[arg(long)]
@@ -66,9 +67,7 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
         .trainers(&context.config, context.config.trainer, policy)
         .with_device(options.device);
     let policy = &Policy { machine: trainers.machine(), ..policy.clone() };
-    let own_entry =
-        job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
-    let declared_records = own_entry.map_or(0, |entry| entry.declared_records);
+    let declared_records = declared_records(&job, &context.config.agency);
     tokio::task::block_in_place(|| report(&job, declared_records, (&trainers, policy), options))
 }
 
@@ -84,16 +83,16 @@ fn report(
         .check_model(job)
         .and_then(|()| policy.check_size(job))
         .context("the policy refuses this job's model")?;
-    let measurement = measure(job, trainers, policy, usize::from(options.records))?;
+    let case = WorstCase::new(job, declared_records, policy);
+    let measurement = measure(job, trainers, policy, Some((&case, options)))?;
     let (spec, operation) = (job.spec(), job.plan().main());
     let table = TableSize::upper_bound(declared_records);
-    if let Some(time) = TuningTime::new(spec, job.plan()) {
-        let factor = measurement.seconds_per_record / time.gradient_seconds(&table);
-        if let Err(error) = store_relative_time(&trainers.data_dir, job, factor) {
-            eprintln!(
-                "warning: the measured speed cannot be stored for `tributary node study show`: {error}"
-            );
-        }
+    if let Err(error) =
+        store_seconds_per_row(&trainers.data_dir, job, measurement.seconds_per_record)
+    {
+        eprintln!(
+            "warning: the measured speed cannot be stored for `tributary node study show`: {error}"
+        );
     }
     let rows = operation.computed_rows(spec, &table);
     let seconds = measurement.seconds_per_record * rows as f64;
@@ -147,7 +146,7 @@ fn compare_with_cpu(
         );
         return Ok(());
     }
-    let expected = measure(job, &reference, policy, 0).context("on the CPU")?.gradient;
+    let expected = measure(job, &reference, policy, None).context("on the CPU")?.gradient;
     let sum_of_squares = |values: &mut dyn Iterator<Item = f64>| values.map(|v| v * v).sum::<f64>();
     let squared_distance = sum_of_squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
     let relative_error = (squared_distance / sum_of_squares(&mut expected.iter().copied())).sqrt();
@@ -169,13 +168,12 @@ fn compare_with_cpu(
     Ok(())
 }
 
-/// Loads the model as the daemon would, computes the gradient of one warm-up record, and then measures the time for
-/// `records` further records.
+/// Loads the model as the daemon would, runs the daemon's `trial` if there is one, and computes the gradient of one record.
 fn measure(
     job: &Job,
     trainers: &Trainers,
     policy: &Policy,
-    records: usize,
+    trial: Option<(&WorstCase, &Options)>,
 ) -> anyhow::Result<Measurement> {
     let JobSpec { model, data, .. } = job.spec();
     let hint = || format!("`tributary node model fetch {}` downloads the base model", job.hash());
@@ -184,7 +182,7 @@ fn measure(
     if trainers.machine().uses_transformers((model, data), Some(allowed)) {
         let opened = trainers.open_transformers((model, data), &assets, allowed);
         let (mut trainer, trainer_status) = opened.map_err(anyhow::Error::msg)?;
-        let mut measurement = time_gradients(job, &mut trainer, records, load_start)?;
+        let mut measurement = compute_gradients(job, &mut trainer, trial, load_start)?;
         measurement.runtime = format!("transformers {}", describe_runtime(&trainer_status));
         measurement.usage =
             trainer.trainers_mut().map(|part| part.usage()).collect::<Result<_, _>>()?;
@@ -199,7 +197,7 @@ fn measure(
         || process.clone(),
     );
     let mut trainer = created.map_err(anyhow::Error::msg)?;
-    let mut measurement = time_gradients(job, trainer.as_mut(), records, load_start)?;
+    let mut measurement = compute_gradients(job, trainer.as_mut(), trial, load_start)?;
     if process.id().is_some() {
         measurement.runtime = format!(
             "libtorch {}",
@@ -211,72 +209,30 @@ fn measure(
     Ok(measurement)
 }
 
-/// Computes the clipped gradient of one synthetic record, and then measures the time for `records` more.
-fn time_gradients(
+fn compute_gradients(
     job: &Job,
     trainer: &mut dyn Trainer,
-    records: usize,
+    trial: Option<(&WorstCase, &Options)>,
     load_start: Instant,
 ) -> anyhow::Result<Measurement> {
     let loading_seconds = load_start.elapsed().as_secs_f64();
-    let data = &job.spec().data;
-    // Perturb the initial parameters: one factor of a LoRA adapter starts at zero, which makes the other factor's
-    // gradient zero.
-    let initial = job.plan().full_layout().initial_parameters(1);
-    let parameters: Vec<f32> =
-        (0..).zip(initial).map(|(i, v)| v + 0.002 * (quasi_random(i) - 0.5)).collect();
-    let mut gradient_sum = |rows: std::ops::Range<usize>| {
-        let values: Vec<f32> = rows.clone().flat_map(|row| synthetic_row(data, row)).collect();
-        let labels: Vec<f32> = rows.map(|row| (row % 2) as f32).collect();
-        let batch = Batch::new(Rows::new(&values, data.input_width())?, &labels)?;
-        trainer.clipped_gradient_sum(&parameters, &batch, 1.0)
+    let seconds_per_record = match trial {
+        Some((case, options)) => case.impose(trainer, options.records.map(usize::from))?,
+        None => 0.0,
     };
-    // The first record also warms up the device.
-    let first = gradient_sum(0..1)?;
+    let (first, _) = time_gradients(job, trainer, 1)?;
     ensure!(
         first.non_finite == 0,
         "the gradient of a synthetic record is not finite with these settings"
     );
-    let timing_start = Instant::now();
-    gradient_sum(1..1 + records)?;
+    let runtime = "built in, on the CPU".to_owned();
     Ok(Measurement {
-        runtime: "built in, on the CPU".to_owned(),
+        runtime,
         loading_seconds,
-        seconds_per_record: timing_start.elapsed().as_secs_f64() / records.max(1) as f64,
+        seconds_per_record,
         usage: Vec::new(),
         gradient: first.sum,
     })
-}
-
-/// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. If the job has prompts or
-/// conversations, the row's first half is marked as input-only tokens, which the model reads but does not predict. If
-/// the job has pairs of texts, the row's second half is marked in that way.
-fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
-    let width = data.input_width();
-    let value = |position: usize| {
-        let value = quasi_random((row * width + position) as u64);
-        let Some(text) = &data.text else { return value };
-        let token = (value * text.tokenizer.vocabulary() as f32) as u32;
-        let token = token.min(text.tokenizer.vocabulary() - 1);
-        let is_input_only = if position < width / 2 {
-            text.has_answers() || text.conversation.is_some()
-        } else {
-            text.pair.is_some()
-        };
-        if text.pair.is_some() && position >= 2 * (width / 2) {
-            tributary_data::PADDING
-        } else if is_input_only {
-            tributary_data::input_only_token(token)
-        } else {
-            token as f32
-        }
-    };
-    (0..width).map(value).collect()
-}
-
-/// Returns evenly spread values in `[0, 1)`: the fractional parts of multiples of the golden ratio, to 24 bits.
-fn quasi_random(index: u64) -> f32 {
-    (index.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as f32 / 16_777_216.0
 }
 
 /// Returns a process's peak resident memory (`VmHWM`), on Linux.

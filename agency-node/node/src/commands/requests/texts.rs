@@ -14,9 +14,9 @@ use tributary_job::{Job, JobSpec, OperationPlan, Plan};
 use tributary_render::Section;
 
 use crate::commands::model::base::assets_folder;
-use crate::commands::model::speed::read_relative_time;
 use crate::commands::support::context::CommandContext;
 use crate::policy::resources::local_memory_mib;
+use crate::trial::speed::read_seconds_per_row;
 
 /// The title of the section with the record.
 pub(crate) const RECORD_TITLE: &str = "What the model sees";
@@ -106,7 +106,11 @@ impl TextReader {
             Some(facts) => (&facts.size, "your texts; these figures stay at this node"),
             None => (&bound, "your declared records, if each is as long as the job allows"),
         };
-        let relative_time = read_relative_time(context.storage.dir(), job);
+        let relative_time = read_seconds_per_row(context.storage.dir(), job).and_then(|seconds| {
+            let (time, main) = (TuningTime::new(job.spec(), job.plan())?, job.plan().main());
+            let rows = main.computed_rows(job.spec(), &bound) as f64;
+            (rows > 0.0).then(|| seconds * rows / time.round_seconds(main, &bound))
+        });
         let mut lines =
             describe_times(job.spec(), job.plan(), size, relative_time).unwrap_or_default();
         lines.push((
@@ -188,9 +192,9 @@ fn describe_times(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::model::speed::store_relative_time;
     use crate::commands::requests::tests::context;
     use crate::fixtures::steward::node_with_pending_text_job;
+    use crate::trial::speed::store_seconds_per_row;
 
     #[tokio::test]
     async fn a_record_is_shown_only_on_request_and_is_not_in_the_brief() {
@@ -206,10 +210,9 @@ mod tests {
         context.policy.max_memory_mib = 1;
         assert!(TextReader::new(&context, &job).is_none());
 
-        store_relative_time(dir.path(), &job, 0.25).unwrap();
-        let other = crate::fixtures::Federation::new(crate::fixtures::JOB);
-        assert_eq!(read_relative_time(dir.path(), &job), Some(0.25));
-        assert_eq!(read_relative_time(dir.path(), &other.job), None);
+        assert_eq!(context.brief(&job).work.measured_seconds_a_round, None);
+        store_seconds_per_row(dir.path(), &job, 0.25).unwrap();
+        assert!(context.brief(&job).work.measured_seconds_a_round.unwrap() >= 0.25);
     }
 
     #[test]

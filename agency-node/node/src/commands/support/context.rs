@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::Job;
+use tributary_job::plan::TableSize;
 use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
 
@@ -31,6 +32,8 @@ use crate::policy::Policy;
 use crate::state::audit::{self, Event};
 use crate::state::clock::Clock;
 use crate::state::storage::{Change, DatasetRow, Storage};
+use crate::trial::declared_records;
+use crate::trial::speed::read_seconds_per_row;
 
 /// Minimum length of a hash prefix that identifies a job or study.
 pub const MIN_HASH_PREFIX: usize = 6;
@@ -242,7 +245,11 @@ impl CommandContext {
             approvals: self.with_case(job, |case| case.approvals(&self.policy, &self.consent)),
         };
         let requester = self.requesters.get(&job.hash().to_string()).cloned();
-        JobBrief { requester, ..JobBrief::new(job, &sources) }
+        let mut brief = JobBrief { requester, ..JobBrief::new(job, &sources) };
+        let table = TableSize::upper_bound(declared_records(job, &self.config.agency));
+        brief.work.measured_seconds_a_round = read_seconds_per_row(self.storage.dir(), job)
+            .map(|seconds| seconds * job.plan().main().computed_rows(job.spec(), &table) as f64);
+        brief
     }
 
     /// The aggregator's address and the fingerprint of its pinned key.
