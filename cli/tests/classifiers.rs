@@ -240,3 +240,26 @@ fn classes_are_taken_from_below_a_split_and_none_is_a_class() {
     assert!(job.contains("\"None\"") && job.contains("\"mild\""), "{job}");
     assert!(scenario.contains("*/{label}/") && !scenario.contains("rows ="), "{scenario}");
 }
+
+#[test]
+fn a_few_texts_suffice_to_train_a_head_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let row = |at: usize| {
+        let word = ["fire", "calm", "note", "note", "note"][at % 5];
+        json!({ "text": format!("{word}{}", " note".repeat(at % 3)), "label": word })
+    };
+    write_lines(&folder.join("t.jsonl"), (0..300).map(row));
+    write_encoder(&folder.join("base"), 1.0);
+    train(folder, "t.jsonl --base base");
+    write_lines(&folder.join("own.jsonl"), (0..45).map(row));
+    let unlisted = json!({ "text": "fire", "label": "smoke" });
+    write_lines(&folder.join("test.jsonl"), (0..19).map(row).chain([unlisted]));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
+    command.args("model compare out own.jsonl --test test.jsonl".split(' ')).current_dir(folder);
+    let output = command.output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    for words in ["0.950 alone", "logistic regression, trained on 45 records", "count as errors"] {
+        assert!(printed.contains(words), "{words}: {output:?}");
+    }
+}

@@ -159,7 +159,8 @@ def tune(
         more: ``learning_rate``, ``clip_norm``, ``delta``, ``sampling_rate``, ``test_share``, and options of
             ``tributary run``, such as ``rounds=20``.
 
-    A fifth of the rows (``test_share``) is held out for evaluation.
+    A fifth of the rows (``test_share``) is held out for evaluation. A classifier is compared with each agency's training
+    alone, unless you pass ``no_comparisons=True``.
 
     Raises:
         SimulationError: If the simulator fails.
@@ -178,8 +179,9 @@ def tune(
     if rank is not None:
         _settings.check_rank(output.last("draft"), changes)
     decisions = _training.show_decisions(drafted)
-    run = run_draft(folder, {"no_comparisons": True, **more}, progress, tune)
-    return _classifier(run, rows or [], decisions) if output.last("draft")["is_classifier"] else Tuned(run)
+    is_classifier = output.last("draft")["is_classifier"]
+    run = run_draft(folder, {"no_comparisons": not is_classifier, **more}, progress, tune)
+    return _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
 
 
 def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: tuple[dict[str, Any], ...]) -> Fitted:

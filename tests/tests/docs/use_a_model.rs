@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use serde_json::Value;
 use tributary_federation::trainers::trainer_is_built;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within, expect_words};
@@ -16,6 +17,9 @@ use super::guide::{page, script};
 use crate::training::same_draft::write_base_model;
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
+
+/// The heading that follows the comparison with training alone.
+const PREDICTION: &str = "## Predict";
 
 /// The heading at which the guide turns to language models.
 const LANGUAGE_MODELS: &str = "## Generate text";
@@ -62,6 +66,10 @@ impl Agency {
             .unwrap();
         let mut agency = Self { federation, job };
         agency.run("tributary node model export JOB --wait --out release/").ok();
+        for (index, node) in agency.federation.nodes.iter().enumerate().skip(1) {
+            let out = format!("{}/release-{index}/", agency.federation.root().display());
+            node.call(&["model", "export", &agency.job, "--wait", "--out", &out]).ok();
+        }
         agency.federation.aggregator.kill();
         agency
     }
@@ -128,7 +136,8 @@ fn an_agency_predicts_through_its_mapping() {
     let (agency, guide) = (agency_with_mapping(str::to_owned), page("agency/use-a-model.md"));
     let expected = expected_predictions(&agency);
     agency.write("today.csv", "case;quarters;x2;colour\nnew;1;1;G\ncut;2\nlast;0;0;R\n");
-    let outcome = agency.run(&script(guide.split_once(LANGUAGE_MODELS).unwrap().0));
+    let section = guide.split_once(PREDICTION).unwrap().1.split_once(LANGUAGE_MODELS).unwrap().0;
+    let outcome = agency.run(&script(section));
     expect_words("warnings", &outcome.stderr, &["1 of the rows cannot be read", "line 3"]);
     outcome.ok();
     assert_eq!(agency.read("predictions.csv"), with_lines(&expected));
@@ -149,18 +158,20 @@ fn an_agency_predicts_through_its_mapping() {
     let file = fs::metadata(agency.federation.root().join("labels.csv")).unwrap();
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
 
+    agency.run("tributary node model compare JOB").refused(&["held out no records", "--test"]);
     agency.run("tributary node dataset withdraw own --reason ended --yes").ok();
-    for command in ["predict JOB --out -", "adapt JOB --out adapted"] {
+    for command in ["predict JOB --out -", "compare JOB", "adapt JOB --out adapted"] {
         agency.run(&format!("tributary node model {command}")).refused(&["own has been withdrawn"]);
     }
     agency.run("tributary node model predict JOB today.csv --out -").ok();
 }
 
 #[test]
-fn predictions_use_the_agencys_personalised_tensors() {
+fn predictions_and_comparisons_use_the_agencys_personalised_tensors() {
     let agency = agency_with_mapping(|job| {
         format!(
-            "{}[training]\nrounds = 3\nlearning_rate = 1.0\nseed = 7\npersonal = ['layers.1.bias']\n\
+            "{}[data]\nsecret_split = true\n[evaluation]\nholdout = 0.3\n\
+             [training]\nrounds = 3\nlearning_rate = 1.0\nseed = 7\npersonal = ['layers.1.bias']\n\
              [training.local]\nepochs = 1\nbatch_size = 10\nlearning_rate = 0.1\n\
              [privacy]\nmode = 'none'\nclip_norm = 1.0\nsampling_rate = 1.0\n[secure_aggregation]{}",
             job.split_once("[training]").unwrap().0,
@@ -169,6 +180,27 @@ fn predictions_use_the_agencys_personalised_tensors() {
     });
     let expected = with_lines(&expected_predictions(&agency));
     assert_eq!(agency.run("tributary node model predict JOB --out -").ok(), expected);
+
+    // The job has no noise, so its card counts exactly the records that the nodes' secrets have held out.
+    let mut tested = 0.0;
+    for node in &agency.federation.nodes {
+        let report: Value =
+            serde_json::from_str(&node.call(&["model", "compare", &agency.job, "--json"]).ok())
+                .unwrap();
+        let [training, test] =
+            ["training", "test"].map(|side| report["records"][side].as_f64().unwrap());
+        assert_eq!(training + test, ROWS as f64);
+        assert!(report["alone"]["score"].as_f64().unwrap() > 0.99, "{report}");
+        tested += test;
+    }
+    let card: Value = serde_json::from_str(&agency.read("release/model-card.json")).unwrap();
+    assert_eq!(card["quality"]["records"].as_f64().unwrap().round(), tested);
+
+    agency.write("recent.csv", "case;quarters;x2;colour;y\na;7;1;G;1\nb;-1;0;R;0\n");
+    let output =
+        agency.run(&script(page("agency/use-a-model.md").split_once(PREDICTION).unwrap().0)).ok();
+    expect_words("guide", &output, &["jobs held out", "macro-F1", "2 records of a separate table"]);
+    agency.run("tributary node model compare JOB recent.csv").refused(&["no key", "--test"]);
 }
 
 #[test]
@@ -191,7 +223,8 @@ fn an_agency_generates_adapts_and_merges_with_the_files_of_its_node() {
     }
     let toy = federation.job(1).to_toml().replace("dataset = \"toy\"", "dataset = \"notes\"");
     let job = format!(
-        "{}[data.text]\ncontext = 48\nprompt = '{{question}}'\nanswer = 'answer'\n[model]\nbase = 'base'\n[training]{}",
+        "{}[data.text]\ncontext = 48\nprompt = '{{question}}'\nanswer = 'answer'\n[model]\nbase = 'base'\n\
+         [evaluation]\nholdout = 0.5\n[training]{}",
         toy.split_once("[data.label]").unwrap().0,
         toy.split_once("[training]").unwrap().1
     );
@@ -206,7 +239,15 @@ fn an_agency_generates_adapts_and_merges_with_the_files_of_its_node() {
 
     let guide = page("agency/use-a-model.md");
     let output = agency.run(&script(guide.split_once(LANGUAGE_MODELS).unwrap().1)).ok();
-    expect_words("guide", &output, &["48 for training", "as sensitive as", "merged into"]);
+    expect_words(
+        "guide",
+        &output,
+        &["held these test texts out", "as sensitive as", "merged into"],
+    );
+    let own_split = agency
+        .run("tributary node model adapt release --dataset notes --passes 0.1 --out from-file");
+    expect_words("own split", &own_split.stderr, &["may have learned from the test texts"]);
+    expect_words("own split", &own_split.ok(), &["48 for training"]);
     for folder in ["merged", "merged-adapted"] {
         for name in ["config.json", "model.safetensors", "tokenizer.json", "model-card.md"] {
             assert!(agency.federation.root().join(folder).join(name).is_file(), "{folder}/{name}");

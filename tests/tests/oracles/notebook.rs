@@ -64,6 +64,11 @@ fn statistics_of_public_tables_are_those_of_pandas_and_statsmodels() {
 }
 
 #[test]
+fn training_alone_matches_the_tuned_regression_of_scikit_learn() {
+    run_python_tests(&["scientific/test_alone.py"]);
+}
+
+#[test]
 fn estimators_conform_to_the_scikit_learn_api() {
     run_python_tests(&["test_estimators.py"]);
 }

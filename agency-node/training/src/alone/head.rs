@@ -139,3 +139,42 @@ impl<'a> Head<'a> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::family::Mlp;
+    use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
+
+    use super::*;
+    use crate::BuiltInTrainer;
+
+    #[test]
+    fn gradients_reveal_the_inputs_and_their_zeros() {
+        let values = [0.5, 0.0, -3.0, 0.0, 0.25, 1.5, 2.0, 0.0, 0.0];
+        let features =
+            ["a", "b", "c"].map(|name| FeatureSpec::numeric(name, 0.0, 1.0, Transform::Identity));
+        let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), features.to_vec());
+        for (outputs, records) in [(1, 1), (2, 1), (4, 3), (7, 2)] {
+            let (weights, biases) = (0..3 * outputs, 3 * outputs..4 * outputs);
+            let head =
+                Head { data: &data, weights, biases, reads_features: false, is_whole_model: true };
+            let mut trainer =
+                BuiltInTrainer::new(&ModelSpec::Mlp(Mlp { hidden: Vec::new() }), 3, outputs);
+            let (mut found, mut expected) = (SparseRows::default(), SparseRows::default());
+            let rows = Rows::new(&values[..3 * records], 3).unwrap();
+            head.add_inputs(&mut trainer, &vec![0.0; 4 * outputs], rows, &mut found).unwrap();
+            for (at, row) in rows.values().chunks(3).enumerate() {
+                expected.push(row);
+                assert_eq!(found.row(at).0, expected.row(at).0);
+                assert!(
+                    found
+                        .row(at)
+                        .1
+                        .iter()
+                        .zip(expected.row(at).1)
+                        .all(|(a, b)| (a - b).abs() < 1e-5)
+                );
+            }
+        }
+    }
+}

@@ -173,7 +173,7 @@ class LocalFederation(Federation):
         # The folder gets a copy of the records, and a model that is as confidential as those records.
         job.folder.mkdir(mode=0o700)
         try:
-            self._draft(table, job.folder, options, {"name": name, "dataset": name, **settings})
+            draft = self._draft(table, job.folder, options, {"name": name, "dataset": name, **settings})
             if plan:
                 return self._training_plan(
                     table, (job.folder / "job.toml").read_text(encoding="utf-8")
@@ -181,20 +181,22 @@ class LocalFederation(Federation):
             _command.run("check-config", {}, [job.folder / "scenario.toml"])
             purpose = f"Tunes {options['base']}" if "base" in options else f"Predicts {options.get('target')}"
             purpose = "Trains a custom network" if "network" in options else purpose
-            job.start(table, purpose, {"no_comparisons": "base" in options or "network" in options})
+            is_language_model = "base" in options and not draft["is_classifier"]
+            job.start(table, purpose, {"no_comparisons": is_language_model or "network" in options})
             return job
         finally:
             if not (job.folder / RECORD).exists():
                 shutil.rmtree(job.folder, ignore_errors=True)
 
-    def _draft(self, table: str, folder: Path, options: Mapping[str, Any], settings: Mapping[str, Any]) -> None:
-        """Writes a job and a scenario that keeps each row at its agency, and prints what ``tributary new`` decided."""
+    def _draft(self, table: str, folder: Path, options: Mapping[str, Any], settings: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Writes a job and a scenario that keeps each row at its agency. Prints and returns what ``tributary new`` decided."""
         options = dict(options)
         choice = {name: options.pop(name, None) for name in ("agencies", "without")}
         site = self._tables(table, pool=folder / TABLE, **choice)["site"]
         drafted = _command.run("new", {**options, **_settings.as_options(settings), "site": site, "out": folder}, [folder / TABLE])
         _settings.check_rank(drafted.last("draft"), settings)
         _training.show_decisions([each for each in _training.read_decisions(folder) if self.progress or each["warning"]])
+        return drafted.last("draft")
 
     def _all_jobs(self) -> list[LocalJob]:
         return [

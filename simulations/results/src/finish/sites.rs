@@ -7,7 +7,7 @@ use tributary_evidence::replay::Replay;
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::partition::{Partition, PartitionRule};
 use tributary_federation::trainers;
-use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_job::spec::DataSpec;
 use tributary_scenario_loader::scenario::DataSource;
 use tributary_training::Evaluation;
 use tributary_training::scoring::classes::Decision;
@@ -74,8 +74,8 @@ pub(super) fn measure(
         agencies.push(Site {
             agency: agency.clone(),
             test_records: test.len() as u64,
-            shared: metric(&spec.data, &shared),
-            alone: alone.and_then(|alone| metric(&spec.data, &alone)),
+            shared: shared.primary_metric(&spec.data),
+            alone: alone.and_then(|alone| alone.primary_metric(&spec.data)),
             is_harmed,
             mean,
             base_perplexity,
@@ -93,17 +93,6 @@ fn perplexity(evaluation: &Evaluation) -> Option<f64> {
     evaluation.log_loss.filter(|loss| !loss.is_nan()).map(|loss| loss.exp().min(f64::MAX))
 }
 
-/// Returns the primary metric, which [`Summary::metric_name`] names, if it is defined.
-fn metric(data: &DataSpec, evaluation: &Evaluation) -> Option<f64> {
-    let value = match data.label.values {
-        LabelValues::Binary { .. } => evaluation.auc,
-        LabelValues::Number { .. } | LabelValues::Count { .. } => evaluation.errors?.explained,
-        _ if data.targets_are_features() => evaluation.log_loss,
-        _ => evaluation.accuracy,
-    };
-    value.filter(|value| value.is_finite())
-}
-
 /// Returns the mean of the agencies' metrics, weighted by their records. The share of explained variation is also
 /// weighted by the variation, so that an agency whose few labels are nearly equal cannot dominate it.
 fn within(data: &DataSpec, scores: &[Evaluation]) -> Option<f64> {
@@ -112,7 +101,7 @@ fn within(data: &DataSpec, scores: &[Evaluation]) -> Option<f64> {
             .errors
             .filter(|_| data.label.is_number())
             .map_or(1.0, |errors| errors.constant_loss);
-        Some((metric(data, score)?, score.records as f64 * variation))
+        Some((score.primary_metric(data)?, score.records as f64 * variation))
     });
     let (sum, weight) = weighted
         .fold((0.0, 0.0), |(sum, total), (value, weight)| (sum + value * weight, total + weight));
