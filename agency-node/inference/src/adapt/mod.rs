@@ -84,7 +84,7 @@ pub fn run(
     let texts = Texts::read(
         host,
         (table, options),
-        &model,
+        (&model, &shared),
         &assets,
         held_out.filter(|_| options.test.is_none()),
     )?;

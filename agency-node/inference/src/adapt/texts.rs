@@ -8,6 +8,7 @@ use std::rc::Rc;
 use tributary_data::{Assets, Dataset};
 use tributary_job::account::RowAccount;
 use tributary_job::spec::DataSpec;
+use tributary_model_files::ModelFile;
 use tributary_model_files::adapted::TextCounts;
 use tributary_model_files::description::ModelDescription;
 
@@ -41,14 +42,14 @@ impl Texts {
     pub fn read(
         host: &dyn Host,
         (table, options): (&Path, &Request),
-        model: &ModelDescription,
+        (model, file): (&ModelDescription, &ModelFile),
         assets: &Assets,
         rule: Option<&HeldOut<'_>>,
     ) -> Result<Self, InferenceError> {
         let spec = rule.map_or_else(|| local_spec(&model.data), |rule| rule.data().clone());
         let mut row_account: Option<RowAccount> = None;
         let mut read = |path: &Path, spec: &DataSpec| {
-            let dataset = read_table(host, path, (&model.model, spec), |source| {
+            let dataset = read_table(host, path, (&model.model, spec), &file.metadata, |source| {
                 load(path, source, spec, assets)
             })?;
             let account = dataset.row_account(spec, false);

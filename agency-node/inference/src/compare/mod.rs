@@ -56,7 +56,7 @@ pub fn run(
     };
     let mut warnings = Vec::new();
     let mut read = |path: &Path| -> Result<Dataset, InferenceError> {
-        let dataset = read_table(host, path, (&model.model, &spec), |source| {
+        let dataset = read_table(host, path, (&model.model, &spec), &file.metadata, |source| {
             load(path, source, &spec, &assets)
         })?;
         let found = dataset.row_account(&spec, false).warnings();

@@ -88,7 +88,7 @@ impl VirtualNode {
     /// Returns the agency's model file as its operator would export it, or `None` if the node saw no certified round.
     pub fn model(&self) -> Option<Vec<u8>> {
         AgencyModel::from_stored(&self.disk.model()?)
-            .and_then(|model| model.encode(self.agency()))
+            .and_then(|model| model.encode(self.agency(), None))
             .ok()
     }
 
