@@ -19,8 +19,8 @@ pub(super) fn concordance(
     let (censored, events) = counts.by_bin();
     let risks = events.len().checked_div(periods as usize).filter(|risks| *risks > 0)?;
     // Each pair of values holds concordant pairs and comparable pairs.
-    let mut totals = [0.0; 2];
-    let mut as_event = vec![[0.0; 2]; events.len()];
+    let mut totals = [0.0_f64; 2];
+    let mut as_event = vec![[0.0_f64; 2]; events.len()];
     let mut as_partner = as_event.clone();
     for (cell, cell_events) in events.iter().enumerate() {
         for other in 0..events.len() {

@@ -21,6 +21,7 @@ pub fn section(s: &Summary) -> Markup {
         _ if s.amounts.is_some() => {
             &["records", s.metric_name(), "mean absolute error, in standard deviations"]
         }
+        _ if s.times_to_event => &["records", "concordance", "log loss, nats"],
         (true, _) => &["records", s.metric_name()],
         (false, true) => &["texts or windows", "AUC", "accuracy", "bits per token"],
         (false, false) => &["records", "AUC", "accuracy", "log loss, nats"],
@@ -43,6 +44,8 @@ pub fn section(s: &Summary) -> Markup {
         }
         if less_is_better {
             vec![records, loss]
+        } else if s.times_to_event {
+            vec![records, format_optional(&metrics.auc), loss]
         } else {
             vec![records, format_optional(&metrics.auc), format_optional(&metrics.accuracy), loss]
         }

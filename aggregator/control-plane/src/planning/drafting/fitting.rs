@@ -282,8 +282,7 @@ impl<'a> AdjustableSettings<'a> {
         )
     }
 
-    /// Returns the evaluations that are wanted, if they are allowed. Evaluation rounds do not support survival
-    /// (time-to-event) models.
+    /// Returns the evaluations that are wanted, if they are allowed.
     fn evaluation(&self) -> Option<Evaluations> {
         self.request.evaluation.filter(|_| self.allows_evaluation())
     }
