@@ -14,4 +14,4 @@ pub use self::decision::{Ask, Decision, Question, Topic, split_words};
 pub use self::hints::{ProposedColumn, TableHints};
 pub use self::kind::Kind;
 pub use self::left_out::{LeftOut, Reason};
-pub use self::options::{JobOptions, Reading, TuningOptions, find_name};
+pub use self::options::{EarlierModel, JobOptions, Reading, TuningOptions, find_name};

@@ -46,6 +46,25 @@ pub struct JobOptions {
     pub tuning: TuningOptions,
     /// The text of the section `[model]` of a researcher's own network, which names its columns itself.
     pub network: Option<String>,
+    /// The base, if an earlier job has trained it.
+    pub earlier: Option<EarlierModel>,
+}
+
+/// What a draft needs to know about the model that its job trains further. Pinning copies the rest from the model's file.
+#[derive(Debug, Clone)]
+pub struct EarlierModel {
+    /// The name of its family.
+    pub family: &'static str,
+    /// Whether it is a tuned language model, which can go on with any texts. Other models have fixed inputs.
+    pub reads_any_text: bool,
+    /// The column of its label, or else of its texts.
+    pub target: Option<String>,
+    /// The positive class of a binary label.
+    pub positive: Option<String>,
+    /// The columns that it reads, with only the first of each block.
+    pub columns: Vec<String>,
+    /// Its job's person column.
+    pub person: Option<String>,
 }
 
 /// The options of a job that fine-tunes a pretrained language model.

@@ -9,7 +9,7 @@ use tributary_data::source::{Number, Row};
 use tributary_drafting::{Decision, TableHints, Target, Topic};
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::text_table::TextTable;
-use tributary_job::catalogue::Codebook;
+use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_profile::training::{TrainingProposal, literal, reference};
 use tributary_profile::wording::count_of_rows;
 use tributary_value::matching::{ValueIndex, is_missing};
@@ -106,7 +106,9 @@ pub(super) fn find_unusable_rows(
     let person = source.resolved.person.as_ref().map(|name| (name, Requirement::NotMarked));
     let mut skipped = Skipped::default();
     for (column, requirement) in [(label, target)].into_iter().chain(follow_up).chain(person) {
-        let Some(card) = source.card.columns.get(column) else { continue };
+        // The base of a stage takes the place of a card.
+        let inherited = source.resolved.earlier.as_ref().map(|_| ColumnCard::default());
+        let Some(card) = source.card.columns.get(column).or(inherited.as_ref()) else { continue };
         let requirement =
             if hints.is_proposed(column) { Requirement::NotMarked } else { requirement };
         if !matches!(requirement, Requirement::NotMarked) || !card.missing.is_empty() {

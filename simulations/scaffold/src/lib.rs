@@ -13,6 +13,7 @@ mod prediction;
 mod sites;
 mod source;
 mod split;
+mod stage;
 mod tuning;
 
 use std::collections::HashMap;
@@ -80,7 +81,10 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         }
         found => matches!(found, Some(Ok(true))),
     };
-    let drafted = draft(options, &job_options, ask)?;
+    let drafted = match stage::open_base(options)? {
+        Some(base) => stage::draft(options, &job_options, &base, ask)?,
+        None => draft(options, &job_options, ask)?,
+    };
     let is_classifier = options.base.is_some() && is_classifier(&job_options);
     events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
 
@@ -199,6 +203,7 @@ impl DraftContents {
                 ),
                 &draft.settings,
             ),
+            Task::Stage(draft) => (format!("trains {} further", draft.base), &draft.settings),
             Task::Network(draft) => ("trains your network".to_owned(), &draft.settings),
             Task::Tuning(draft) => (
                 format!("tunes {}", source.options.base.as_ref().unwrap_or(&draft.base)),

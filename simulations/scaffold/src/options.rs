@@ -144,6 +144,7 @@ impl Options {
             number: self.number.clone(),
             columns: Vec::new(),
             network: self.network.clone(),
+            earlier: None,
             tuning: TuningOptions {
                 base: self.base.as_ref().map(absolute),
                 is_encoder: false,

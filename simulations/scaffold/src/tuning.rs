@@ -29,7 +29,7 @@ pub(super) fn draft(source: &Source<'_>) -> Result<DraftContents, SimulationErro
             Texts::Continuations { prompt, completion } => {
                 require_user(source, &[prompt, completion])?
             }
-            Texts::Plain(_) | Texts::Answers { .. } => {}
+            Texts::Plain(_) | Texts::Inherited(_) | Texts::Answers { .. } => {}
         }
     }
     DraftContents::new(source, &job)

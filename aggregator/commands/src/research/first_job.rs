@@ -7,9 +7,10 @@ use tributary_arguments::{SharedOption as _, parse_epsilon};
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Evaluations, Scope};
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
-use tributary_drafting::{EpsilonTarget, FAMILIES, Kind};
+use tributary_drafting::{EpsilonTarget, FAMILIES, Kind, describe_earlier_model};
 use tributary_hub_client::HubError;
 use tributary_job::{JobSpec, Operation};
+use tributary_model_files::release::Release;
 use tributary_settings::edit::{self, Setting};
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -235,8 +236,17 @@ pub(super) async fn draft(
     Ok(text)
 }
 
-/// Records whether the request's base model is an encoder.
+/// Records whether the request's base model is an encoder, or the model of an earlier job.
 fn with_kind_of_base(mut request: DraftRequest) -> anyhow::Result<DraftRequest> {
+    if let Some(base) = &request.options.tuning.base
+        && let Ok(Some(Release { description, .. })) = Release::open(std::path::Path::new(base))
+    {
+        let earlier = describe_earlier_model(&description.model, &description.data)
+            .map_err(anyhow::Error::msg)?;
+        request.options.tuning.is_encoder = !description.data.is_language_model();
+        request.options.earlier = Some(earlier);
+        return Ok(request);
+    }
     let is_decided = tributary_drafting::is_classifier(&request.options);
     let tuning = &mut request.options.tuning;
     match tuning.base.as_deref().map(tributary_hub_client::is_encoder) {

@@ -154,7 +154,9 @@ pub(super) fn choose(
         let is_text = may_be_text(column, hints);
         let reason = exclusion(column).unwrap_or(match texts {
             _ if column.card().messages => Reason::Messages,
-            Texts::Plain(_) | Texts::Answers { .. } => Reason::NotInPrompt { is_text },
+            Texts::Plain(_) | Texts::Inherited(_) | Texts::Answers { .. } => {
+                Reason::NotInPrompt { is_text }
+            }
             _ => Reason::BesideConversations { is_text },
         });
         LeftOut::new(column.name(), reason)
@@ -162,7 +164,7 @@ pub(super) fn choose(
     let mut left_out: Vec<LeftOut> = left_out.collect();
     left_out.sort_by_cached_key(|left_out| left_out.column.to_lowercase());
     let (kind, template) = match &texts {
-        Texts::Plain(_) => (TextKind::Document, ""),
+        Texts::Plain(_) | Texts::Inherited(_) => (TextKind::Document, ""),
         Texts::Answers { prompt, .. } => (TextKind::Answer, prompt.as_str()),
         Texts::Conversations(_) | Texts::Continuations { .. } => (TextKind::Conversation, ""),
     };

@@ -10,6 +10,7 @@ mod layout;
 mod length;
 mod network;
 mod prediction;
+mod stage;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ mod tuning;
 
 use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, TableHints, Topic};
 use tributary_job::catalogue::ColumnCard;
+use tributary_job::spec::text_length::TextKind;
 use tributary_job::spec::{BoundsFrom, SpecError};
 
 pub use self::classifier::{ClassifierDraft, EncoderInput};
@@ -26,6 +28,7 @@ pub use self::layout::{is_classifier, text_column};
 pub use self::length::RecordLength;
 pub use self::network::{NetworkDraft, network_columns};
 pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES};
+pub use self::stage::{StageDraft, describe_earlier_model};
 pub use self::target::Target;
 pub use self::tuning::{Texts, TuningDraft};
 use crate::columns::{Columns, MergedColumn};
@@ -63,6 +66,8 @@ pub enum Task {
     Classifier(ClassifierDraft),
     /// A researcher's own network.
     Network(NetworkDraft),
+    /// The further training of a model with fixed inputs.
+    Stage(StageDraft),
 }
 
 /// A drafted job, with the choices that were made for the user.
@@ -87,15 +92,36 @@ pub fn draft_job(
     ask: Ask<'_>,
 ) -> Result<DraftedJob, String> {
     let names: Vec<&str> = columns.iter().map(MergedColumn::name).collect();
-    let options = options.resolve(&names, columns.person())?;
+    let names_person = options.person.is_some() || columns.person().is_some();
+    let mut options = options.resolve(&names, columns.person())?;
+    if !names_person {
+        options.person = stage::inherit_person(&options, columns)?;
+    }
     let person = options.person.clone();
     let (task, mut notes) = if let Some(model) = &options.network {
         (Task::Network(network::derive(model, columns, hints, &options, settings)?), Vec::new())
+    } else if let Some(earlier) = options.earlier.as_ref().filter(|base| !base.reads_any_text) {
+        let (draft, note) = stage::derive(earlier, columns, &options, settings)?;
+        (Task::Stage(draft), vec![note])
     } else if options.tuning.base.is_some() && is_classifier(&options) {
         let (draft, decisions) = classifier::derive(columns, hints, &options, settings, ask)?;
         (Task::Classifier(draft), decisions)
     } else if let Some(base) = options.tuning.base.clone() {
-        let layout::Layout { texts, length, left_out } = layout::choose(columns, &options, hints)?;
+        let layout::Layout { texts, length, left_out } =
+            match stage::inherit_answers(&options, columns) {
+                Some(answer) => layout::Layout {
+                    texts: Texts::Inherited(answer),
+                    length: RecordLength::new(
+                        TextKind::Document,
+                        ("", &[]),
+                        options.tuning.context,
+                        columns,
+                        hints,
+                    ),
+                    left_out: Vec::new(),
+                },
+                None => layout::choose(columns, &options, hints)?,
+            };
         let note = Decision::new(Topic::Kind, texts.column(), texts.describe());
         let draft =
             TuningDraft { settings, base, texts, length, person, is_evaluated: true, left_out };
@@ -151,6 +177,7 @@ impl DraftedJob {
             Task::Tuning(draft) => Ok(draft.to_toml()),
             Task::Classifier(draft) => Ok(draft.to_toml()),
             Task::Network(draft) => draft.to_toml(),
+            Task::Stage(draft) => Ok(draft.to_toml()),
         }
     }
 
@@ -159,6 +186,7 @@ impl DraftedJob {
         let (Task::Prediction(Draft { settings, .. })
         | Task::Tuning(TuningDraft { settings, .. })
         | Task::Classifier(ClassifierDraft { settings, .. })
+        | Task::Stage(StageDraft { settings, .. })
         | Task::Network(NetworkDraft { settings, .. })) = &mut self.task;
         settings.epsilon = epsilon;
     }
@@ -176,6 +204,7 @@ impl DraftedJob {
             Task::Tuning(draft) => {
                 (&draft.left_out, draft.settings.epsilon.and(draft.length.source().warning()))
             }
+            Task::Stage(_) => (&Vec::new(), None),
             Task::Network(draft) => {
                 (&Vec::new(), draft.settings.epsilon.and(draft.bounds_from.warning()))
             }

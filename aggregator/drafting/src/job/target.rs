@@ -2,6 +2,7 @@
 //! event.
 
 use tributary_decisions::{Decision, Kind, Topic};
+use tributary_job::spec::{LabelSpec, LabelValues};
 
 use super::prediction::{list_to_toml, quoted};
 
@@ -50,6 +51,26 @@ pub enum Target {
 }
 
 impl Target {
+    /// Returns the target of a job's label, if it has one. `intervals` are those of its model.
+    #[must_use]
+    pub fn from_label(label: &LabelSpec, intervals: &[f64]) -> Option<Self> {
+        Some(match (label.values.clone(), label.duration.clone()) {
+            (LabelValues::Binary { positive, negative }, Some(duration)) => {
+                Self::Event { positive, negative, duration, intervals: intervals.to_vec() }
+            }
+            (LabelValues::Binary { positive, negative: Some(negative) }, _) => {
+                Self::Pair { positive, negative }
+            }
+            (LabelValues::Binary { positive, .. }, _) => Self::OneAgainstRest { positive },
+            (LabelValues::Classes(classes), _) => Self::Classes(classes),
+            (LabelValues::Number { min, max }, _) => Self::Number { min, max },
+            (LabelValues::Count { max }, _) => {
+                Self::Count { max, exposure: label.exposure.clone() }
+            }
+            (LabelValues::NextToken, _) => return None,
+        })
+    }
+
     /// Converts a binary target to a time-to-event target with the follow-up time in `duration`.
     ///
     /// # Errors

@@ -30,6 +30,8 @@ pub enum Texts {
         /// The column of answers.
         answer: String,
     },
+    /// A column of answers to the prompt on which an earlier job tuned the base.
+    Inherited(String),
     /// A column of conversations.
     Conversations(String),
     /// Conversations whose leading messages and whose continuation are in separate columns.
@@ -45,7 +47,7 @@ impl Texts {
     /// Returns the column of training texts or answers.
     pub fn column(&self) -> &str {
         match self {
-            Self::Plain(column) | Self::Conversations(column) => column,
+            Self::Plain(column) | Self::Inherited(column) | Self::Conversations(column) => column,
             Self::Answers { answer, .. } => answer,
             Self::Continuations { completion, .. } => completion,
         }
@@ -62,6 +64,9 @@ impl Texts {
                     "The model learns column {answer:?} as the answer to the prompt {prompt:?}."
                 )
             }
+            Self::Inherited(answer) => format!(
+                "The model learns column {answer:?} with the prompt of its base, and reads no other column."
+            ),
             Self::Conversations(column) => format!(
                 "The model learns the assistant's messages in column {column:?}. Each conversation is one record."
             ),
@@ -102,6 +107,7 @@ impl TuningDraft {
                 quoted(prompt),
                 quoted(answer)
             ),
+            Texts::Inherited(_) => "# Every omitted setting is that of the base.".to_owned(),
             Texts::Conversations(column) => format!("messages = {}", quoted(column)),
             Texts::Continuations { prompt, completion } => {
                 format!(

@@ -1,5 +1,5 @@
 //! Resolves a `model.base` that names the folder of an earlier job's model. The job then continues training that
-//! model, so it gets the model's own `[model]` section, and `from_job`.
+//! model, so it gets the model's own `[model]` section, its description of the data, and `from_job`.
 
 use std::path::{Path, PathBuf};
 
@@ -22,6 +22,9 @@ const RESUBMIT: &str =
 
 /// The settings of `[model]` in which a later stage may differ from the earlier one.
 const FREE_SETTINGS: [&str; 1] = ["microbatch"];
+
+/// The settings of `[data]` that give the parameters their meaning, apart from `text`. The job's defaults inherit the split.
+const DATA_SETTINGS: [&str; 4] = ["label", "features", "dates", "bounds_from"];
 
 /// If `folder` holds a release, rewrites the job to continue it, and returns the release.
 pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelease>, String> {
@@ -49,6 +52,7 @@ pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelea
         return Err(format!("{shown} is not the model of the job in from_job: remove from_job"));
     }
     job.insert("model".into(), model.into());
+    inherit_data(job, &description.data, description.model.tunes_language_model())?;
     let text = job.get_mut("data").and_then(|data| data.get_mut("text")?.as_table_mut());
     if let Some((text, earlier)) = text.zip(description.data.text.as_ref()) {
         if description.model.tunes_language_model() && description.data.keeps_first_separator() {
@@ -61,6 +65,41 @@ pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelea
         }
     }
     Ok(Some(release))
+}
+
+/// Fills the settings that the job's `[data]` omits with those of the `earlier` job. A model that `reads_any_text` keeps its
+/// texts only if the job names no others. The job's parser reports sections of the wrong type.
+fn inherit_data(job: &mut Table, earlier: &DataSpec, reads_any_text: bool) -> Result<(), String> {
+    let mut earlier = Table::try_from(earlier).map_err(|error| error.to_string())?;
+    let mode = job.get("privacy").and_then(|privacy| privacy.get("mode")?.as_str());
+    let person = (mode == Some("person")).then_some("person_column");
+    let Value::Table(data) = job.entry("data").or_insert_with(|| Table::new().into()) else {
+        return Ok(());
+    };
+    for key in DATA_SETTINGS.into_iter().chain(person) {
+        let is_set = |value: &Value| value.as_array().is_none_or(|list| !list.is_empty());
+        if let Some(value) = earlier.remove(key).filter(is_set) {
+            data.entry(key).or_insert(value);
+        }
+    }
+    let Some(Value::Table(mut inherited)) = earlier.remove("text") else { return Ok(()) };
+    let Value::Table(text) = data.entry("text").or_insert_with(|| Table::new().into()) else {
+        return Ok(());
+    };
+    if reads_any_text && text.keys().any(|key| key != "context") {
+        return Ok(());
+    }
+    for (alias, key) in [("answer", "column"), ("tokeniser", "tokenizer")] {
+        if text.contains_key(alias) {
+            inherited.remove(key);
+        }
+    }
+    // The length of the texts only serves to derive a context.
+    text.remove("characters");
+    for (key, value) in inherited {
+        text.entry(key).or_insert(value);
+    }
+    Ok(())
 }
 
 /// If a job trained the base's `weights`, lists that job's stages in the new one. A merged model is refused, because real
@@ -138,6 +177,11 @@ pub(crate) fn check_inputs(release: &BaseRelease, data: &DataSpec) -> Result<(),
     if !tributary_job::have_same_tokenizer(earlier, data) {
         return Err(format!(
             "model.base: {shown} was trained with another tokenizer: restore the tokenizer.json of its base model"
+        ));
+    }
+    if earlier.text != data.text && !release.description.model.tunes_language_model() {
+        return Err(format!(
+            "model.base: {shown} reads texts only as its job did: remove --context, or the section [data.text]"
         ));
     }
     Ok(())

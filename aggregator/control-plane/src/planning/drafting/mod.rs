@@ -299,6 +299,14 @@ fn attempt(
             });
             (text, [fitting.notes(), warnings].concat())
         }
+        Task::Stage(draft) => {
+            let families = [draft.family];
+            let (text, warnings) = fitting.fit_unpinned(&families, &mut |fitting| {
+                draft.settings.epsilon = fitting.epsilon;
+                fitting.complete(&draft.to_toml()) + &fitting.final_evaluation(records)
+            });
+            (text, [fitting.notes(), warnings].concat())
+        }
         Task::Prediction(_) | Task::Network(_) => match fitting.fit(&mut job)? {
             Attempt::Fits(text, fitting_notes) => (text, fitting_notes),
             refused @ Attempt::RefusedBy(_) => return Ok(refused),

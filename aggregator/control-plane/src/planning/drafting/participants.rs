@@ -50,10 +50,15 @@ pub(super) fn participants<'a>(
     let mut omitted: Vec<OmittedAgency> = without_card
         .map(|entry| OmittedAgency::new(entry.agency(), "it publishes no card"))
         .collect();
-    let needed = match (&request.options.network, &request.options.target) {
-        (Some(model), _) => network_columns(model)?,
-        (None, Some(target)) => vec![target.clone()],
-        (None, None) => vec![text_column(&merge_cards(&members), &request.options)?],
+    let earlier = request.options.earlier.as_ref();
+    let needed = match (&request.options.network, earlier, &request.options.target) {
+        (Some(model), ..) => network_columns(model)?,
+        (_, Some(base), _) if !base.reads_any_text => base.columns.clone(),
+        (.., Some(target)) => vec![target.clone()],
+        (.., None) => {
+            let found = text_column(&merge_cards(&members), &request.options);
+            vec![found.or_else(|error| earlier.and_then(|base| base.target.clone()).ok_or(error))?]
+        }
     };
     let mut exclude =
         |members: &mut Vec<Member<'a>>, reason: &dyn Fn(&Entry, &DatasetCard) -> Option<String>| {
