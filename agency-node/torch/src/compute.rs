@@ -89,7 +89,7 @@ fn no_gpu_reason() -> &'static str {
     if tch::utils::has_cudart() {
         "libtorch finds no GPU: check the driver, CUDA_VISIBLE_DEVICES and a service's PrivateDevices"
     } else {
-        "this libtorch has no GPU support: LIBTORCH can name another build"
+        Runtime::NO_GPU_SUPPORT
     }
 }
 

@@ -53,7 +53,7 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transformers_program: Option<PathBuf>,
     /// Number of transformers trainer processes among which a job's batches are divided. The default is one process per
-    /// visible GPU, or a single process when training on the CPU.
+    /// visible GPU, as far as the policy's `max_memory_mib` allows, or a single process when training on the CPU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainer_processes: Option<NonZeroUsize>,
     /// Whether the transformers trainer recomputes each block in the backward pass, which saves most of the memory for

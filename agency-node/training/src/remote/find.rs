@@ -2,6 +2,7 @@
 //! executable from there.
 
 use std::ffi::OsString;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 /// The name of the libtorch trainer's executable.
@@ -129,6 +130,13 @@ impl Libtorch {
         let folder = std::path::absolute(&folder).unwrap_or(folder);
         Some(Self { folder })
     }
+}
+
+/// Whether a program may load other libraries than those located for it, as a wrapper script can.
+pub(super) fn may_load_other_libraries(program: &Path) -> bool {
+    let mut start = [0; 2];
+    let read = std::fs::File::open(program).and_then(|mut file| file.read_exact(&mut start));
+    read.is_err() || start == *b"#!" || std::env::var_os("LD_PRELOAD").is_some()
 }
 
 /// Returns the error message for a missing or incomplete libtorch.

@@ -89,7 +89,7 @@ impl Program {
     pub fn device(&self) -> Device {
         match self.compute.device {
             Device::Auto if self.library == Library::Proxy => Device::Auto,
-            Device::Auto if self.runtime().is_ok_and(|runtime| runtime.gpus > 0) => Device::Cuda,
+            Device::Auto if self.find_gpus().is_ok_and(|runtime| runtime.gpus > 0) => Device::Cuda,
             Device::Auto => Device::Cpu,
             chosen => chosen,
         }
@@ -100,7 +100,20 @@ impl Program {
         if self.compute.device == Device::Cpu {
             return None;
         }
-        self.runtime().map_or_else(Some, |runtime| runtime.problem)
+        self.find_gpus().map_or_else(Some, |runtime| runtime.problem)
+    }
+
+    /// As [`Self::runtime`], but saves starting the libtorch trainer if it would have no library for GPUs.
+    pub(crate) fn find_gpus(&self) -> Result<Runtime, String> {
+        let path = self.find()?;
+        let has_only_cpu = self.libtorch(&path).is_some_and(|found| found.gpu_library().is_none());
+        if has_only_cpu && !find::may_load_other_libraries(&path) {
+            return Ok(Runtime {
+                problem: Some(Runtime::NO_GPU_SUPPORT.to_owned()),
+                ..Runtime::default()
+            });
+        }
+        self.runtime()
     }
 
     fn ask(&self) -> Result<Runtime, String> {

@@ -46,6 +46,10 @@ pub struct Runtime {
 }
 
 impl Runtime {
+    /// The `problem` of a libtorch that was built for the CPU.
+    pub const NO_GPU_SUPPORT: &str =
+        "this libtorch has no GPU support: LIBTORCH can name another build";
+
     /// Returns the line that a program prints.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()

@@ -141,7 +141,7 @@ impl Machine {
         };
         Some(match program.gpu_problem() {
             // A model that needs no PyTorch is often run without it.
-            Some(_) if text == BUILT_IN && program.runtime().is_err() => {
+            Some(_) if text == BUILT_IN && program.find_gpus().is_err() => {
                 format!("{text} (a GPU needs PyTorch; `--device cuda` shows what is missing)")
             }
             Some(problem) => format!("{text} ({problem})"),
