@@ -18,7 +18,6 @@ mod tuning;
 
 use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, TableHints, Topic};
 use tributary_job::catalogue::ColumnCard;
-use tributary_job::spec::text_length::TextKind;
 use tributary_job::spec::{BoundsFrom, SpecError};
 
 pub use self::classifier::{ClassifierDraft, EncoderInput};
@@ -108,20 +107,7 @@ pub fn draft_job(
         (Task::Classifier(draft), decisions)
     } else if let Some(base) = options.tuning.base.clone() {
         let layout::Layout { texts, length, left_out } =
-            match stage::inherit_answers(&options, columns) {
-                Some(answer) => layout::Layout {
-                    texts: Texts::Inherited(answer),
-                    length: RecordLength::new(
-                        TextKind::Document,
-                        ("", &[]),
-                        options.tuning.context,
-                        columns,
-                        hints,
-                    ),
-                    left_out: Vec::new(),
-                },
-                None => layout::choose(columns, &options, hints)?,
-            };
+            stage::choose_layout(columns, &options, hints)?;
         let note = Decision::new(Topic::Kind, texts.column(), texts.describe());
         let draft =
             TuningDraft { settings, base, texts, length, person, is_evaluated: true, left_out };

@@ -1,11 +1,13 @@
 //! Drafts a job that trains an earlier job's model further. The draft describes no column, because pinning gives it the
 //! base's description of the data. This module reads no model file.
 
-use tributary_decisions::{Decision, EarlierModel, JobOptions, Kind, Topic};
+use tributary_decisions::{Decision, EarlierModel, JobOptions, Kind, TableHints, Topic};
+use tributary_job::spec::text_length::TextKind;
 use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
 
+use super::layout::{self, Layout};
 use super::prediction::{list_to_toml, privacy_section, quoted};
-use super::{FAMILIES, JobSettings, MAX_LISTED_COLUMNS};
+use super::{FAMILIES, JobSettings, MAX_LISTED_COLUMNS, RecordLength, Texts};
 use crate::columns::Columns;
 
 /// The contents of a later stage's job file.
@@ -68,15 +70,45 @@ pub(super) fn inherit_person(
     }
 }
 
-/// Returns the column of answers if a language model goes on with its own prompt: the dataset has that prompt's columns,
-/// and no option asks for other texts.
-pub(super) fn inherit_answers(options: &JobOptions, columns: &Columns) -> Option<String> {
-    let (earlier, tuning) = (options.earlier.as_ref()?, &options.tuning);
-    let fits = earlier.columns.len() > 1
-        && earlier.columns.iter().all(|name| columns.find(name).is_some())
-        && find_conflict(earlier, options).is_none()
-        && options.keep.is_empty();
-    earlier.target.clone().filter(|_| fits && !tuning.conversations)
+/// Chooses the texts of a tuning job. A tuned base goes on with its own prompt if the dataset has that prompt's columns, and
+/// no option asks for other texts.
+pub(super) fn choose_layout(
+    columns: &Columns,
+    options: &JobOptions,
+    hints: &TableHints,
+) -> Result<Layout, String> {
+    let fits = |earlier: &&EarlierModel| {
+        earlier.columns.len() > 1
+            && earlier
+                .columns
+                .iter()
+                .all(|name| columns.find(name).is_some_and(|own| !own.card().messages))
+            && find_conflict(earlier, options).is_none()
+            && options.keep.is_empty()
+            && !options.tuning.conversations
+    };
+    let Some(EarlierModel { target: Some(answer), columns: read, .. }) =
+        options.earlier.as_ref().filter(fits)
+    else {
+        return layout::choose(columns, options, hints);
+    };
+    // The other columns are checked and reported as for any prompt.
+    let mut same_columns = options.clone();
+    same_columns.target = columns.find(answer).map(|column| column.name().to_owned());
+    let fields: Vec<String> =
+        read.iter().filter(|name| *name != answer).map(|name| format!("{{{name}}}")).collect();
+    same_columns.tuning.prompt = Some(fields.join(" "));
+    Ok(Layout {
+        texts: Texts::Inherited(answer.clone()),
+        length: RecordLength::new(
+            TextKind::Answer,
+            ("", &[]),
+            options.tuning.context,
+            columns,
+            hints,
+        ),
+        ..layout::choose(columns, &same_columns, hints)?
+    })
 }
 
 /// Drafts the next stage of a model with fixed inputs. `options` must be resolved.
