@@ -601,3 +601,47 @@ fn a_working_state_is_recognised_as_unfinished() {
     write_model(&file, &layout, &layout.initial_parameters(1), &metadata).unwrap();
     assert_eq!(unfinished_warning(&file).unwrap(), "this model is the working state");
 }
+
+#[test]
+fn rules_in_the_file_apply_unless_the_tables_card_describes_the_column() {
+    let (dir, model) = (tempfile::tempdir().unwrap(), example_model());
+    let write = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name)
+    };
+    let shared = "rows = 'who != \"Ada\"'\ncolumns.nurse.missing = ['Bob']\ncard.columns.age.missing = ['99']\n";
+    let formats = [shared.to_owned(), format!("{shared}card.columns.town.missing = ['?']")];
+    let formats = formats.map(|text| toml::from_str::<TableFormat>(&text).unwrap());
+    let entry = TableFormat::to_reading_rules(&formats, &model.data).to_entry();
+    assert!(!entry.1.contains("Ada") && !entry.1.contains("Bob"), "{entry:?}");
+    let (layout, mut metadata) = (model.layout(), model.to_metadata().unwrap());
+    metadata.extend([entry]);
+    write_model(&dir.path().join(MODEL), &layout, &layout.initial_parameters(1), &metadata)
+        .unwrap();
+    // The summary of another run is ignored.
+    write(summary::FILE, r#"{"tables": {"missing": ["30"]}}"#);
+    let table = write("rows.csv", "age,town,p0,p1\n,Rome,0,4\n99,Rome,0,4\n30,Rome,0,4\n");
+    // Returns whether 99 is missing, and whether the column with differing cards is named.
+    let outcome = |mapping: Option<PathBuf>, card: Option<PathBuf>| {
+        let mut options = predict_options(dir.path(), table.clone(), dir.path().join("out.csv"));
+        (options.request.inputs, options.tables.mapping, options.tables.card) =
+            (true, mapping, card);
+        let notes = predict(&options, TrainerKind::Reference).unwrap().concat();
+        let (names, values) = read(std::fs::read(&options.request.out).unwrap());
+        let at = names.iter().position(|name| name == "age").unwrap();
+        let ages: Vec<u32> = values.chunks(names.len()).map(|row| row[at].to_bits()).collect();
+        assert_ne!(ages[0], ages[2]);
+        (ages[0] == ages[1], notes.contains(r#"markers for ["town"]"#))
+    };
+    let (ages, towns) =
+        ("columns.age.number = { min = 0, max = 110 }", "columns.town.category.values = ['Rome']");
+    for mapping in [None, Some(write("mapping.toml", ""))] {
+        write("rows.card.toml", "");
+        assert_eq!(outcome(mapping.clone(), None), (true, true));
+        write("rows.card.toml", &format!("from_records = true\n{ages}"));
+        assert_eq!(outcome(mapping.clone(), None), (true, true));
+        write("rows.card.toml", ages);
+        assert_eq!(outcome(mapping.clone(), None), (false, true));
+        assert_eq!(outcome(mapping, Some(write("named.toml", towns))), (true, false));
+    }
+}
