@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use toml::Value;
-use tributary_data::card_file::{CardFile, find_card};
+use tributary_data::card_file::{CardFile, find_card, is_card_file};
 use tributary_data::mapping::{CardRules, Mapping, MappingError, MissingOption};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
@@ -436,9 +436,9 @@ pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) ->
     names
 }
 
-/// Returns the rules of the card beside a table.
+/// Returns the rules of a table's card. A program wrote an embedded card, so that counts as a proposal.
 pub fn rules_of(card: &CardFile) -> CardRules {
-    if card.is_from_records {
+    if card.is_from_records || !is_card_file(&card.path) {
         CardRules::from_proposal(&card.codebook)
     } else {
         CardRules::new(&card.codebook)
