@@ -341,7 +341,8 @@ class Fitting(unittest.TestCase):
         expected = model.predict_proba(frame)[:, 1]
         shutil.rmtree(self.folder / "out")
         saved = model.save(self.folder / "saved")
-        self.assertEqual(sorted(file.name for file in saved.iterdir()), ["model.safetensors", "summary.json"])
+        names = ["README.md", "model-card.json", "model-card.md", "model.safetensors", "privacy-statement.json", "xgboost.json"]
+        self.assertEqual(sorted(file.name for file in saved.iterdir()), names)
         numpy.testing.assert_array_equal(tributary.load_model(saved).predict(frame), expected)
         with self.assertRaisesRegex(ValueError, "give a folder"):
             model.save(self.folder / "model.safetensors")

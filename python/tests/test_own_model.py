@@ -36,6 +36,13 @@ def code(page, title, language="python"):
     return section.split(f"```{language}\n")[1].split("```")[0]
 
 
+def without_reading_rules(folder):
+    """Gives a saved model the metadata of release 0.6.0."""
+    file = folder / "model.safetensors"
+    file.write_bytes(file.read_bytes().replace(b'"tributary.reading"', b'"something.ignored"'))
+    return folder
+
+
 def stages(folder):
     return json.loads(Path(folder, "model-card.json").read_text(encoding="utf-8"))["stages"]["jobs"]
 
@@ -163,8 +170,12 @@ class OwnModel(unittest.TestCase):
         for records in (filled, "new.npz"):
             numpy.testing.assert_array_equal(tributary.load_model(model.save("saved")).predict(records), expected)
         tributary.write_table(filled, "new.parquet")
+        numpy.testing.assert_array_equal(model.predict("new.parquet"), expected)
+        earlier = without_reading_rules(model.save("earlier"))
+        (earlier / "fill-values.json").write_text('{"x": [-99.9]}')
+        numpy.testing.assert_array_equal(tributary.load_model(earlier).predict(filled), expected)
         with self.assertWarnsRegex(tributary.TributaryWarning, r"fill values \[-99.9\] of column 'x'"):
-            model.predict("new.parquet")
+            tributary.load_model(earlier).predict("new.parquet")
         head = nn.Sequential(model.module[0].requires_grad_(False), nn.Linear(2, 1))
         heads = [model.adapt(records, head=head, target="y", rounds=3, progress=False) for records in (filled, with_gaps)]
         self.assertEqual(*(own.run.model.description["data"] for own in heads))
@@ -182,8 +193,7 @@ class OwnModel(unittest.TestCase):
         own = model.adapt(filled, **options)
         expected = own.module(torch.from_numpy(numpy.where(is_gap, 11, filled))).detach()
         numpy.testing.assert_allclose(own.predict(filled), expected, atol=1e-4)
-        # A signed release has no fill values.
-        (model.save("release") / "fill-values.json").unlink()
+        without_reading_rules(model.save("release"))
         with self.assertWarnsRegex(tributary.TributaryWarning, "from -99 to .* read 1 to 21"):
             tributary.adapt("release", {"depth": filled}, **options)
 

@@ -199,6 +199,8 @@ def _card(found: Mapping[str, ArrayColumn], bounds: Mapping[str, Any]) -> str:
             lines.append(f"{key}.array = {{ shape = {list(column.shape)}, {limits} }}")
         elif name in bounds:
             lines.append(f"{key}.number = {{ {limits} }}")
+        if markers := sorted({repr(float(value)) for value in column.fill_values if math.isfinite(value)}):
+            lines.append(f"{key}.missing = {json.dumps(markers)}")
     return "\n".join([*lines, ""])
 
 

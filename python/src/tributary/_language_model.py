@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -12,20 +11,14 @@ from typing import Any, Union
 from ._messages import warn
 from ._program import Output, SimulationError, call
 from ._progress import without_progress
-from .model import check_holds_no_pretrained_model
 
 #: A question or its file, the messages of a conversation so far, or a text for each column of the prompt.
 Prompt = Union[str, Path, Sequence[Mapping[str, Any]], Mapping[str, Any]]
 
-#: What PEFT loads.
-ADAPTER_FILES = ("adapter_config.json", "adapter_model.safetensors")
-#: What ``save`` puts beside them, if the run has it. A later stage starts from ``model.safetensors``.
-DOCUMENT_FILES = ("model.safetensors", "model-card.md", "model-card.json", "privacy-statement.json")
 
-
-def generate_text(folder: Path, prompt: Prompt, max_new_tokens: int, temperature: float, seed: int) -> str:
-    """Returns what the model in ``folder`` writes after ``prompt``."""
-    options = {"tokens": max_new_tokens, "temperature": temperature, "seed": seed, "no_base": True, "progress": None}
+def generate_text(folder: Path, prompt: Prompt, sampling: Mapping[str, Any]) -> str:
+    """Returns what the model in ``folder`` writes after ``prompt``. ``sampling`` has options of ``tributary model generate``."""
+    options = {**sampling, "no_base": True, "progress": None}
     output = Output()
     try:
         with tempfile.TemporaryDirectory(prefix="tributary-") as scratch:
@@ -50,17 +43,6 @@ def _prompt_option(prompt: Prompt, scratch: Path) -> dict[str, Path]:
     messages = None if isinstance(prompt, (str, Mapping)) else json.dumps(list(prompt))
     scratch.write_text(json.dumps([question, ask, messages]), encoding="utf-8")
     return {"prompt_values": scratch}
-
-
-def save_adapters(folder: Path, target: Path) -> Path:
-    """Copies the model in ``folder``, with its documents, into the folder ``target``."""
-    check_holds_no_pretrained_model(target)
-    target.mkdir(parents=True, exist_ok=True)
-    documents = [name for name in DOCUMENT_FILES if (folder / name).is_file()]
-    if not target.samefile(folder):
-        for name in (*ADAPTER_FILES, *documents):
-            shutil.copyfile(folder / name, target / name)
-    return target
 
 
 def save_merged(folder: Path, target: Path) -> Path:

@@ -26,16 +26,17 @@ from typing import TYPE_CHECKING, Any
 
 from ._arrays import ArrayColumn
 from ._messages import warn
+from ._models import tables
+from ._models.files import BASE_FILE, FILL_VALUES_FILE
 from ._progress import Display
 from .export import Network, export, load
-from .model import BASE_FILE, FILL_VALUES_FILE, load_model
+from .model import load_model
 
 if TYPE_CHECKING:
     from torch import Tensor, nn
 
 #: PyTorch's words for a tensor that should have held integers or booleans.
 WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices", re.IGNORECASE)
-NUMBER = re.compile(r"\s*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?\s*")
 #: The combinations of types that are tried at most.
 MAX_TRIALS = 27
 #: The type of an array on a card, which does not say whether its elements are whole numbers.
@@ -67,7 +68,7 @@ class Program:
         self._stage = find_stage(self.module, self.base)
         if self._stage:
             model = load_model(self._stage)
-            self.fill_values = model._fill_values()
+            self.fill_values = tables.fill_values(model._stored)
             arrays = {each["column"]: each for each in model.description["data"].get("features", []) if each["kind"] == "array"}
             self._stage_bounds = {name: (arrays[name]["min"], arrays[name]["max"]) for name in model.columns if name in arrays}
 
@@ -114,9 +115,10 @@ class Program:
         return path
 
     def load(self, folder: Path) -> nn.Module:
-        """Returns the trained module for the model in a folder, and puts the fill values and the earlier stage beside that model."""
+        """Returns the trained module for the model in a folder, and puts the earlier stage beside that model."""
         (folder / FILL_VALUES_FILE).unlink(missing_ok=True)
-        if self.fill_values:
+        # An aggregator of release 0.6.0 writes no reading rules into the file.
+        if self.fill_values and "reading" not in load_model(folder).description:
             (folder / FILL_VALUES_FILE).write_text(json.dumps(self.fill_values), encoding="utf-8")
         if self._stage:
             (folder / BASE_FILE).write_bytes(self._stage.read_bytes())
@@ -231,7 +233,7 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
     fill_values: dict[str, set[float]] = {}
     found: dict[str, ArrayColumn] = {}
     for name, card in itertools.chain.from_iterable(columns.items() for columns in cards):
-        numbers = {float(text) for text in card.get("missing", []) if NUMBER.fullmatch(text)}
+        numbers = {float(text) for text in card.get("missing", []) if tables.NUMBER.fullmatch(text)}
         fill_values[name] = fill_values.get(name, numbers) & numbers
         levels = card.get("category", {}).get("values", [])
         if name in found or name in ignored:

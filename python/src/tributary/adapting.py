@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-import json
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ._language_model import Prompt, generate_text, save_adapters, save_merged
 from ._messages import warn
+from ._models.files import CARD_JSON, MODEL_FILE, ModelFiles
+from ._models.verbs import ModelVerbs
 from ._program import call
 from ._progress import Display, display
 from ._scenario import AnyPath, temporary_folder
 from ._texts import texts_file
 from .fitting import adapt_network
 
-CARD_JSON = "model-card.json"
-#: How the ``format`` on an adapted model's card begins.
-CARD_FORMAT = "tributary-adapted-model-card/"
-
 
 @dataclass(frozen=True, repr=False)
-class Adapted:
+class Adapted(ModelVerbs):
     """A language model that one agency has trained further on its own texts.
 
     It has no differential privacy, so it is as sensitive as those texts.
@@ -34,47 +30,20 @@ class Adapted:
     def __repr__(self) -> str:
         return f"<adapted without differential privacy: {self.folder}>"
 
-    def __fspath__(self) -> str:
-        """The model's folder."""
-        return str(self.folder)
-
     @property
     def scores(self) -> dict[str, dict[str, Any]]:
         """The ``perplexity`` and ``accuracy`` of ``base``, ``alone``, ``shared`` and ``adapted`` on the test texts."""
-        scores: dict[str, dict[str, Any]] = _read_card(self.folder)["scores"]
+        scores: dict[str, dict[str, Any]] = self._stored.parse(CARD_JSON)["scores"]
         return scores
 
     @property
     def strength(self) -> float:
         """The factor of the shared adapters from which the training started: 0 is the base, and 1 the shared model."""
         # Releases before 0.7.0 always started from the shared model.
-        return float(_read_card(self.folder).get("strength", {}).get("value", 1))
+        return float(self._stored.parse(CARD_JSON).get("strength", {}).get("value", 1))
 
-    @property
-    def row_account(self) -> dict[str, Any]:
-        """The rows that were ``read``, ``used``, ``left_out`` and ``changed``, and their ``summary``."""
-        account: dict[str, Any] = _read_card(self.folder)["row_account"]
-        return account
-
-    def generate(self, prompt: Prompt, *, max_new_tokens: int = 100, temperature: float = 0.0, seed: int = 1) -> str:
-        """Returns the model's answer, or the continuation of a text, as ``Tuned.generate`` does."""
-        return generate_text(self.folder, prompt, max_new_tokens, temperature, seed)
-
-    def save(self, folder: AnyPath, *, merged: bool = False) -> Path:
-        """Writes the adapters and the card, or with ``merged`` the whole model, as ``Tuned.save`` does.
-
-        Raises:
-            ValueError: If the folder has files other than those of an adapted model. Saving could replace the shared
-                model, or leave its privacy statement beside a model without privacy.
-            SimulationError: If the model cannot be merged.
-        """
-        target = Path(folder).expanduser()
-        if merged:
-            return save_merged(self.folder, target)
-        if target.is_dir() and any(target.iterdir()) and not _holds_adapted_model(target):
-            raise ValueError(f"{target} has files that are not those of an adapted model: give a new folder")
-        target.mkdir(mode=0o700, parents=True, exist_ok=True)
-        return save_adapters(self.folder, target)
+    def _read_files(self) -> ModelFiles:
+        return ModelFiles.read(self.folder / MODEL_FILE)
 
 
 def adapt(
@@ -136,15 +105,3 @@ def adapt(
     warn(output.warnings)
     Display().say(output.text.rstrip())
     return Adapted(folder.absolute())
-
-
-def _read_card(folder: Path) -> dict[str, Any]:
-    card: dict[str, Any] = json.loads((folder / CARD_JSON).read_bytes())
-    return card
-
-
-def _holds_adapted_model(folder: Path) -> bool:
-    try:
-        return str(_read_card(folder)["format"]).startswith(CARD_FORMAT)
-    except (OSError, ValueError, KeyError, TypeError):
-        return False

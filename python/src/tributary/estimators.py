@@ -40,9 +40,9 @@ from ._frames import (
     write_csv,
 )
 from ._messages import SimulatedPrivacyWarning, spell, warn
+from ._models.scores import most_probable
 from ._program import call
 from ._progress import without_progress
-from ._scores import most_probable
 from .model import load_model
 
 if TYPE_CHECKING:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
 
-from . import _network_data, _scenario, _scores, _settings, _training
+from . import _network_data, _scenario, _settings, _training
 from ._arrays import _is_dataset
 from ._frames import cell_text, is_missing
 from ._given import Given
+from ._models import scores
+from ._models.files import ModelFiles
+from ._models.verbs import ModelVerbs
 from ._networks import Program
-from ._prediction import with_names
 from ._scenario import GIVEN, AnyPath
 from .results import Run
 from .run import run_draft
@@ -19,18 +21,17 @@ from .run import run_draft
 if TYPE_CHECKING:
     from pathlib import Path
 
-    import numpy
     from numpy.typing import NDArray
     from torch import nn
 
-    from ._prediction import Table
+    from ._models.tables import Table
 
 #: One column's name, or several.
 Names = Union[str, Sequence[Any], None]
 
 
 @dataclass(frozen=True, repr=False)
-class Fitted:
+class Fitted(ModelVerbs):
     """A model that a simulated federation has trained, with its run. A pickle of it contains both.
 
     The noise of a simulation gives no privacy, so the model is as sensitive as the table.
@@ -39,7 +40,7 @@ class Fitted:
     #: The run: ``run.rounds``, ``run.privacy``, ``run.model`` and all other results.
     run: Run
     #: The labels, in the order of the columns of ``predict_proba``. ``None`` for a regression.
-    classes_: Optional[NDArray[Any]]
+    classes_: Optional[NDArray[Any]] = field()
     #: The decisions of ``fit`` about the table. Each has a ``topic``, a ``column``, a ``text``, the ``option`` that changes it,
     #: and whether it is a ``warning``.
     decisions: tuple[dict[str, Any], ...] = ()
@@ -57,11 +58,6 @@ class Fitted:
         return self.run._path("report.html")
 
     @property
-    def row_account(self) -> Optional[dict[str, Any]]:
-        """The rows that were ``read``, ``used``, ``left_out`` and ``changed``, and their ``summary``."""
-        return self.run.row_account
-
-    @property
     def job(self) -> Path:
         """The job file with every setting that the run chose, which you can edit or simulate again.
 
@@ -70,66 +66,11 @@ class Fitted:
         """
         return self.run._path(f"{GIVEN}/job.toml")
 
-    def predict(self, table: Table, **more: Any) -> NDArray[Any]:
-        """Returns the most probable label of each row, the predicted value of a regression, or a custom network's output.
+    def _read_files(self) -> ModelFiles:
+        return self.run.model._stored
 
-        Arguments are those of ``Model.predict``. An array must have the columns that ``fit`` was given, with or without
-        the target. The label of a row without a usable text or vector is ``None``.
-        """
-        if self.classes_ is None:
-            return self._answers(table, more)
-        return _scores.most_probable(self.classes_, self.predict_proba(table, **more))
-
-    def predict_proba(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
-        """The probability of each label, ``[rows, labels]`` in the order of ``classes_``."""
-        import numpy
-
-        if self.classes_ is None:
-            raise AttributeError("this model predicts numbers, which have no probabilities")
-        rows = self._answers(table, more)
-        return rows if rows.ndim == 2 else numpy.stack([1 - rows, rows], axis=1)
-
-    def score(self, table: Table, y: Any = None, **more: Any) -> float:
-        """Returns the accuracy of a classifier, or the R squared of a regression, as scikit-learn does.
-
-        ``y`` has the true value of each row. By default it is the table's target column. The other arguments are those
-        of ``predict``.
-        """
-        return _scores.score(self.run.model, self._named(table), y, self.classes_, more)
-
-    def adapt(self, data: Any, **options: Any) -> Fitted:
-        """Trains a ``head`` on a custom network with one agency's records and no noise, as ``tributary.adapt`` does."""
-        return adapt_network(self, data, **options)
-
-    def save(self, folder: AnyPath) -> Path:
-        """Writes the model, without any row of the table, for ``load_model`` and ``tributary predict --model``."""
-        return self.run.model.save(folder)
-
-    @property
-    def feature_importances_(self) -> NDArray[numpy.float64]:
-        """For trees, each column's share of the total gain of all splits, in the order of ``feature_names_in_``."""
-        import numpy
-
-        if self.run.model.description["model"]["family"] != "trees":
-            raise AttributeError("only trees have feature_importances_")
-        return numpy.array(list(self.run.model.importances().values()))
-
-    @property
-    def feature_names_in_(self) -> NDArray[Any]:
-        """The columns that the model reads, which excludes those that ``fit`` left out."""
-        import numpy
-
-        return numpy.array(self.run.model.columns, dtype=object)
-
-    def to_xgboost(self, table: Table, **more: Any) -> tuple[Any, Any]:
-        """The trees as an XGBoost booster, and the table as its inputs: see ``Model.to_xgboost``."""
-        return self.run.model.to_xgboost(self._named(table), **more)
-
-    def _answers(self, table: Table, options: Mapping[str, Any]) -> NDArray[numpy.float32]:
-        return self.run.model.predict(self._named(table) if self.module is None else table, **options)
-
-    def _named(self, table: Table) -> Table:
-        return with_names(self.run.model._with_column(table), [*self._layouts, self.run.model.columns])
+    def _summary(self) -> dict[str, Any]:
+        return self.run.summary
 
 
 def fit(
@@ -331,5 +272,5 @@ def _classes(run: Run, given: Given) -> Optional[NDArray[Any]]:
     """The labels by the model's own order, as the data frame has them."""
     import numpy
 
-    texts = _scores.labels(run.model)
+    texts = scores.labels(run.model.description)
     return None if texts is None else numpy.array([given.known_labels.get(text, text) for text in texts])

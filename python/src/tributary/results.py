@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Iterable, Optional, Union
 
 from . import _scenario
-from ._prediction import has_content
+from ._models.files import has_content
 from .model import Model, load_model
 
 if TYPE_CHECKING:

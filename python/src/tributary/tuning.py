@@ -9,19 +9,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from . import _scenario, _scores, _settings, _training
-from ._language_model import Prompt, generate_text, save_adapters, save_merged
+from . import _scenario, _settings, _training
+from ._models import scores
+from ._models.files import MODEL_FILE, ModelFiles
+from ._models.verbs import ModelVerbs
 from ._program import Output
 from ._scenario import GIVEN, AnyPath
 from ._texts import texts_file, to_plain, to_rows
-from .adapting import Adapted, adapt
 from .fitting import Fitted
 from .results import Run
 from .run import run_draft
 
 
 @dataclass(frozen=True, repr=False)
-class Tuned:
+class Tuned(ModelVerbs):
     """A language model whose LoRA adapters a simulated federation has trained.
 
     The noise of a simulation gives no privacy, so the model is as confidential as the training texts.
@@ -40,10 +41,6 @@ class Tuned:
         clauses.append(f"tuned by a simulated federation: {self.run.folder}")
         return f"<{'; '.join(clauses)}>"
 
-    def __fspath__(self) -> str:
-        """The results folder, so that the model can be the ``base`` of a later stage."""
-        return str(self.run.folder)
-
     @property
     def ratios_to_base(self) -> dict[str, float]:
         """For each agency with test texts of its own, the model's perplexity on them divided by the base's. Below 1 is a gain."""
@@ -51,55 +48,15 @@ class Tuned:
         return {site["agency"]: site["shared_perplexity"] / site["base_perplexity"] for site in sites if "shared_perplexity" in site}
 
     @property
-    def row_account(self) -> dict[str, Any] | None:
-        """The rows that were ``read``, ``used``, ``left_out`` and ``changed``, and their ``summary``."""
-        return self.run.row_account
-
-    @property
     def job(self) -> Path:
         """The job file with every setting that the run chose, to change, to simulate again, or to submit to real agencies."""
         return self.run._path(f"{GIVEN}/job.toml")
 
-    def generate(self, prompt: Prompt, *, max_new_tokens: int = 100, temperature: float = 0.0, seed: int = 1) -> str:
-        """Returns the model's answer, or the continuation of a text.
+    def _read_files(self) -> ModelFiles:
+        return ModelFiles.read(self.run._path(MODEL_FILE))
 
-        Each call reloads the model. For many prompts, ``save`` the adapters and load them with PEFT. Control and
-        invisible characters are removed, except line feeds, tabs and zero-width joiners.
-
-        Args:
-            prompt: A question or the beginning of a text, or the ``Path`` of a text file with it; a list of messages for a
-                chat model; or a dictionary with a text for each column in the job's prompt template. The model has its
-                base's context, and warns if the text does not fit.
-            max_new_tokens: The maximum number of tokens to generate.
-            temperature: 0 takes the most probable token, and 1 samples from the model's distribution.
-            seed: The seed of that sampling.
-
-        Raises:
-            SimulationError: If the prompt has the wrong form for the model.
-        """
-        return generate_text(self.run.folder, prompt, max_new_tokens, temperature, seed)
-
-    def adapt(self, data: Any, **options: Any) -> Adapted:
-        """Trains the model further on one agency's own texts, without noise, and returns the result with its scores.
-
-        ``data`` may be anything that ``tune`` accepts. ``tributary.adapt`` describes the options.
-        """
-        adapted: Adapted = adapt(self, data, **options)
-        return adapted
-
-    def save(self, folder: AnyPath, *, merged: bool = False) -> Path:
-        """Writes the adapters in PEFT's format, with the model card and the privacy statement. Returns the folder.
-
-        Args:
-            folder: Where to write the files.
-            merged: Whether to write the whole model instead, with the adapters merged into the base, and with its
-                tokenizer and chat template. transformers loads it without PEFT. The folder must be new or empty.
-
-        Raises:
-            SimulationError: If the model cannot be merged.
-        """
-        target = Path(folder).expanduser()
-        return save_merged(self.run.folder, target) if merged else save_adapters(self.run.folder, target)
+    def _summary(self) -> dict[str, Any]:
+        return self.run.summary
 
 
 def tune(
@@ -133,7 +90,7 @@ def tune(
     Args:
         texts: A table file, a folder of documents or pictures, a data frame, or a list of dictionaries or of texts.
             PDF, Word, HTML, RTF and mail files are converted to text, which needs the extra ``documents``.
-        base: The model's name on the Hugging Face hub, or its folder. An earlier result of ``tune``, or the model or
+        base: The model's name on the Hugging Face hub, or its folder. A result of ``tune`` or ``fit``, or the model or
             release of a real job, is trained further, and the new model card lists all stages.
         target: The column to train on: conversations, answers, whole texts or labels. The usual names, such as
             ``messages``, ``completion``, ``text`` and ``label``, are detected automatically.
@@ -181,16 +138,22 @@ def tune(
     decisions = _training.show_decisions(drafted)
     is_classifier = output.last("draft")["is_classifier"]
     run = run_draft(folder, {"no_comparisons": not is_classifier, **more}, progress, tune)
-    return _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
+    model = _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
+    # Reading the model keeps copies of its files, which a later run may replace.
+    _ = model.description
+    return model
 
 
 def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: tuple[dict[str, Any], ...]) -> Fitted:
-    """The trained classifier. Its labels have the types that they have in ``rows``."""
+    """The trained classifier, or a later stage of any model with fixed inputs. Labels keep their types in ``rows``."""
     import numpy
 
+    labels = scores.labels(run.model.description)
+    if labels is None:
+        return Fitted(run, None, decisions)
     column = run.model.description["data"]["label"]["column"]
     known = {label_text(row[column]): row[column] for row in rows if row.get(column) is not None}
-    classes = numpy.array([known.get(text, text) for text in _scores.labels(run.model) or []])
+    classes = numpy.array([known.get(text, text) for text in labels])
     return Fitted(run, classes, decisions)
 
 

@@ -16,7 +16,8 @@ import torch
 from torch import Tensor, nn
 
 from .._scenario import temporary_folder
-from ..model import MAX_HEADER_BYTES, Model, load_model
+from .._models.files import MAX_HEADER_BYTES
+from ..model import Model, load_model
 from .refusals import ExportError
 
 #: A model in one file, as Hugging Face's software writes it.

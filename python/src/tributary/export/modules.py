@@ -9,7 +9,8 @@ from torch import nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from .._scenario import temporary_folder
-from ..model import BASE_FILE, Model, load_model
+from .._models.files import BASE_FILE
+from ..model import Model, load_model
 from ..results import Run
 from .base import complete, remember
 from .released import refuse_another

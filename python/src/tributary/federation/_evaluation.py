@@ -7,7 +7,6 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from ..results import Run
 from ._tables import TEXT, frame
 from .jobs import Job
 from .trained import TrainedModel
@@ -31,8 +30,6 @@ def model_name(model: Any) -> str:
     """The name by which the command finds a model: a job's identifier, a folder, or a name on the hub."""
     if isinstance(model, (str, os.PathLike)):
         return os.path.expanduser(os.fsdecode(model))
-    if isinstance(getattr(model, "run", None), Run):
-        return str(model.run.folder)
     raise TypeError(
         f"a model must be a name on the Hugging Face hub, a folder, a job or a trained model, not {type(model).__name__}"
     )

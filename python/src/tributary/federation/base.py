@@ -481,7 +481,8 @@ class Federation(ABC):
         """Evaluates models on the agencies' records, and returns one row for each model.
 
         Language models have the metrics ``bits_per_token`` and ``exact_match``, and classifiers ``accuracy``, ``log_loss``
-        and ``auc``. ``METRIC_difference`` is the difference from the first model, and the columns that end in ``_low``
+        and ``auc``; time-to-event models have ``concordance`` and ``log_loss``.
+        ``METRIC_difference`` is the difference from the first model, and the columns that end in ``_low``
         and ``_high`` bound 95 % intervals. All models are evaluated on the same records: those that their jobs
         held out, if they were trained on this dataset.
 

@@ -3,25 +3,26 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import compress
 from typing import TYPE_CHECKING, Any
 
-from ._frames import cell_text, column_of, columns_of, has_names, is_missing
-from ._messages import warn
+from .._frames import cell_text, column_of, columns_of, has_names, is_missing
+from .._messages import warn
+from .files import ModelFiles
+from .prediction import predict, true_labels
+from .tables import NUMBER, column_rules
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-    from .model import Model
 
-
-def labels(model: Model) -> list[str] | None:
-    """A classifier's labels in the order of its outputs, or ``None`` for a model that predicts a number."""
-    label = model.description["data"]["label"]
+def labels(description: Mapping[str, Any]) -> list[str] | None:
+    """A classifier's labels in the order of its outputs, or ``None`` for any other model."""
+    label = description.get("data", {}).get("label", {})
     if "classes" in label:
         return list(label["classes"])
-    return [label["negative"], label["positive"]] if "positive" in label else None
+    return [label.get("negative", f"not {label['positive']}"), label["positive"]] if "positive" in label else None
 
 
 def most_probable(classes: NDArray[Any], probabilities: NDArray[Any]) -> NDArray[Any]:
@@ -36,18 +37,21 @@ def most_probable(classes: NDArray[Any], probabilities: NDArray[Any]) -> NDArray
     return best
 
 
-def score(model: Model, table: Any, y: Any, classes: NDArray[Any] | None, options: dict[str, Any]) -> float:
+def score(files: ModelFiles, table: Any, y: Any, classes: NDArray[Any] | None, options: dict[str, Any]) -> float:
     """The accuracy of a model that has ``classes``, and otherwise its R squared. ``options`` are those of ``predict``."""
     import numpy
 
-    label = model.description["data"]["label"]
+    label = files.description["data"].get("label")
+    if not label:
+        raise ValueError("this model predicts no label, so it has no accuracy or R squared: use evaluate()")
     if "duration" in label:
-        raise ValueError("accuracy ignores censoring: the report has the concordance of a time-to-event model")
-    answers = model.predict(table, **options)
+        raise ValueError("accuracy ignores censoring: evaluate() gives the concordance of a time-to-event model")
+    answers = predict(files, table, options)
+    answers = answers[:, 0] if answers.shape[1] == 1 else answers
     is_from_file = y is None and isinstance(table, (str, os.PathLike))
-    truth = targets(table, model._labels(table, options) if is_from_file else y, label["column"], len(answers))
+    truth = targets(table, true_labels(files, table, options) if is_from_file else y, label["column"], len(answers))
     if not is_from_file:
-        reject_markers(model, truth, options.get("missing"))
+        truth = decode_targets(files, truth, options)
     is_answered = ~numpy.asarray(numpy.isnan(answers.reshape(len(answers), -1)).any(axis=1))
     if not is_answered.any():
         raise ValueError("no row has a usable text or vector, so there is nothing to score")
@@ -57,6 +61,8 @@ def score(model: Model, table: Any, y: Any, classes: NDArray[Any] | None, option
     if classes is None:
         return r_squared(truth, answers)
     best = answers.argmax(axis=1) if answers.ndim == 2 else (answers > 0.5).astype(int)
+    if "positive" in label and "negative" not in label:
+        truth = [classes.item(int(_spelling(value) == _spelling(label["positive"]))) for value in truth]
     return accuracy(truth, classes[best], classes)
 
 
@@ -76,14 +82,26 @@ def targets(table: Any, y: Any, name: str, rows: int) -> list[Any]:
     return values
 
 
-def reject_markers(model: Model, truth: Sequence[Any], missing: Any) -> None:
-    """Raises if the program reads a true value as missing, by the markers of the model's run or those in ``missing``."""
-    name, known = model.description["data"]["label"]["column"], set(labels(model) or ())
+def decode_targets(files: ModelFiles, truth: Sequence[Any], options: Mapping[str, Any]) -> list[Any]:
+    """Replaces the codes among the true values, as the program reads them. Raises if it reads one as missing."""
+    name = files.description["data"]["label"]["column"]
+    known = set() if name in column_rules(files.description) else set(labels(files.description) or ())
     texts = [text for text in dict.fromkeys(map(cell_text, truth)) if text not in known]
-    options = {"missing": missing, "delimiter": ",", "decimal": ".", "lines_above": 0}
-    for text, read in zip(texts, model._labels({name: texts}, options) if texts else []):
+    rules = {key: options.get(key) for key in ("missing", "card")}
+    plain = {"delimiter": ",", "decimal": ".", "lines_above": 0}
+    decoded = {}
+    for text, read in zip(texts, true_labels(files, {name: texts}, {**rules, **plain}) if texts else []):
         if not read:
             raise ValueError(f"{name!r} has missing values, written as {text}: leave out the rows without a target")
+        if read != text:
+            decoded[text] = read
+    return [decoded.get(cell_text(value), value) for value in truth]
+
+
+def _spelling(label: Any) -> float | str:
+    """A label in the form in which the programs compare it: as a number, or without regard to case and blanks."""
+    text = " ".join(cell_text(label).split()).casefold()
+    return float(text) if NUMBER.fullmatch(text) else text
 
 
 def accuracy(truth: Sequence[Any], predicted: NDArray[Any], classes: NDArray[Any]) -> float:

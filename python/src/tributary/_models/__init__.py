@@ -1,0 +1,1 @@
+"""The implementation that ``Model``, ``Fitted``, ``Tuned``, ``Adapted`` and ``TrainedModel`` share."""
