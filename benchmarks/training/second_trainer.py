@@ -20,10 +20,9 @@ from typing import Any
 import peft
 import torch
 import transformers
-from tributary.transformers_trainer import architecture, clipping
+from tributary.transformers_trainer import architecture, clipping, server
 from tributary.transformers_trainer.adapted_model import AdaptedModel
 from tributary.transformers_trainer.device import Device
-from tributary.transformers_trainer.isolation import IsolatedTask
 from tributary.transformers_trainer.language import LanguageTask
 
 
@@ -31,7 +30,7 @@ def trainer_step(base: Any, windows: torch.Tensor, device: Device, checkpointing
     """Returns a function that sums the windows' clipped gradients, as the trainer does for a node."""
     maps = [{"name": name} for name in architecture.linear_maps(base)]
     request = {"task": "causal", "maps": maps, "rank": 8, "alpha": 16, "checkpointing": checkpointing}
-    task = IsolatedTask(LanguageTask(AdaptedModel(base, request, 0, device), windows.shape[1], base.config.vocab_size))
+    task = server.prepare(LanguageTask(AdaptedModel(base, request, 0, device), windows.shape[1], base.config.vocab_size))
     return lambda: clipping.clipped_sum(task, [[(window.float(), 0.0)] for window in windows], 1.0)
 
 

@@ -53,10 +53,11 @@ def serve(share: float) -> None:
         sys.exit(program.main())
 
 
-def _estimate(exact: Callable[..., Any], share: float, task: Any, units: Iterable[Iterable[Any]], clip_norm: float) -> Any:
+def _estimate(exact: Callable[..., Any], share: float, task: Any, units: Iterable[Iterable[Any]], clip_norm: float, *more: Any) -> Any:
     """An unbiased estimate of the clipped sum."""
     sampled = [list(unit) for unit in units]
     computed = random.sample(sampled, math.ceil(share * len(sampled)))
-    result = exact(task, computed, clip_norm)
+    # Only the report of progress is passed on, since a simulation has neither draws nor padding.
+    result = exact(task, computed, clip_norm, *more[:1])
     result.total *= len(sampled) / max(1, len(computed))
     return result

@@ -55,7 +55,7 @@ fn the_transformers_trainer_runs_the_example_of_the_guide() {
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn gradients_agree_in_batches_and_with_64_bit_floats() {
-    run(&["tuning/test_gradients.py"]);
+    run(&["tuning/test_gradients.py", "tuning/test_batches.py", "tuning/test_library_versions.py"]);
 }
 
 #[test]

@@ -22,6 +22,7 @@ from tributary.transformers_trainer import architecture
 from tributary.transformers_trainer.adapted_model import AdaptedModel
 from tributary.transformers_trainer.device import Device
 from tributary.transformers_trainer.language import LanguageTask
+from tributary.transformers_trainer.shapes import Batch, Example
 
 SMALL = {"hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 2, "num_attention_heads": 4}
 TEXT = {**SMALL, "vocab_size": 61, "max_position_embeddings": 64, "pad_token_id": 0, "bos_token_id": 2, "eos_token_id": 1}
@@ -140,8 +141,8 @@ def large(_):
     existing = [*base.parameters(), *base.buffers()]
     # To choose an attention mask, transformers reads tensor values, which meta tensors lack. It skips fake tensors.
     with FakeTensorMode(allow_non_fake_inputs=True), PeakMemory(existing) as memory:
-        tokens = torch.zeros(1, 2048, dtype=torch.long, device="meta")
-        gradient = task.gradient_of_logits(base(input_ids=tokens, use_cache=False).logits.squeeze(0), tokens[0])
+        tokens = torch.zeros(2048, dtype=torch.long, device="meta")
+        (gradient,) = task.gradients(Batch.alone(Example((tokens,), tokens)))
     return {
         "architecture": architecture.describe(config, "causal"),
         "dimension": len(gradient),

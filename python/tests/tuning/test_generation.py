@@ -19,7 +19,7 @@ from tributary.transformers_trainer.generation import generate
 from tributary.transformers_trainer.isolation import IsolatedTask
 from tributary.transformers_trainer.language import LanguageTask
 from tributary.transformers_trainer.protocol import Refusal
-from tributary.transformers_trainer.server import Server
+from tributary.transformers_trainer.server import Server, prepare
 
 from .test_merged import ANSWERS, FAMILIES, publish
 from .test_transformers_trainer import SMALL, adapted, small_task
@@ -103,7 +103,7 @@ class MergedAdapters(unittest.TestCase):
 class Guards(unittest.TestCase):
     def test_a_model_that_skips_the_self_test_computes_no_records(self) -> None:
         model = small_task().task.model
-        with mock.patch.object(Server, "_load", return_value=IsolatedTask(LanguageTask(model, 1, 50))):
+        with mock.patch.object(Server, "_load", return_value=prepare(LanguageTask(model, 1, 50))):
             for method in ("Sum", {"Clipped": {"clip_norm": 1}}, "WindowLosses"):
                 with self.assertRaisesRegex(Refusal, "can only generate"):
                     Server(model.device)._answer(mock.Mock(header={"threads": 1, "method": method}))

@@ -1,5 +1,6 @@
 """The transformers trainer's gradients: in batches against single records, and against 64-bit floats."""
 
+import copy
 import json
 import os
 import subprocess
@@ -16,15 +17,15 @@ from huggingface_hub import hf_hub_download
 from tributary.transformers_trainer import (
     architecture,
     attention,
-    batching,
     clipping,
     descriptions,
+    language,
 )
-from tributary.transformers_trainer.batching import BatchedTask, with_batches
+from tributary.transformers_trainer.batching import Batches
 from tributary.transformers_trainer.device import Device
 from tributary.transformers_trainer.isolation import IsolatedTask
 from tributary.transformers_trainer.language import LanguageTask, made_up_tokens
-from tributary.transformers_trainer.server import Server
+from tributary.transformers_trainer.server import Server, prepare
 
 from .test_transformers_trainer import SMALL, adapted, small_task
 
@@ -37,20 +38,25 @@ def row(length, prompt=1):
 
 def checked(isolated):
     isolated.check_independence(lambda: None)
-    return isolated
+    return Batches(isolated)
+
+
+def with_batches(single):
+    """The same model as a simulation computes it. ``single`` keeps using the model's own head."""
+    return prepare(copy.copy(single.task), packs=True)
 
 
 def relative_error(found, expected):
     return float((found - expected).norm() / expected.norm())
 
 
-class Batches(unittest.TestCase):
+class PackedBatches(unittest.TestCase):
     def setUp(self):
         torch.manual_seed(1)
 
     def assert_equal_sums(self, single, units, failures):
         batched = with_batches(single)
-        self.assertIsInstance(batched, BatchedTask)
+        self.assertTrue(batched.shapes.shared())
         units = [[(each, 0.0) for each in unit] for unit in units]
         for clip_norm in (1e-4, 1e6):
             found, expected = (clipping.clipped_sum(task, units, clip_norm) for task in (batched, single))
@@ -75,7 +81,7 @@ class Batches(unittest.TestCase):
         for compute in (
             lambda report: clipping.clipped_sum(single, [person], 1.0, report),
             lambda report: clipping.clipped_sum(batched, [person], 1.0, report),
-            torch.no_grad()(lambda report: batched.losses(rows, report)),
+            lambda report: batched.scores(rows, report),
         ):
             passes.clear()
             reports.clear()
@@ -99,35 +105,39 @@ class Batches(unittest.TestCase):
         for hook in (fail, overflow):
             self.assert_equal_sums(checked(small_task(hook)), [[row(10)], [marked], [row(14)]], failures=1)
 
-    def test_ordinary_records_are_never_computed_alone(self):
-        batched, rows = with_batches(checked(small_task())), [row(length) for length in range(2, 20)]
-        with mock.patch.object(batched.task, "predictions", side_effect=AssertionError):
-            self.assertEqual(clipping.clipped_sum(batched, [[(each, 0.0)] for each in rows], 1.0).non_finite, 0)
-            self.assertEqual([tokens for _, tokens, _ in batched.losses(rows)], list(range(1, 19)))
-
     def test_a_record_that_shares_no_batch_has_the_same_gradient_without_its_logits(self):
         single, units = checked(small_task()), [[(row(49, 5), 0.0)]]
         batched, expected = with_batches(single), clipping.clipped_sum(single, units, 1e6).total
-        with mock.patch.object(batched.task, "predictions", side_effect=AssertionError):
+        with mock.patch.object(batched.task, "_logits", side_effect=AssertionError):
             self.assertLess(relative_error(clipping.clipped_sum(batched, units, 1e6).total, expected), 1e-5)
 
     def test_losses_keep_the_order_of_their_rows(self):
         single = checked(small_task())
         batched = with_batches(single)
         rows = [row(7 * number % 50, 1 + number % 3) for number in range(50)]
-        with torch.no_grad(), mock.patch.object(batching, "VOCABULARY_AT_ONCE", 16):
-            found, expected = batched.losses(rows), [single.task.losses(each) for each in rows]
-        torch.testing.assert_close(torch.tensor(found), torch.tensor(expected))
+        with mock.patch.object(language, "CPU_LOGITS_AT_ONCE", 700):
+            found = [each.scores(rows) for each in (batched, single)]
+        for each, *scores in zip(rows, *found):
+            tokens, is_learned = language.read_tokens(each, 50)
+            expected = [0.0, 0.0, 0.0]
+            if is_learned[1:].any():
+                logits, targets = single.task.model.base(tokens[None]).logits[0, :-1][is_learned[1:]], tokens[1:][is_learned[1:]]
+                nats = torch.nn.functional.cross_entropy(logits, targets, reduction="sum").item()
+                expected = [nats, len(targets), int((logits.argmax(dim=1) == targets).sum())]
+            torch.testing.assert_close(torch.stack(scores).float(), torch.tensor([expected] * 2))
 
-    def test_models_that_couple_records_or_change_their_logits_get_no_batches(self):
+    def test_unlearned_tokens_between_answers_add_nothing(self):
+        batched, tokens, is_learned = with_batches(checked(small_task())), torch.arange(20), torch.arange(20) % 7 > 3
+        model = batched.task.model
+        loss = model.base(tokens[None], labels=tokens.where(is_learned, -100)[None]).loss * is_learned.sum() / 48
+        expected = torch.cat([part.flatten() for part in torch.autograd.grad(loss, model.trained)])
+        self.assertLess(relative_error(batched.isolated.gradient(tokens.where(is_learned, -2 - tokens).float(), 0.0), expected), 1e-5)
+
+    def test_an_unlisted_model_is_packed_only_if_it_agrees_with_single_records(self):
         rope = {"rope_type": "dynamic", "factor": 8.0, "rope_theta": 10000.0}
-        capped = transformers.Gemma2ForCausalLM(transformers.Gemma2Config(**SMALL, vocab_size=50, head_dim=8))
-        for single in [
-            small_task(lambda module, inputs, output: output + output.mean(dim=0)),
-            small_task(rope_parameters=rope, max_position_embeddings=16, initializer_range=0.3),
-            IsolatedTask(LanguageTask(adapted(capped, "causal", 50)[0], 49, 50)),
-        ]:
-            self.assertIs(with_batches(checked(single)), single)
+        for positions in (16, 64):
+            single = small_task(rope_parameters=rope, max_position_embeddings=positions, initializer_range=0.3)
+            self.assertEqual(bool(with_batches(single).shapes.shared()), positions == 64)
 
 
 class LargeScores(unittest.TestCase):
@@ -143,11 +153,11 @@ class LargeScores(unittest.TestCase):
             return Server(Device("cpu", "full"))._load(SimpleNamespace(header=header, report_progress=lambda: None))
 
         single, batched, recomputed = load(), load(may_batch=True), load(checkpointing=True)
-        self.assertEqual([type(single), type(batched)], [IsolatedTask, BatchedTask])
+        self.assertEqual([single.packs, batched.packs], [False, True])
         units = [[(made_up_tokens(length, 5000, 1), 0.0)] for length in (20, 60, 150)]
-        found = [clipping.clipped_sum(task, units, 1.0).total for task in (single, batched, recomputed)]
+        found = [clipping.clipped_sum(task, units, 1.0, draws=[1, 2, 3]).total for task in (single, batched, recomputed)]
         single.task.model.base.double()
-        expected = clipping.clipped_sum(IsolatedTask(single.task), units, 1.0).total
+        expected = clipping.clipped_sum(Batches(IsolatedTask(single.task)), units, 1.0).total
         for total in found:
             self.assertLess(relative_error(total, expected), 2e-3)
 
@@ -155,11 +165,11 @@ class LargeScores(unittest.TestCase):
         for dtype, tolerance in [(torch.float32, 1e-5), (torch.bfloat16, 0.05)]:
             torch.manual_seed(1)
             base = transformers.LlamaForCausalLM(transformers.LlamaConfig(**SMALL, vocab_size=50, num_key_value_heads=2))
-            single = checked(IsolatedTask(LanguageTask(adapted(base.to(dtype), "causal", 50)[0], 49, 50)))
-            fused = single.task.gradient(row(40), 0.0)
+            single = checked(IsolatedTask(LanguageTask(adapted(base.to(dtype), "causal", 50)[0], 49, 50))).isolated
+            fused = single.gradient(row(40), 0.0)
             with mock.patch.object(attention, "MAX_FUSED_SCORE", 0):
                 single.select_kernels()
-            error = relative_error(checked(single).task.gradient(row(40), 0.0), fused)
+            error = relative_error(checked(single).isolated.gradient(row(40), 0.0), fused)
             self.assertTrue(0 < error < tolerance, error)
 
 

@@ -21,6 +21,7 @@ import tributary
 from tributary._program import find
 from tributary.transformers_trainer import architecture, clipping
 from tributary.transformers_trainer.adapted_model import AdaptedModel
+from tributary.transformers_trainer.batching import Batches
 from tributary.transformers_trainer.classification import ClassificationTask
 from tributary.transformers_trainer.device import Device
 from tributary.transformers_trainer.isolation import IsolatedTask
@@ -77,10 +78,9 @@ class Guards(unittest.TestCase):
             (classifier(transformers.BigBirdConfig(**SMALL, vocab_size=50, block_size=1, num_random_blocks=1)), 3),
         ]:
             isolated.check_independence(lambda: None)
-            task = isolated.task
-            gradients = [isolated.compute(task.gradient, *text(length)) for length in (24, trigger, 24)]
+            gradients = [isolated.compute(isolated.gradient, *text(length)) for length in (24, trigger, 24)]
             self.assertTrue(torch.equal(gradients[0], gradients[2]))
-            unprotected = [task.gradient(*text(length)) for length in (trigger, 24)]
+            unprotected = [isolated.gradient(*text(length)) for length in (trigger, 24)]
             self.assertFalse(torch.equal(gradients[0], unprotected[1]))
 
     def test_state_outside_the_model_and_randomness_are_refused(self):
@@ -96,8 +96,7 @@ class Guards(unittest.TestCase):
 
     def test_a_text_that_is_too_short_for_its_model_does_not_fail_an_evaluation(self):
         isolated = classifier(transformers.FunnelConfig(vocab_size=50, block_sizes=[1, 1, 1], d_model=32, n_head=4, d_head=8))
-        with torch.no_grad():
-            found = [isolated.compute(isolated.task.predict, text(length)[0]) for length in (2, 16)]
+        found = Batches(isolated).scores(text(length)[0] for length in (2, 16))
         self.assertEqual([each is None for each in found], [True, False])
 
     def test_the_types_of_a_composite_model_include_those_of_its_parts(self):
@@ -111,7 +110,7 @@ class Guards(unittest.TestCase):
             if is_broken[0] or inputs[0].shape[1] == 3:
                 raise RuntimeError("failed")
 
-        task = small_task(fail)
+        task = Batches(small_task(fail))
         good, bad = [[text(length)] for length in (6, 4)]
         found = clipping.clipped_sum(task, [good, bad + good, good], 0.001)
         self.assertEqual(found.non_finite, 1)
@@ -128,10 +127,10 @@ class Guards(unittest.TestCase):
         task = ClassificationTask(AdaptedModel(base, request, 1, Device("cpu", "full")), request, 48)
         task.cache.is_writable = True
         task.set_centre({"mean": [0.5] * 32, "scale": 3.0})
-        centred = task.gradient(*text(6))
+        centred = IsolatedTask(task).gradient(*text(6))
         task.set_centre(None)
         # With a head of zeros and the label 1, the gradient of the weights is minus half of the head's input.
-        embedding = -2 * task.gradient(*text(6))[:32]
+        embedding = -2 * IsolatedTask(task).gradient(*text(6))[:32]
         self.assertAlmostEqual(float(embedding.norm()), 4, places=4)
         self.assertTrue(torch.allclose(-2 * centred[:32], 3 * (embedding - 0.5), atol=1e-5))
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import json
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +16,10 @@ import torch
 import torch.utils.checkpoint
 import transformers
 
-from . import architecture
+from . import architecture, layer_names
 from .device import Device
 from .protocol import Refusal
+from .shapes import Batch
 
 #: A preprocessed image may have at most this many times the pixel count of the image size that ``config.json`` states.
 MAX_PIXEL_RATIO = 2
@@ -28,7 +30,9 @@ class AdaptedModel:
 
     def __init__(self, base: Any, request: Mapping[str, Any], outputs: int, device: Device) -> None:
         self.base, self.device = base.eval().requires_grad_(False), device
-        self.trained: list[torch.Tensor] = _add_adapters(base, request)
+        #: The adapters' matrices A and B as layers.
+        self.adapters = _add_adapters(base, request)
+        self.trained: list[torch.Tensor] = [layer.weight for layer in self.adapters]
         #: Weight and bias of the classification head; empty for a language model.
         self.head: list[torch.Tensor] = []
         if request["task"].endswith("classification"):
@@ -43,13 +47,35 @@ class AdaptedModel:
             _recompute_blocks(base, [adapted["name"] for adapted in request["maps"]])
         base.eval()
 
-    def gradient(self, logits: torch.Tensor, by_logits: torch.Tensor) -> torch.Tensor:
-        """The flat gradient of a loss whose derivative with respect to ``logits`` is ``by_logits``."""
-        parts = torch.autograd.grad(logits, self.trained, by_logits, materialize_grads=True)
-        return torch.cat([part.reshape(-1) for part in parts])
+    @contextlib.contextmanager
+    def separate_adapters(self, width: int) -> Iterator[list[torch.Tensor]]:
+        """Gives each position of a batch its own view of every adapter matrix, so that autograd keeps their gradients apart."""
+        if width == 1:
+            yield self.trained[: len(self.adapters)]
+            return
+        views = [layer.weight.detach().expand(width, -1, -1).requires_grad_() for layer in self.adapters]
+        with contextlib.ExitStack() as undo:
+            for layer, view in zip(self.adapters, views):
+                layer.forward = functools.partial(_separate_products, view)
+                undo.callback(delattr, layer, "forward")
+            yield views
 
 
-def load_base(request: Mapping[str, Any], device: Device) -> Any:
+def adapter_gradients(batch: Batch, adapters: Sequence[torch.Tensor], outputs: torch.Tensor, by_outputs: torch.Tensor) -> list[torch.Tensor]:
+    """Each example's flat gradient of a loss whose derivative with respect to ``outputs`` is ``by_outputs``."""
+    parts = torch.autograd.grad(outputs, adapters, by_outputs, materialize_grads=True)
+    gradients = torch.cat([part.reshape(batch.shape.width, -1) for part in parts], dim=1).detach()
+    del parts
+    # A view would keep the whole batch in memory during the next one.
+    return [gradients[position].clone() for position in batch.examples]
+
+
+def _separate_products(weights: torch.Tensor, inputs: torch.Tensor) -> torch.Tensor:
+    # Some models join the axes of records and tokens.
+    return torch.bmm(inputs.reshape(len(weights), -1, inputs.shape[-1]), weights.mT).view(*inputs.shape[:-1], -1)
+
+
+def load_model(request: Mapping[str, Any], outputs: int, device: Device) -> AdaptedModel:
     """Checks the job's stated architecture against ``config.json``, then loads weights. Jobs supply no path or code."""
     source = request["config"]
     config = architecture.read_config(json.dumps(source) if isinstance(source, dict) else Path(source).read_text(encoding="utf-8"))
@@ -67,6 +93,7 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
     weights = {name: tensor for path in request["weights"] for name, tensor in safetensors.torch.load_file(path).items()}
     # The automatic classes load only from a folder or the hub, so they choose the class and its configuration here.
     empty = architecture.empty_model(config, task)
+    maps = [{"name": name} for name in layer_names.locate(empty, weights, request)]
     model, config = type(empty), empty.config
     options: dict[str, Any] = {**architecture.constructor_options(model), "device_map": {"": device.name}}
     if device.precision == "4bit":
@@ -89,31 +116,30 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
         # On some CPUs bitsandbytes would repack its weights in the first pass, into a form without a backward pass.
         if hasattr(module, "support_avx512bf16_for_cpu"):
             module.support_avx512bf16_for_cpu = False
-    return base
+    return AdaptedModel(base, {**request, "maps": maps}, outputs, device)
 
 
 def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
     """Checks the job's description of its base model, on which the node's memory estimate and token limit rest."""
     found = architecture.describe(config, request["task"])
-    remedy = f"pin the job again with `tributary model pin`, using transformers {transformers.__version__}"
+    remedy = (
+        "install the version of transformers with which the job was pinned, or pin the job again with `tributary model pin`, "
+        f"using transformers {transformers.__version__}"
+    )
     # The request has no architecture if the libtorch trainer supports the base too. The node then checks its sizes.
     claimed = {"dense_attention": False, **request["architecture"]} if request["architecture"] else {}
+    # A later version of transformers may add fused attention, which needs less memory than the job states.
+    found["dense_attention"] |= claimed.get("dense_attention", False)
     for name, value in claimed.items():
         if name != "maps" and found[name] != value:
             raise Refusal(f"the job states {name} = {value}, but the base model has {found[name]}: {remedy}")
-    maps = {group["name"].format(block): group for group in found["maps"] for block in group["blocks"]}
-    for adapted in request["maps"]:
-        if any(maps.get(adapted["name"], {}).get(side) != adapted[side] for side in ("inputs", "outputs")):
-            raise Refusal(
-                f"the base model has no linear layer {adapted['name']} of the size that the job states: {remedy}"
-            )
     pixels = request["pixels"]
     if pixels and pixels["height"] * pixels["width"] > MAX_PIXEL_RATIO * architecture.image_side(config) ** 2:
         raise Refusal(f"the job's model.resolved.pixels are larger than the base model's input images: {remedy}")
 
 
-def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
-    """Adds a LoRA adapter to each requested linear layer, and returns the matrices A and B as 32-bit floats."""
+def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[Any]:
+    """Adds a LoRA adapter to each requested linear layer, and returns the layers A and B, in 32-bit floats."""
     names = [adapted["name"] for adapted in request["maps"]]
     if not names:
         return []
@@ -128,7 +154,7 @@ def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
             "model"
         )
     layers = [base.get_submodule(name) for name in names]
-    return [part["default"].float().weight.requires_grad_() for layer in layers for part in (layer.lora_A, layer.lora_B)]
+    return [part["default"].float().requires_grad_() for layer in layers for part in (layer.lora_A, layer.lora_B)]
 
 
 def _recompute_blocks(base: Any, maps: list[str]) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import inspect
+import itertools
 import json
 import re
 from typing import Any
 
 import torch
 import transformers
+from transformers.conversion_mapping import get_model_conversion_mapping
+from transformers.core_model_loading import WeightRenaming, rename_source_key
 from transformers.pytorch_utils import Conv1D
 
 from .protocol import Refusal
@@ -142,6 +145,12 @@ def block_of(name: str) -> re.Match[str] | None:
     return re.match(r".*?\.(\d+)(?=\.)", name)
 
 
+def without_wrappers(model: Any, name: str) -> str:
+    """A layer's name without the leading parts that depend on the class which saved or loads the model."""
+    wrappers = {"model", "language_model", "transformer", model.base_model_prefix}
+    return ".".join(itertools.dropwhile(wrappers.__contains__, name.split(".")))
+
+
 def describe(config: Any, task: str) -> dict[str, Any]:
     """The section ``model.resolved.architecture`` of a job."""
     model, sizes = empty_model(config, task), config.get_text_config()
@@ -167,9 +176,10 @@ def describe(config: Any, task: str) -> dict[str, Any]:
         # T5 adds a position bias to every attention score, so it stores the full attention matrix.
         "dense_attention": task == "seq2seq" or not model._supports_sdpa,
         "vocabulary": 0 if reads_images else model.get_input_embeddings().weight.shape[0],
-        "positions": _patches(config) if reads_images else _positions(model, sizes),
+        "positions": patches(config) if reads_images else _positions(model, sizes),
         "maps": [
-            {"name": name, "targets": _targets(name), "inputs": inputs, "outputs": outputs, "blocks": blocks}
+            {"name": name, "targets": targets_of(name), "inputs": inputs, "outputs": outputs, "blocks": blocks}
+            | _stored_name(model, name, blocks)
             for (name, inputs, outputs), blocks in groups.items()
         ],
     }
@@ -220,8 +230,18 @@ def _size(config: Any, *names: str) -> int:
     return 0
 
 
-def _targets(name: str) -> list[str]:
+def targets_of(name: str) -> list[str]:
+    """The values of ``model.lora.targets`` that select a layer."""
     return next((targets for end, targets in TARGETS.items() if re.search(rf"\.({end})$", name)), [])
+
+
+def _stored_name(model: Any, pattern: str, blocks: list[int]) -> dict[str, str]:
+    """The setting ``stored_name`` of a group of layers, if transformers has another name for them than weight files do."""
+    conversions = reversed(get_model_conversion_mapping(model, add_legacy=False))
+    renamings = [each.reverse_transform() for each in conversions if type(each) is WeightRenaming]
+    names = (rename_source_key(f"{pattern.format(block)}.weight", renamings, [])[0].removesuffix(".weight") for block in blocks)
+    stored, *others = {name.replace(f".{block}.", ".{}.", 1) for name, block in zip(names, blocks)}
+    return {} if others or without_wrappers(model, stored) == without_wrappers(model, pattern) else {"stored_name": stored}
 
 
 def _positions(model: Any, config: Any) -> int:
@@ -232,5 +252,6 @@ def _positions(model: Any, config: Any) -> int:
     return min(_size(config, "max_position_embeddings") or UNLIMITED_POSITIONS, UNLIMITED_POSITIONS)
 
 
-def _patches(config: Any) -> int:
+def patches(config: Any) -> int:
+    """The positions of an image in a vision transformer."""
     return (image_side(config) // (_size(config, "patch_size") or 16)) ** 2 + 1

@@ -1,213 +1,172 @@
-"""Computes a decoder's short records in batches, with one gradient for each record. Only simulations use this.
-
-A linear layer's gradient for one record is the product of that record's inputs and output gradients (Goodfellow 2015,
-"Efficient per-example gradient computations"), so one backward pass serves a whole batch. Padding follows a record's
-tokens, where causal attention never sees it. The results differ from those of single records by rounding.
-"""
+"""Chooses the size of a model's batches, and computes a call's records in them by the rule of ``shapes``."""
 
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import itertools
+import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import Optional
 
 import torch
-from torch.nn.functional import scaled_dot_product_attention
-from torch.nn.utils.rnn import pad_sequence
 
 from .architecture import block_of
-from .isolation import IsolatedTask, Record, Result
-from .language import LanguageTask, Losses, count_tokens, made_up_tokens, read_tokens
+from .isolation import IsolatedTask, Record, Task
+from .shapes import Batch, Example, Shape, Shapes, is_separable
 
-#: The most tokens in a batch, padding included. Larger batches have more padding.
+#: The most tokens in a batch, padding included.
 MAX_TOKENS = 1024
 
+#: The most records in a batch at a node. Wider batches have more gaps.
+MAX_CPU_WIDTH, MAX_GPU_WIDTH = 8, 16
+
 #: The most numbers that a batch holds as its linear layers' inputs and outputs, and again as its gradients.
-MAX_VALUES = 1 << 25
+MAX_CPU_VALUES, MAX_GPU_VALUES = 1 << 25, 1 << 28
 
-#: The tokens of the vocabulary whose logits are scored at a time, so that these stay in the processor's cache.
-VOCABULARY_AT_ONCE = 512
+#: Tokens times a block's weights in a batch on a node's processor. Their arithmetic takes about as long as the fixed cost
+#: of a pass, so the gaps of a small sample cost little.
+CPU_BLOCK_PRODUCTS = 1 << 25
 
-#: The relative difference from single records that the self-test attributes to rounding.
+#: The relative difference from single records that a simulation attributes to rounding.
 TOLERANCE = 5e-3
 
-#: The target of a position whose next token is not learned.
-NO_TARGET = -1
+#: Computes a result for each example of a batch.
+Function = Callable[[Batch], Sequence[torch.Tensor]]
+
+#: A row's index and result, which is ``None`` if the row is invalid or the model fails on it.
+RowResult = tuple[int, Optional[torch.Tensor]]
 
 
-class Text(NamedTuple):
-    """The tokens that a decoder reads, and the token that it learns after each."""
+class Batches:
+    """A task in batches. Only a simulation ``packs`` them, since a record's rounding errors then depend on the others."""
 
-    tokens: torch.Tensor
-    targets: torch.Tensor
+    def __init__(self, isolated: IsolatedTask, packs: bool = False) -> None:
+        self.isolated, self.task, self.packs = isolated, isolated.task, packs
+        self.shapes = self.task.shapes
 
+    def widen(self, report_progress: Callable[[], None] = lambda: None) -> None:
+        """Lets records share batches if the model allows it, at the greatest width that fits into memory."""
+        model = self.task.model
+        # A head alone reads cached outputs, whose bits must not depend on the batch in which they were first computed.
+        if not model.adapters or not (self.packs or is_separable(model.base.config)):
+            return
+        self.shapes = _sized(self.task, self.packs)
+        if not (is_separable(model.base.config) or self.isolated.compute(self._agrees_with_single_records)):
+            self.shapes = self.task.shapes
+        # A simulation may run out of memory later, because that reveals nothing.
+        while not self.packs and self.shapes.shared():
+            with contextlib.suppress(torch.OutOfMemoryError, MemoryError):
+                if self._computes_every_shape():
+                    return
+            widest = max(shape.width for shape in self.shapes.shared())
+            self.shapes = dataclasses.replace(self.shapes, max_width=widest // 2, max_tokens=self.shapes.max_tokens // 2)
+            report_progress()
 
-def with_batches(isolated: IsolatedTask) -> IsolatedTask:
-    """The same task in batches if that gives the same gradients for synthetic records, and otherwise ``isolated``."""
-    task = isolated.task
-    if not isinstance(task, LanguageTask) or task.model.base.config.is_encoder_decoder or task.model.device.precision != "full":
-        return isolated
-    batched = BatchedTask(task)
-    return batched if isolated.compute(batched.agrees_with_single_records) else isolated
+    def unit_gradients(
+        self, units: Sequence[Sequence[Record]], draws: Sequence[int] = ()
+    ) -> Iterator[tuple[int, Iterator[torch.Tensor | None]]]:
+        """Each unit's index with its rows' gradients, in any order. One unit must be read to its end before the next."""
+        records = list(itertools.chain.from_iterable(units))
+        owners = [index for index, unit in enumerate(units) for _ in unit]
+        ends = itertools.accumulate(map(len, units))
+        rows = [range(end - len(unit), end) for unit, end in zip(units, ends)]
+        results = self._map(self.task.gradients, records, rows, draws)
+        for owner, own in itertools.groupby(results, lambda result: owners[result[0]]):
+            yield owner, (gradient for _, gradient in own)
 
-
-class BatchedTask(IsolatedTask):
-    """A long record is a batch of its own. One that is invalid, or whose batch fails, is computed as at a node."""
-
-    task: LanguageTask
-
-    def __init__(self, task: LanguageTask) -> None:
-        super().__init__(task)
-        base = task.model.base
-        by_weight = {id(module.weight): module for module in base.modules() if isinstance(module, torch.nn.Linear)}
-        #: The adapters' matrices as layers, in the order of the parameter vector.
-        self._layers = [by_weight[id(tensor)] for tensor in task.model.trained]
-        self._head = base.get_output_embeddings()
-        # Layers without adapters keep their activations too. A token passes at most all of a block's stacked experts.
-        matrices = [each for name, each in base.named_parameters() if block_of(name) and each.dim() > 1 and not each.requires_grad]
-        values_per_token = sum(each.shape[:-2].numel() * sum(each.shape[-2:]) for each in matrices)
-        self._max_tokens = min(MAX_TOKENS, MAX_VALUES // values_per_token)
-        self._max_records = MAX_VALUES // len(task.model.values)
-
-    def unit_gradients(self, units: Iterable[Iterable[Record]]) -> Iterator[Iterable[torch.Tensor | None]]:
-        """The gradients of each unit's records. Units of similar length come together, which saves padding."""
-        ordered = [sorted((row for row, _ in unit), key=count_tokens) for unit in units]
-        ordered.sort(key=lambda rows: count_tokens(rows[-1]) if rows else 0)
-        rows = itertools.chain.from_iterable(ordered)
-        gradients = self._map(rows, self._gradients, lambda row: self.task.gradient(row, 0.0))
-        return (itertools.islice(gradients, len(unit)) for unit in ordered)
-
-    def losses(self, rows: Sequence[torch.Tensor], on_record: Callable[[], None] = lambda: None) -> list[Losses | None]:
-        """The result of ``LanguageTask.losses`` for each row."""
-        order = sorted(range(len(rows)), key=lambda place: count_tokens(rows[place]))
-        found = {}
-        for index, losses in zip(order, self._map((rows[place] for place in order), self._losses, self.task.losses)):
-            found[index] = losses
+    def scores(self, rows: Iterable[torch.Tensor], on_record: Callable[[], None] = lambda: None) -> list[torch.Tensor | None]:
+        """The task's scores of each row, in the order of the rows."""
+        records = [(row, 0.0) for row in rows]
+        found: list[torch.Tensor | None] = [None] * len(records)
+        for row, scores in self._map(self.task.scores, records, [[row] for row in range(len(records))], ()):
+            found[row] = scores
             on_record()
-        return [found[place] for place in range(len(rows))]
+        return found
 
-    def agrees_with_single_records(self) -> bool:
-        """Tries a short record beside the longest that can share a batch, since some models depend on a batch's length."""
-        longest = min(self.task.context + 1, self._max_tokens // 2)
-        if longest < 8 or self._max_records < 2 or not self.restoring(self._has_plain_head):
+    def _map(self, function: Function, records: Sequence[Record], units: Sequence[Sequence[int]], draws: Sequence[int]) -> Iterator[RowResult]:
+        """The result of every row. The rows of a unit follow each other."""
+        if self.shapes.max_width <= 1:
+            # A cache relies on this order.
+            for row, record in enumerate(records):
+                yield row, self._alone(function, self.task.read(*record))
+            return
+        # Each row is read again for its batch, so that memory does not grow with the sample.
+        lengths = [example.lengths if (example := self.task.read(*record)) else () for record in records]
+
+        def packed(rows: Sequence[int]) -> Iterator[RowResult]:
+            results = self._compute(function, records, self.shapes.pack({row: lengths[row] for row in rows if lengths[row]}), True)
+            for row in rows:
+                yield next(results) if lengths[row] else (row, self._alone(function, self.task.read(*records[row])))
+
+        ordered = [sorted(unit, key=lengths.__getitem__) for unit in units if unit]
+        if self.packs:
+            yield from packed([row for unit in sorted(ordered, key=lambda unit: lengths[unit[-1]]) for row in unit])
+            return
+        single = {}
+        for unit in ordered:
+            if len(unit) == 1 and lengths[unit[0]]:
+                single[unit[0]] = lengths[unit[0]]
+            else:
+                # In shared batches, the number of unfinished sums, and so the memory, would depend on the sample.
+                yield from packed(unit)
+        placed = self.shapes.place(single, draws or [secrets.randbits(32) for _ in records])
+        yield from self._compute(function, records, placed, False)
+
+    def _compute(
+        self, function: Function, records: Sequence[Record], batches: Iterable[tuple[Shape, dict[int, int]]], is_packed: bool
+    ) -> Iterator[RowResult]:
+        for shape, rows in batches:
+            examples = {position: example for position, row in rows.items() if (example := self.task.read(*records[row]))}
+            yield from zip(rows.values(), self._results(function, Batch(shape, examples, is_packed)))
+
+    def _alone(self, function: Function, example: Example | None) -> torch.Tensor | None:
+        return None if example is None else self._results(function, Batch.alone(example))[0]
+
+    def _results(self, function: Function, batch: Batch) -> Sequence[torch.Tensor | None]:
+        """If the model raises an error, each example is repeated among gaps, in the same shape and position."""
+        results = self.isolated.compute(function, batch)
+        if results is not None or len(batch.examples) == 1:
+            return results or [None]
+        return [self._results(function, batch._replace(examples={place: own}))[0] for place, own in batch.examples.items()]
+
+    def _computes_every_shape(self) -> bool:
+        """Trains on and scores a full synthetic batch of each shape, so that no later failure depends on a record."""
+        # This stands for what `clipped_sum` holds while a batch is computed.
+        _sums = self.task.model.values.new_zeros(3, len(self.task.model.values), dtype=torch.float64)
+        for shape in self.shapes.shared():
+            example = self.task.made_up_example((shape.lengths[0] - shape.is_masked, *shape.lengths[1:]))
+            batch = Batch(shape, dict.fromkeys(range(shape.width), example))
+            if not all(self.isolated.compute(function, batch) is not None for function in (self.task.gradients, self.task.scores)):
+                return False
+        return True
+
+    def _agrees_with_single_records(self) -> bool:
+        """Whether a simulation can pack a model of an unlisted type. No privacy claim rests on this test."""
+        longest = max((shape.lengths for shape in self.shapes.shared()), default=None)
+        if longest is None or self.shapes.patches:
             return False
-        rows = [made_up_tokens(length, self.task.vocabulary, length) for length in (6, longest)]
-        found = self.restoring(self._gradients, [self._read(row) for row in rows])
-        expected = [self._finite_gradient((row, 0.0)) for row in rows]
-        return found is not None and all((own - alone).norm() <= TOLERANCE * alone.norm() for own, alone in zip(found, expected))
-
-    def _has_plain_head(self) -> bool:
-        """Whether the logits are a matrix product, without a bias, scale or cap."""
-        tokens = made_up_tokens(4, self.task.vocabulary, 0).long()[None].to(self.task.model.device.name)
-        with torch.no_grad(), _recording([self._head]) as calls:
-            logits = self.task.model.base(input_ids=tokens, use_cache=False).logits
-        ((states, _),) = calls[0]
-        has_bias = getattr(self._head, "bias", None) is not None
-        return not has_bias and torch.equal(logits, torch.nn.functional.linear(states, self._head.weight))
-
-    def _map(
-        self,
-        rows: Iterable[torch.Tensor],
-        together: Callable[[Sequence[Text]], Sequence[Result] | None],
-        alone: Callable[[torch.Tensor], Result | None],
-    ) -> Iterator[Result | None]:
-        for batch in self._batches(rows):
-            texts = [self._read(row) for row in batch]
-            valid = [text for text in texts if text is not None]
-            results = self.compute(together, valid) if valid else None
-            remaining = iter(results or ())
-            for row, text in zip(batch, texts):
-                yield self.compute(alone, row) if results is None or text is None else next(remaining)
-
-    def _batches(self, rows: Iterable[torch.Tensor]) -> Iterator[list[torch.Tensor]]:
-        batch: list[torch.Tensor] = []
-        longest = 0
-        for row in rows:
-            length = count_tokens(row)
-            longest = max(longest, length)
-            if longest * (len(batch) + 1) > self._max_tokens or len(batch) == self._max_records:
-                yield batch
-                batch, longest = [], length
-            batch.append(row)
-        yield batch
-
-    def _read(self, row: torch.Tensor) -> Text | None:
-        """A row as a text; ``None`` if it is invalid or has nothing to learn."""
-        record = read_tokens(row, self.task.vocabulary)
-        if record is None or not bool(record[1][1:].any()):
-            return None
-        tokens, is_learned = record
-        return Text(tokens[:-1], tokens[1:].where(is_learned[1:], NO_TARGET))
-
-    def _states(self, texts: Sequence[Text]) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
-        """For every learned token: the head's input ``[learned tokens, width]``, the token, and the index of its text."""
-        device = self.task.model.device.name
-        tokens = pad_sequence([text.tokens for text in texts], batch_first=True).to(device)
-        targets = pad_sequence([text.targets for text in texts], batch_first=True, padding_value=NO_TARGET).to(device)
-        states = []
-
-        def skip_head(module: Any, inputs: tuple[torch.Tensor]) -> torch.Tensor:
-            states.append(inputs[0])
-            return inputs[0][:, :0]
-
-        with self._head.register_forward_pre_hook(skip_head):
-            self.task.model.base(input_ids=tokens, use_cache=False)
-        is_learned = targets != NO_TARGET
-        return states[0][is_learned], targets[is_learned], is_learned.nonzero()[:, 0]
-
-    def _gradients(self, texts: Sequence[Text]) -> Sequence[torch.Tensor] | None:
-        """Each text's flat gradient; ``None`` if one is not finite, which its padding may have caused."""
-        if len(texts) == 1:
-            # Recording a long text's layers could exceed `MAX_VALUES`.
-            states, targets, _ = self._states(texts)
-            return [self.task.model.gradient(states, self._by_states(states, targets))]
-        with _recording(self._layers) as calls:
-            states, targets, _ = self._states(texts)
-        # This fails for a model that applies a layer twice, or not at all.
-        inputs, outputs = zip(*(call for (call,) in calls))
-        with torch.no_grad():
-            by_states = self._by_states(states, targets)
-            parts = []
-            for read, by_output in zip(inputs, torch.autograd.grad(states, outputs, by_states)):
-                # Some models join the axes of records and positions.
-                left, right = (tensor.reshape(len(texts), -1, tensor.shape[-1]) for tensor in (by_output, read))
-                parts.append((left.mT @ right).flatten(1))
-            gradients = torch.cat(parts, dim=1)
-        return gradients.unbind() if bool(gradients.sum().isfinite()) else None
-
-    def _by_states(self, states: torch.Tensor, targets: torch.Tensor) -> torch.Tensor:
-        """The loss's derivative by each input h of the head W, which is softmax(h W') W - W[target]."""
-        # The first term is attention with W as keys and values, whose fused kernel never stores the logits.
-        weight = self._head.weight[None, None]
-        expected = scaled_dot_product_attention(states.detach()[None, None], weight, weight, scale=1.0)[0, 0]
-        return (expected - self._head.weight[targets]) / self.task.context
-
-    def _losses(self, texts: Sequence[Text]) -> list[Losses] | None:
-        states, targets, owners = self._states(texts)
-        maxima, sums, wanted = [], [], torch.zeros_like(states[:, 0])
-        for index, weight in enumerate(self._head.weight.split(VOCABULARY_AT_ONCE)):
-            logits = states @ weight.T
-            (rows,) = (targets // VOCABULARY_AT_ONCE == index).nonzero(as_tuple=True)
-            wanted[rows] = logits[rows, targets[rows] % VOCABULARY_AT_ONCE]
-            maxima.append(logits.amax(dim=1))
-            sums.append(logits.sub_(maxima[-1][:, None]).exp_().sum(dim=1))
-        leads = torch.stack(maxima) - wanted
-        nats = (leads + torch.stack(sums).log()).logsumexp(dim=0)
-        scores = torch.stack([nats, torch.ones_like(nats), leads.amax(dim=0) == 0], dim=1)
-        totals = torch.zeros(len(texts), 3, dtype=torch.float64).index_add_(0, owners.cpu(), scores.double().cpu())
-        return [(nats, count, correct) for nats, count, correct in totals.tolist()] if bool(totals.isfinite().all()) else None
+        examples = [self.task.made_up_example(lengths) for lengths in (tuple(min(5, each) for each in longest), longest)]
+        together = Batch(Shape(2, longest, self.shapes.needs_mask), dict(enumerate(examples)), True)
+        found = self.isolated.restoring(self.task.gradients, together)
+        expected = [self.isolated.restoring(self.task.gradients, Batch.alone(example))[0] for example in examples]
+        return all((own - alone).norm() <= TOLERANCE * alone.norm() for own, alone in zip(found, expected))
 
 
-@contextlib.contextmanager
-def _recording(layers: Sequence[torch.nn.Module]) -> Iterator[list[list[tuple[torch.Tensor, torch.Tensor]]]]:
-    """Collects, for each layer, the input and output of every call."""
-    calls: dict[torch.nn.Module, list[tuple[torch.Tensor, torch.Tensor]]] = {layer: [] for layer in layers}
-
-    def record(layer: torch.nn.Module, inputs: tuple[Any, ...], output: torch.Tensor) -> None:
-        calls[layer].append((inputs[0], output))
-
-    with contextlib.ExitStack() as hooks:
-        for layer in layers:
-            hooks.enter_context(layer.register_forward_hook(record))
-        yield list(calls.values())
+def _sized(task: Task, packs: bool) -> Shapes:
+    """The task's shapes, with limits that follow from the model's sizes and the device."""
+    model, shapes, is_gpu = task.model, task.shapes, task.model.device.is_gpu
+    max_values = MAX_GPU_VALUES if is_gpu else MAX_CPU_VALUES
+    frozen = [(block[0], each) for name, each in model.base.named_parameters() if (block := block_of(name)) and not each.requires_grad]
+    # A quantised matrix is stored as one column.
+    matrices = [getattr(each, "quant_state", each).shape for _, each in frozen if each.dim() > 1]
+    # A token passes at most all of a block's stacked experts.
+    values_per_token = sum(each[:-2].numel() * sum(each[-2:]) for each in matrices) + task.stored_logits
+    # The memory estimate allows for as many tokens as the longest record has.
+    tokens = min(MAX_TOKENS, max(max_values // values_per_token, shapes.patches or shapes.limits[0]))
+    width = MAX_TOKENS if packs else MAX_GPU_WIDTH if is_gpu else MAX_CPU_WIDTH
+    if not (packs or is_gpu):
+        weights = sum(each.numel() for each in matrices) + task.stored_logits * min(matrices[0])
+        tokens = min(tokens, CPU_BLOCK_PRODUCTS * len(dict(frozen)) // weights)
+    width = min(width, model.device.microbatch or width, max_values // len(model.values))
+    return dataclasses.replace(shapes, max_tokens=tokens, max_width=width)

@@ -6,13 +6,13 @@ is computed from those same 64-bit values. So the clip norm holds at any precisi
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 import torch
 
-from .isolation import IsolatedTask, Record
+from .batching import Batches
+from .isolation import Record
 
 #: A norm is increased by this fraction, as in the Rust trainers, and by the worst rounding error of its sum of squares.
 NORM_SLACK = 1e-9
@@ -29,25 +29,31 @@ class ClippedSum:
 
 
 def clipped_sum(
-    isolated: IsolatedTask, units: Iterable[Iterable[Record]], clip_norm: float, on_record: Callable[[], None] = lambda: None
+    batches: Batches,
+    units: Sequence[Sequence[Record]],
+    clip_norm: float,
+    on_record: Callable[[], None] = lambda: None,
+    draws: Sequence[int] = (),
+    padding: int = 0,
 ) -> ClippedSum:
-    """Sums the units' gradients, each clipped to ``clip_norm``. Skips units with a failed or non-finite gradient."""
-    task = isolated.task
-    result = ClippedSum(torch.zeros_like(task.model.values, dtype=torch.float64))
-    slack = 1 + NORM_SLACK + UNIT_ROUNDOFF * len(result.total)
-    for gradients in isolated.unit_gradients(units):
-        own, is_valid = torch.zeros_like(result.total), True
+    """Sums the units' gradients, each clipped to ``clip_norm``. Skips units with a failed or non-finite gradient.
+
+    ``draws`` has a random number for each row, which is drawn here if it is empty. The last ``padding`` units only hide the
+    size of the sample: they take the same work as the others, and count nowhere.
+    """
+    total = torch.zeros_like(batches.task.model.values, dtype=torch.float64)
+    own, counts = torch.empty_like(total), total.new_zeros(2, dtype=torch.long)
+    slack = 1 + NORM_SLACK + UNIT_ROUNDOFF * len(total)
+    # This loop reads no value, so it never waits for the device.
+    for index, gradients in batches.unit_gradients(units, draws):
+        own.zero_()
         for gradient in gradients:
-            is_valid = is_valid and gradient is not None
-            if gradient is not None:
-                own += gradient
+            own += torch.nan if gradient is None else gradient
             on_record()
-        norm = float(own.norm()) * slack
-        if not (is_valid and math.isfinite(norm)):
-            result.non_finite += 1
-        elif norm <= clip_norm:
-            result.total += own
-            result.within += 1
-        else:
-            result.total += own.mul_(clip_norm / norm)
-    return result
+        norm, is_sampled = own.norm() * slack, index < len(units) - padding
+        is_finite = norm.isfinite()
+        is_within = is_finite & (norm <= clip_norm)
+        factor = (clip_norm / norm).masked_fill_(is_within, 1).masked_fill_(~is_finite, 0)
+        total += own.nan_to_num_(0, 0, 0).mul_(factor * is_sampled)
+        counts += torch.stack([~is_finite, is_within]) * is_sampled
+    return ClippedSum(total, *counts.tolist())

@@ -28,6 +28,8 @@ class Device:
     precision: str
     threads: int = 1
     visible_gpus: int = 0
+    #: The most records in a batch, if the node limits them.
+    microbatch: int | None = None
 
     @property
     def is_gpu(self) -> bool:
@@ -62,7 +64,7 @@ def open_device(compute: Mapping[str, Any], gpu: int) -> Device:
             'device "cuda": PyTorch finds no GPU. Check the driver and that the service may access the GPU devices, '
             'or choose "auto"'
         )
-    device = Device(f"cuda:{gpu}" if gpus else "cpu", compute["precision"], compute["threads"], gpus)
+    device = Device(f"cuda:{gpu}" if gpus else "cpu", compute["precision"], compute["threads"], gpus, compute.get("microbatch"))
     # Attention over long texts gives many subnormal probabilities, which are slow. Worker threads inherit this setting.
     torch.set_flush_denormal(True)
     torch.set_num_threads(device.threads)

@@ -1,7 +1,7 @@
 """Keeps a record from affecting other records' results or whether a call succeeds. A sum's sensitivity rests on both.
 
 Some models change themselves in a forward pass: dynamic rotary positions remember the longest text, and BigBird switches
-its attention type permanently after a short text. So ``ModelState`` is restored after every record.
+its attention type permanently after a short text. So ``ModelState`` is restored after every batch.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import operator
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol, TypeVar
 
 import torch
@@ -17,6 +17,7 @@ import torch
 from .adapted_model import AdaptedModel
 from .attention import selecting_kernels
 from .protocol import Refusal
+from .shapes import Batch, Example, Shapes
 
 #: How PyTorch and CUDA's libraries say that memory ran out, when they do not raise ``torch.OutOfMemoryError``.
 OUT_OF_MEMORY = re.compile(r"allocate memory|out of memory|ALLOC_FAILED|bad_alloc")
@@ -29,9 +30,22 @@ class Task(Protocol):
     """What a model learns."""
 
     model: AdaptedModel
+    #: The shapes in which every record is computed alone.
+    shapes: Shapes
+    #: The number of logits that a batch holds for each token.
+    stored_logits: int
 
-    def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
-        """A record's flat gradient; ``None`` if the row or the label is not valid."""
+    def read(self, row: torch.Tensor, label: float) -> Example | None:
+        """A record as the model reads it; ``None`` if the row or the label is not valid."""
+
+    def gradients(self, batch: Batch) -> Sequence[torch.Tensor]:
+        """Each example's flat gradient, on the device."""
+
+    def scores(self, batch: Batch) -> Sequence[torch.Tensor]:
+        """Each example's losses or probabilities, in main memory."""
+
+    def made_up_example(self, lengths: tuple[int, ...]) -> Example:
+        """The example of these lengths that takes the most memory."""
 
     def made_up_records(self) -> list[Record]:
         """A short record, those that take the most memory, and last two that may be too short for the model."""
@@ -69,13 +83,13 @@ class IsolatedTask:
     def __init__(self, task: Task) -> None:
         self.task, self._state = task, ModelState(task.model.base)
 
-    def unit_gradients(self, units: Iterable[Iterable[Record]]) -> Iterator[Iterable[torch.Tensor | None]]:
-        """The gradients of each unit's records. One unit must be read to its end before the next."""
-        for unit in units:
-            yield (self.compute(self.task.gradient, *record) for record in unit)
+    def gradient(self, row: torch.Tensor, label: float) -> torch.Tensor | None:
+        """The gradient of a record on its own, without restoring the model; ``None`` if the record is not valid."""
+        example = self.task.read(row, label)
+        return None if example is None else self.task.gradients(Batch.alone(example))[0]
 
     def compute(self, function: Callable[..., Result], *arguments: Any) -> Result | None:
-        """One record's result, or ``None`` if the model fails on it. Raising would reveal that the record exists."""
+        """A function's result, or ``None`` if the model fails. Raising would reveal that a record exists."""
         try:
             return self.restoring(function, *arguments)
         except (torch.OutOfMemoryError, MemoryError):
@@ -86,7 +100,7 @@ class IsolatedTask:
                 raise MemoryError from None
         # This check raises if the device has failed. Without it, all later records would silently count as zero.
         with torch.enable_grad():
-            self.restoring(self.task.gradient, *self.task.made_up_records()[0])
+            self.restoring(self.gradient, *self.task.made_up_records()[0])
         return None
 
     def restoring(self, function: Callable[..., Result], *arguments: Any) -> Result:
@@ -111,7 +125,7 @@ class IsolatedTask:
             if place < len(records) - 2:
                 self._finite_gradient(record)
             else:
-                self.compute(self.task.gradient, *record)
+                self.compute(self.gradient, *record)
             if not torch.equal(self._finite_gradient(records[0]), expected):
                 raise Refusal(
                     "with this base model and device, a record's gradient may depend on other records, since the same "
@@ -121,7 +135,7 @@ class IsolatedTask:
             report_progress()
 
     def _finite_gradient(self, record: Sequence[Any]) -> torch.Tensor:
-        gradient = self.restoring(self.task.gradient, *record)
+        gradient = self.restoring(self.gradient, *record)
         if gradient is None or not bool(gradient.isfinite().all()):
             raise Refusal('the gradient of a synthetic record is not finite: try precision = "full"')
         return gradient

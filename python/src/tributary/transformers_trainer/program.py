@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import ctypes.util
-import importlib.util
 import json
 import logging
 import os
@@ -20,6 +19,7 @@ from typing import Any
 
 from . import descriptions, runtime, sandbox
 from .protocol import VERSION, Channel, Refusal
+from .versions import require_packages
 
 NAME = "tributary-transformers-trainer"
 PACKAGES = ["torch", "transformers", "peft", "accelerate", "safetensors"]
@@ -73,16 +73,6 @@ def main() -> int:
     except Refusal as refusal:
         print(refusal, file=sys.stderr)
         return 1
-
-
-def require_packages(names: list[str]) -> None:
-    """If any of these packages is missing, raises a ``Refusal`` whose message gives the pip command to run."""
-    missing = [name for name in names if importlib.util.find_spec(name) is None]
-    if missing:
-        raise Refusal(
-            f"{NAME} lacks the Python packages {', '.join(missing)}: run "
-            f'`{sys.executable} -m pip install "tributary-federated[transformers]"` (Python 3.10 or newer)'
-        )
 
 
 def _describe(has_labels: bool) -> int:

@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import Any
 
-VERSION = 6
+VERSION = 7
 
 
 class Refusal(Exception):

@@ -6,20 +6,20 @@ import gc
 import itertools
 import math
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import numpy
 import torch
 
-from .adapted_model import AdaptedModel, load_base
+from .adapted_model import load_model
 from .architecture import one_line
-from .batching import BatchedTask, with_batches
+from .batching import Batches
 from .classification import ClassificationTask
 from .clipping import clipped_sum
 from .device import Device
 from .generation import generate
-from .isolation import IsolatedTask, Record
+from .isolation import IsolatedTask, Record, Task
 from .language import LanguageTask
 from .protocol import Channel, Refusal
 
@@ -47,6 +47,7 @@ class Call:
         self._labels = read(header["labels"], numpy.float32).tolist() or [0.0] * len(self.rows)
         units = header["units"]
         self._lengths = [1] * len(self.rows) if units is None else read(units, numpy.uint32).tolist()
+        self.draws = read(header.get("draws", 0), numpy.uint32).tolist()
 
     def report_progress(self) -> None:
         """Tells the caller that the call is still being computed."""
@@ -64,10 +65,10 @@ class Call:
             yield record
             self.finish_record()
 
-    def units(self) -> Iterator[Iterator[Record]]:
-        """The records of each privacy unit. One unit must be read to its end before the next."""
+    def units(self) -> list[list[Record]]:
+        """The records of each privacy unit."""
         records = zip(self.rows, self._labels)
-        return (itertools.islice(records, length) for length in self._lengths)
+        return [list(itertools.islice(records, length)) for length in self._lengths]
 
 
 class Server:
@@ -76,7 +77,7 @@ class Server:
     def __init__(self, device: Device) -> None:
         self._device = device
         self._network: Any = None
-        self._isolated: IsolatedTask | None = None
+        self._batches: Batches | None = None
 
     def serve(self, channel: Channel) -> None:
         """Answers calls until the caller closes the channel."""
@@ -87,7 +88,7 @@ class Server:
             except Refusal as refusal:
                 answer = _refused(str(refusal))
             except (torch.OutOfMemoryError, MemoryError):
-                has_batches = isinstance(self._isolated, BatchedTask)
+                has_batches = self._batches is not None and self._batches.packs and self._batches.shapes.shared()
                 answer = _refused("memory ran out: run with --microbatch 1" if has_batches else OUT_OF_MEMORY)
             except Exception as error:  # noqa: BLE001 (the caller gets an answer whatever a library raises)
                 # A library's message may quote record values, so a call with records gets only the error's type.
@@ -96,8 +97,8 @@ class Server:
 
     def _answer(self, call: Call) -> Answer:
         torch.set_num_threads(call.header["threads"] or self._device.threads)
-        isolated, method = self._load(call), call.header["method"]
-        task = isolated.task
+        batches, method = self._load(call), call.header["method"]
+        task = batches.task
         cache = task.cache if isinstance(task, ClassificationTask) else None
         if method == "Open":
             sizes = {"dimension": len(task.model.values), "outputs": call.header["network"]["outputs"]}
@@ -106,7 +107,7 @@ class Server:
             return {"Cache": cache.status() if cache else None}, b""
         if method == "Usage":
             return {"Usage": self._device.peak_memory()}, b""
-        if _only_generates(isolated) and method != "Generate":
+        if _only_generates(task) and method != "Generate":
             raise Refusal("a model without a training context can only generate text")
         if cache:
             cache.is_writable = call.header["writes_cache"]
@@ -114,61 +115,68 @@ class Server:
             task.set_centre(call.header.get("centre"))
         task.model.values.copy_(call.parameters)
         if method == "Sum" or (isinstance(method, dict) and "Clipped" in method):
-            clip_norm = math.inf if method == "Sum" else method["Clipped"]["clip_norm"]
-            result = clipped_sum(isolated, call.units(), clip_norm, call.finish_record)
+            units = call.units()
+            if method == "Sum":
+                # Without clipping, all records count as one unit, whose batches need no gaps.
+                result = clipped_sum(batches, [list(itertools.chain.from_iterable(units))], math.inf, call.finish_record)
+            else:
+                padding = call.header.get("padding", 0)
+                result = clipped_sum(batches, units, method["Clipped"]["clip_norm"], call.finish_record, call.draws, padding)
             if method == "Sum" and result.non_finite:
                 return {"Refused": "NonFinite"}, b""
             counts = {"length": len(result.total), "non_finite": result.non_finite, "within": result.within}
             return {"Sum": counts}, result.total.cpu().numpy().tobytes()
         with torch.no_grad():
-            return _evaluate(isolated, method, call)
+            return _evaluate(batches, method, call)
 
-    def _load(self, call: Call) -> IsolatedTask:
+    def _load(self, call: Call) -> Batches:
         network = call.header["network"]
-        if self._isolated is not None and network == self._network:
-            return self._isolated
+        if self._batches is not None and network == self._network:
+            return self._batches
         if "adapters" not in network:
             raise Refusal(
                 "this is the transformers trainer: set its path in transformers_program, not in trainer_program"
             )
-        self._isolated = None
+        self._batches = None
         gc.collect()
         request, inputs, outputs = network["adapters"], network["inputs"], network["outputs"]
-        model = AdaptedModel(load_base(request, self._device), request, outputs, self._device)
+        model = load_model(request, outputs, self._device)
         call.report_progress()
-        if model.head:
-            isolated = IsolatedTask(ClassificationTask(model, request, inputs))
-        else:
-            isolated = IsolatedTask(LanguageTask(model, inputs, outputs, request.get("tokenization")))
-        if not _only_generates(isolated):
-            isolated.select_kernels()
-            isolated.check_independence(call.report_progress)
-            if request.get("may_batch") and not request["checkpointing"]:
-                isolated = with_batches(isolated)
-        self._network, self._isolated = network, isolated
-        return isolated
+        task: Task = ClassificationTask(model, request, inputs) if model.head else LanguageTask(model, inputs, outputs, request.get("tokenization"))
+        self._network, self._batches = network, prepare(task, request.get("may_batch", False), call.report_progress)
+        return self._batches
 
 
-def _only_generates(isolated: IsolatedTask) -> bool:
+def prepare(task: Task, packs: bool = False, report_progress: Callable[[], None] = lambda: None) -> Batches:
+    """Chooses a task's kernels and shapes with synthetic records, and refuses a model that fails the self-test."""
+    isolated = IsolatedTask(task)
+    batches = Batches(isolated, packs)
+    if not _only_generates(task):
+        if isinstance(task, LanguageTask):
+            isolated.compute(task.take_over_head)
+        isolated.select_kernels()
+        isolated.check_independence(report_progress)
+        batches.widen(report_progress)
+    return batches
+
+
+def _only_generates(task: Task) -> bool:
     """Whether a model was opened without a training context. It computes no records, and so needs no self-test."""
-    return isinstance(isolated.task, LanguageTask) and isolated.task.context == 0
+    return isinstance(task, LanguageTask) and task.context == 0
 
 
-def _evaluate(isolated: IsolatedTask, method: Any, call: Call) -> Answer:
-    task, rows = isolated.task, (row for row, _ in call.records())
+def _evaluate(batches: Batches, method: Any, call: Call) -> Answer:
+    isolated, task, rows = batches.isolated, batches.task, (row for row, _ in call.records())
     if isinstance(task, LanguageTask) and method == "WindowLosses":
-        if isinstance(isolated, BatchedTask):
-            scored = isolated.losses(list(call.rows), call.finish_record)
-        else:
-            scored = [isolated.compute(task.losses, row) for row in rows]
-        losses = numpy.array([own or (0.0, 0.0, 0.0) for own in scored], numpy.float64)
+        scored = batches.scores(call.rows, call.finish_record)
+        losses = numpy.array([[0, 0, 0] if own is None else own.tolist() for own in scored], numpy.float64)
         return {"Losses": {"length": len(losses)}}, losses.tobytes()
     if isinstance(task, LanguageTask) and method == "NextLogits":
         parts = [isolated.restoring(task.next_logits, row) for row in rows]
     elif isinstance(task, LanguageTask) and method == "Generate":
         parts = [isolated.restoring(generate, task, row, call.header["decoding"], call.report_progress) for row in rows]
     elif isinstance(task, ClassificationTask) and method == "Predict":
-        found = [isolated.compute(task.predict, row) for row in rows]
+        found = batches.scores(call.rows, call.finish_record)
         parts = [task.predict_without_input() if part is None else part for part in found]
     else:
         raise Refusal(f"this model does not support the trainer call {method}")
