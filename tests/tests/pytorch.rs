@@ -87,3 +87,9 @@ fn tuned_models_pool_as_their_encoders_were_published() {
 fn the_language_demo_runs() {
     run(&["tuning/test_demo.py"]);
 }
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn every_verb_works_or_refuses_by_name_for_networks() {
+    run(&["scientific.test_model_verbs.Networks"]);
+}

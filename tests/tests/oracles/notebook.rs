@@ -17,6 +17,12 @@ use tributary_tests::{python, root};
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
+fn every_verb_works_or_refuses_by_name_for_models_of_tables() {
+    // The other class of scientific/test_model_verbs.py needs PyTorch.
+    run_python_tests(&["scientific.test_model_verbs.Tables"]);
+}
+
+#[test]
 fn python_runs_simulations_and_sweeps() {
     let scripts = ["test_run.py", "test_sweep.py", "test_predictions.py", "test_fitting.py"];
     run_python_tests(&scripts);

@@ -99,7 +99,8 @@ class ModelFiles:
         if is_adapted and "adapted" not in earlier and target.is_dir() and any(target.iterdir()):
             raise ValueError(f"{target} has files that are not those of an adapted model: give a new folder")
         target.mkdir(mode=0o700 if is_adapted else 0o777, parents=True, exist_ok=True)
-        if _is_own_readme(README, _read_optional(target / README)) and contents.pop(README, None):
+        if _is_own_readme(README, _read_optional(target / README)) and README in contents:
+            del contents[README]
             warn([f"{target / README} is your own file and was kept: for a README with the Hub's metadata, give a new folder"])
         if "format" in earlier and not is_same:
             for name in ModelFiles.read(target / MODEL_FILE).contents.keys() - contents.keys():
