@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Union
 
-from ._messages import warn
+from ._messages import spell, warn
 from ._program import Output, SimulationError, call
 from ._progress import without_progress
 
@@ -30,8 +31,16 @@ def generate_text(folder: Path, prompt: Prompt, sampling: Mapping[str, Any]) -> 
             raise
         advice = f"pass a dictionary with a text for each column of the prompt ({problem['text']})"
         raise SimulationError(advice, error.code, folder) from None
+    _show_new_notes(*map(spell, output.all("note")))
     warn(output.warnings)
     return output.text.removesuffix("\n")
+
+
+@functools.lru_cache(maxsize=1)
+def _show_new_notes(*notes: str) -> None:
+    """Shows notes, such as the device, unless they are those of the previous prompt."""
+    for note in notes:
+        without_progress().say(f"note: {note}")
 
 
 def _prompt_option(prompt: Prompt, scratch: Path) -> dict[str, Path]:
