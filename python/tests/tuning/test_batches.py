@@ -34,6 +34,7 @@ IMAGE_TYPES = {"vit", "beit", "dinov2"}
 SETTINGS: dict[str, dict[str, Any]] = {
     **dict.fromkeys(["llama", "mistral", "mixtral", "qwen2", "qwen3", "gemma2", "gemma3_text", "vaultgemma"], DECODER),
     **{name: {"image_size": 6, "patch_size": 2} for name in IMAGE_TYPES},
+    "beit": {"image_size": 6, "patch_size": 2, "use_relative_position_bias": True, "use_shared_relative_position_bias": True},
     "granite": {"logits_scaling": 4.0},
     "t5": {"d_ff": 43, "d_kv": 12, "num_decoder_layers": 1},
     "bart": {"decoder_layers": 1, "decoder_attention_heads": 2, "encoder_ffn_dim": 43, "decoder_ffn_dim": 43},
@@ -193,7 +194,8 @@ class Rule(unittest.TestCase):
     def test_models_that_depend_on_their_batch_stay_at_one_record(self) -> None:
         rope = {"rope_type": "dynamic", "factor": 8.0, "rope_theta": 10000.0}
         by_layer = {"sliding_attention": rope, "full_attention": rope}
-        for batches in (opened("mixtral", intermediate_size=48), opened("llama", rope_parameters=rope), opened("gemma3_text", rope_parameters=by_layer)):
+        dynamic = [opened("llama", rope_parameters=rope), opened("gemma3_text", rope_parameters=by_layer)]
+        for batches in (opened("mixtral", intermediate_size=48), opened("deberta-v2"), *dynamic):
             self.assertEqual(batches.shapes.shared(), [])
 
     def test_the_setting_and_the_memory_limit_the_width(self) -> None:

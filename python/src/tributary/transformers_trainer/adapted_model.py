@@ -71,8 +71,9 @@ def adapter_gradients(batch: Batch, adapters: Sequence[torch.Tensor], outputs: t
 
 
 def _separate_products(weights: torch.Tensor, inputs: torch.Tensor) -> torch.Tensor:
-    # Some models join the axes of records and tokens.
-    return torch.bmm(inputs.reshape(len(weights), -1, inputs.shape[-1]), weights.mT).view(*inputs.shape[:-1], -1)
+    # Some models join the axes of records and tokens. An input that all records share makes the product fail.
+    rows = inputs.reshape(len(weights if inputs.dim() == 2 else inputs), -1, inputs.shape[-1])
+    return torch.bmm(rows, weights.mT).view(*inputs.shape[:-1], -1)
 
 
 def load_model(request: Mapping[str, Any], outputs: int, device: Device) -> AdaptedModel:

@@ -16,10 +16,11 @@ import torch
 
 #: The model types that compute each row of a batch on its own, with operations that do not depend on the batch's values.
 #: Mixtures of experts are absent, because an expert's matrices have as many rows as the batch sends to it.
+#: So is DeBERTa, whose relative positions pass through adapted layers once for the whole batch.
 SEPARABLE_TYPES = {
     *("gpt2", "gpt_neox", "llama", "mistral", "qwen2", "qwen3", "gemma2", "gemma3_text", "vaultgemma", "phi3", "olmo2", "granite"),
     *("t5", "bart"),
-    *("bert", "roberta", "xlm-roberta", "distilbert", "mpnet", "modernbert", "deberta-v2", "esm"),
+    *("bert", "roberta", "xlm-roberta", "distilbert", "mpnet", "modernbert", "esm"),
     *("vit", "beit", "dinov2"),
 }
 
