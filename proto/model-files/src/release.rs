@@ -5,12 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
-use tributary_job::spec::DataSpec;
 use tributary_job::spec::stage::{Content, Guarantee, Stage};
+use tributary_job::spec::{DataSpec, ModelSpec};
 
 use crate::card::{self, ModelCard};
 use crate::description::{KEY_SIMULATION, ModelDescription};
-use crate::export::read_with_metadata;
+use crate::export::{read_description, read_with_metadata};
 use crate::merged::job_of_weights;
 use crate::provenance::MODEL;
 use crate::{adapted, hugging_face, peft};
@@ -42,14 +42,28 @@ pub struct ReleaseError {
 
 impl Release {
     /// Opens the model in `folder`. Returns `None` if the path is no folder, or holds no job's model, or holds a whole
-    /// model that transformers loads.
+    /// model that transformers loads. A job's decoder counts as such a model only if a `tokenizer.json` lies beside it.
     ///
     /// # Errors
     /// If the model file is invalid, or the folder has only an adapter in PEFT's format.
     pub fn open(folder: &Path) -> Result<Option<Self>, ReleaseError> {
         let refuse = |problem: String| ReleaseError { folder: folder.to_owned(), problem };
         let has = |name: &str| folder.join(name).is_file();
-        if has(hugging_face::FILE) || !(has(MODEL) || has(peft::CONFIG)) {
+        if folder.is_file() && job_of_weights(folder).is_some() {
+            return Err(refuse(format!(
+                "is only the model's file: name a folder that has it as {MODEL}, with the {} that states its privacy cost and \
+                 held-out records",
+                card::JSON
+            )));
+        }
+        let is_own_decoder = || {
+            let description = read_description(&folder.join(MODEL));
+            !has("tokenizer.json")
+                && description.is_ok_and(|own| {
+                    own.job.is_some() && matches!(own.model, ModelSpec::Decoder(_))
+                })
+        };
+        if (has(hugging_face::FILE) && !is_own_decoder()) || !(has(MODEL) || has(peft::CONFIG)) {
             return Ok(None);
         }
         if !has(MODEL) {

@@ -73,6 +73,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         );
         return Err(SimulationError::Settings(text));
     }
+    let earlier = stage::open_base(options)?;
     let mut job_options = options.for_job();
     // Loading the scenario below reports a base model that is not available.
     job_options.tuning.is_encoder = match options.base.as_deref().map(is_encoder) {
@@ -81,7 +82,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         }
         found => matches!(found, Some(Ok(true))),
     };
-    let drafted = match stage::open_base(options)? {
+    let drafted = match earlier {
         Some(base) => stage::draft(options, &job_options, &base, ask)?,
         None => draft(options, &job_options, ask)?,
     };

@@ -44,10 +44,10 @@ impl Candidate {
     /// # Errors
     /// If the folder holds a trained model that cannot be read.
     pub fn open(name: &str, base: &str) -> Result<Self> {
+        let release = Release::open(Path::new(base))?;
         let Some(folder) = Path::new(base).canonicalize().ok().filter(|path| path.is_dir()) else {
             return Ok(Self { name: printable(name), base: base.to_owned(), trained: None });
         };
-        let release = Release::open(&folder)?;
         let is_own =
             |card: &ModelCard| release.as_ref().is_some_and(|own| own.job_hash == card.job_hash);
         let card = read_card(&folder).ok().filter(is_own);

@@ -10,7 +10,7 @@ use tributary_federation::conditions::base_release::{
 };
 use tributary_federation::evidence::recorded_assets;
 use tributary_federation::tables::data::ASSETS;
-use tributary_hub_client::download_folder;
+use tributary_hub_client::{CONFIG, download_folder};
 use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
@@ -29,6 +29,9 @@ const DATA_SETTINGS: [&str; 4] = ["label", "features", "dates", "bounds_from"];
 /// If `folder` holds a release, rewrites the job to continue it, and returns the release.
 pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelease>, String> {
     let shown = folder.display();
+    if folder.join(CONFIG).is_file() && asks_for_adapters(job) {
+        return Ok(None);
+    }
     let Some(release) = BaseRelease::open(folder)? else { return Ok(None) };
     let description = &release.description;
     if !description.personal.is_empty() {
@@ -65,6 +68,17 @@ pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelea
         }
     }
     Ok(Some(release))
+}
+
+/// Whether a job treats a whole model as any pretrained one: it states adapters, or trains with a tokenizer that it names.
+fn asks_for_adapters(job: &Table) -> bool {
+    let has = |section: Option<&Value>, key: &str| {
+        section.is_some_and(|section| section.get(key).is_some())
+    };
+    let text = job.get("data").and_then(|data| data.get("text"));
+    let rounds = job.get("training").and_then(|training| training.get("rounds")?.as_integer());
+    has(job.get("model"), "lora")
+        || (rounds != Some(0) && (has(text, "tokenizer") || has(text, "tokeniser")))
 }
 
 /// Fills the settings that the job's `[data]` omits with those of the `earlier` job. A model that `reads_any_text` keeps its
