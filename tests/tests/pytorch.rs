@@ -91,5 +91,5 @@ fn the_language_demo_runs() {
 #[test]
 #[ignore = "slow: it needs PyTorch"]
 fn every_verb_works_or_refuses_by_name_for_networks() {
-    run(&["scientific.test_model_verbs.Networks"]);
+    run(&["scientific/test_network_verbs.py"]);
 }

@@ -1,6 +1,7 @@
 """Every family crossed with predict, evaluate, export, load, continue and compare. Each cell works, or refuses by name.
 
-The families are trained on coded tables with a card, and applied to tables without one. ``Networks`` needs PyTorch.
+The families are trained on coded tables with a card, and applied to tables without one. Those that need PyTorch
+are in ``test_network_verbs.py``.
 """
 
 from __future__ import annotations
@@ -33,7 +34,6 @@ columns.y.category = { values = ["home", "died"], codes = ["4", "7"] }
 """
 LABEL = {"column": "y", "positive": "died", "negative": "home"}
 NO_STAGE = {"continue": "boosted trees cannot be the base of a stage"}
-NO_LABEL = {"predict": "is a language model"}
 
 
 def make_rows(seed: int, count: int) -> pandas.DataFrame:
@@ -74,7 +74,7 @@ class Verbs(unittest.TestCase):
     def simulate(self, model: dict[str, Any], data: dict[str, Any]) -> tributary.Model:
         """Trains a family that ``fit`` does not draft."""
         job = {"name": "stays", "dataset": "stays", "agencies": ["a", "b", "c"], "model": model, "data": data}
-        job.update(training={"rounds": 3, "learning_rate": 0.1}, privacy={"mode": "none"})
+        job.update(description="Stays", training={"rounds": 3, "learning_rate": 0.1}, privacy={"mode": "none"})
         scenario = {"job": job, "seed": 1, "partition": {"table": self.table}}
         return tributary.simulate(scenario, self.folder / "run", progress=False, no_comparisons=True).model
 
@@ -203,51 +203,3 @@ class Tables(Verbs):
         (saved / "README.md").write_text("My notes")
         model.save(saved)
         self.assertEqual(((saved / "README.md").read_text(), (saved / "summary.json").exists()), ("My notes", False))
-
-
-class Networks(Verbs):
-    ROWS = 40
-
-    def write_base(self, kind: str, auto_class: str) -> Path:
-        """Saves a tiny random model whose tokens are bytes."""
-        import tokenizers
-        import torch
-        import transformers
-
-        level, folder = tokenizers.pre_tokenizers.ByteLevel, self.folder / "base"
-        names = ["<s>", "</s>", *sorted(level.alphabet())]
-        tokenizer = tokenizers.Tokenizer(tokenizers.models.BPE({name: at for at, name in enumerate(names)}, []))
-        tokenizer.pre_tokenizer, tokenizer.decoder = level(add_prefix_space=False), tokenizers.decoders.ByteLevel()
-        frame = "<s> $A </s>" if kind == "bert" else "<s> $A"
-        tokenizer.post_processor = tokenizers.processors.TemplateProcessing(frame, special_tokens=[("<s>", 0), ("</s>", 1)])
-        transformers.PreTrainedTokenizerFast(tokenizer_object=tokenizer, bos_token="<s>", eos_token="</s>").save_pretrained(folder)
-        torch.manual_seed(1)
-        config = transformers.AutoConfig.for_model(
-            kind, vocab_size=len(names), hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2,
-            max_position_embeddings=32, initializer_range=0.3, bos_token_id=0, eos_token_id=1,
-        )
-        getattr(transformers, auto_class).from_config(config).save_pretrained(folder)
-        return folder
-
-    def tune_language_model(self, **options: Any) -> Any:
-        base = self.write_base("llama", "AutoModelForCausalLM")
-        return tributary.tune(self.table, base, target="y", prompt="{text}: ", context=16, **QUICK, **options)
-
-    def test_encoder(self) -> None:
-        self.cross(tributary.tune(self.table, self.write_base("bert", "AutoModel"), target="y", context=12, **QUICK))
-
-    def test_pretrained(self) -> None:
-        self.cross(self.tune_language_model(), NO_LABEL)
-
-    def test_transformers(self) -> None:
-        self.cross(self.tune_language_model(settings={"model.family": "transformers"}), NO_LABEL)
-
-    def test_decoder(self) -> None:
-        network = {"family": "decoder", "layers": 1, "width": 8, "heads": 2, "hidden": 8}
-        self.cross(self.simulate(network, {"text": {"column": "text", "context": 8, "tokenizer": {"kind": "bytes"}}}), NO_LABEL)
-
-    def test_graph(self) -> None:
-        import torch
-
-        torch.manual_seed(1)
-        self.cross(tributary.fit(self.table, "days", model=torch.nn.Linear(2, 1), inputs=["p0", "p2"], **QUICK))

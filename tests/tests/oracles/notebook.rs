@@ -18,8 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 fn every_verb_works_or_refuses_by_name_for_models_of_tables() {
-    // The other class of scientific/test_model_verbs.py needs PyTorch.
-    run_python_tests(&["scientific.test_model_verbs.Tables"]);
+    run_python_tests(&["scientific/test_model_verbs.py"]);
 }
 
 #[test]

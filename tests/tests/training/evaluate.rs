@@ -220,3 +220,56 @@ fn researcher_and_steward_are_warned_of_a_job_that_cannot_learn() {
         ample.stderr
     );
 }
+
+#[test]
+fn a_survival_model_keeps_its_cards_rules_and_is_evaluated_and_continued() {
+    let mut federation = Federation::enrolled(&AGENCIES);
+    let root = &federation.root().to_owned();
+    for (node, markers) in federation.nodes.iter().zip(["'99'", "'99'", "'99', '98'"]) {
+        let card = root.join("notes.card.toml");
+        let columns = format!(
+            "[columns]\nx = {{ number = {{ min = 0, max = 120 }}, missing = [{markers}] }}\n\
+             days.number = {{ min = 0, max = 100 }}\ny.category.values = ['no', 'yes']\n"
+        );
+        fs::write(&card, format!("{ABOUT}{columns}")).unwrap();
+        let row =
+            |row: usize| format!("{},{},{}\n", row % 90, 95 - row % 90, ["no", "yes"][row % 2]);
+        node.add_dataset(
+            "notes",
+            &format!("x,days,y\n{}", (0..2000).map(row).collect::<String>()),
+            &[],
+        );
+        node.call(&["dataset", "card", "--name", "notes", "--set", card.to_str().unwrap()]).ok();
+        node.write_policy(&["notes"], 3);
+    }
+    federation.serve_nodes();
+    person(&federation.aggregator, root, "researcher", "ada");
+    let train = |options: &str| {
+        let job =
+            submit(root, &format!("{options} --epsilon 2 --set training.rounds=2")).last_line();
+        federation.aggregator.wait_until_done(&job);
+        job
+    };
+    let first = train("--target y --duration days --event yes --family cox --evaluate");
+    let second = train(&format!("--base {first}"));
+
+    let line = format!("evaluate notes --model {second} --holdout 1 --epsilon 2 --json");
+    let result: Value = serde_json::from_str(&tributary(root, &line).ok()).unwrap();
+    assert!(figure(&result, 0, "concordance", "interval").is_object(), "{result}");
+
+    tributary(root, &format!("model export {first} --out risk.safetensors")).ok();
+    fs::write(root.join("today.csv"), "x,days\n99,1\n,1\n").unwrap();
+    let inputs = tributary(root, "predict today.csv --model risk.safetensors --inputs --out -");
+    assert!(inputs.stderr.contains(r#"markers for ["x"]"#), "{}", inputs.stderr);
+    let inputs = inputs.ok();
+    assert_eq!(inputs.lines().nth(1).unwrap(), inputs.lines().nth(2).unwrap());
+
+    tributary(root, &format!("job export {first} --out evidence")).ok();
+    let mut file = fs::read(root.join("risk.safetensors")).unwrap();
+    fs::write(root.join("evidence/model.safetensors"), &file).unwrap();
+    tributary(root, "model verify --run evidence").ok();
+    let marker = file.windows(5).position(|part| part == br#""99\""#).unwrap();
+    file[marker + 1] = b'8';
+    fs::write(root.join("evidence/model.safetensors"), &file).unwrap();
+    assert!(tributary(root, "model verify --run evidence").stderr.contains("reading rules"));
+}

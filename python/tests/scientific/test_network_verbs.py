@@ -1,0 +1,64 @@
+"""The rows of ``test_model_verbs.py`` for the families that need PyTorch."""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+from unittest import mock
+
+import tokenizers
+import torch
+import transformers
+import tributary
+
+from .test_model_verbs import QUICK, Verbs
+
+NO_LABEL = {"predict": "is a language model"}
+
+
+class Networks(Verbs):
+    ROWS = 40
+
+    def write_base(self, kind: str, auto_class: str) -> str:
+        """Puts a tiny random model whose tokens are bytes into a cache of the Hub, and returns its name."""
+        cache = mock.patch.dict(os.environ, HF_HUB_CACHE=str(self.folder), HF_HUB_OFFLINE="1")
+        cache.start()
+        self.addCleanup(cache.stop)
+        commit, repository = "1" * 40, self.folder / "models--made-up--tiny"
+        (repository / "refs").mkdir(parents=True)
+        (repository / "refs/main").write_text(commit)
+        level, folder = tokenizers.pre_tokenizers.ByteLevel, repository / "snapshots" / commit
+        names = ["<s>", "</s>", *sorted(level.alphabet())]
+        tokenizer = tokenizers.Tokenizer(tokenizers.models.BPE({name: at for at, name in enumerate(names)}, []))
+        tokenizer.pre_tokenizer, tokenizer.decoder = level(add_prefix_space=False), tokenizers.decoders.ByteLevel()
+        frame = "<s> $A </s>" if kind == "bert" else "<s> $A"
+        tokenizer.post_processor = tokenizers.processors.TemplateProcessing(frame, special_tokens=[("<s>", 0), ("</s>", 1)])
+        transformers.PreTrainedTokenizerFast(tokenizer_object=tokenizer, bos_token="<s>", eos_token="</s>").save_pretrained(folder)
+        torch.manual_seed(1)
+        config = transformers.AutoConfig.for_model(
+            kind, vocab_size=len(names), hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=2,
+            max_position_embeddings=32, initializer_range=0.3, bos_token_id=0, eos_token_id=1,
+        )
+        getattr(transformers, auto_class).from_config(config).save_pretrained(folder)
+        return "made-up/tiny"
+
+    def tune_language_model(self, **options: Any) -> Any:
+        base = self.write_base("llama", "AutoModelForCausalLM")
+        return tributary.tune(self.table, base, target="y", prompt="{text}: ", context=16, **QUICK, **options)
+
+    def test_encoder(self) -> None:
+        self.cross(tributary.tune(self.table, self.write_base("bert", "AutoModel"), target="y", context=12, **QUICK))
+
+    def test_pretrained(self) -> None:
+        self.cross(self.tune_language_model(), NO_LABEL)
+
+    def test_transformers(self) -> None:
+        self.cross(self.tune_language_model(settings={"model.family": "transformers"}), NO_LABEL)
+
+    def test_decoder(self) -> None:
+        network = {"family": "decoder", "layers": 1, "width": 8, "heads": 2, "hidden": 8}
+        self.cross(self.simulate(network, {"text": {"column": "text", "context": 8, "tokenizer": {"kind": "bytes"}}}), NO_LABEL)
+
+    def test_graph(self) -> None:
+        torch.manual_seed(1)
+        self.cross(tributary.fit(self.table, "days", model=torch.nn.Linear(2, 1), inputs=["p0", "p2"], **QUICK))
