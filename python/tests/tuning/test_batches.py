@@ -198,12 +198,7 @@ class Rule(unittest.TestCase):
         for batches in (opened("mixtral", intermediate_size=48), opened("deberta-v2"), *dynamic):
             self.assertEqual(batches.shapes.shared(), [])
 
-    def test_the_setting_and_the_memory_limit_the_width(self) -> None:
-        def run_out(module: Any, inputs: Any, output: torch.Tensor) -> None:
-            if len(output) > 2:
-                raise torch.OutOfMemoryError
-
-        self.assertEqual({shape.width for shape in prepare(small_task(run_out).task).shapes.shared()}, {2})
+    def test_the_setting_limits_the_width(self) -> None:
         for microbatch, widths in [(1, set()), (3, {3})]:
             task = small_task().task
             task.model.device = Device("cpu", "full", microbatch=microbatch)

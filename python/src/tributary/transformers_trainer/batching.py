@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import itertools
 import secrets
@@ -45,8 +44,8 @@ class Batches:
         self.isolated, self.task, self.packs = isolated, isolated.task, packs
         self.shapes = self.task.shapes
 
-    def widen(self, report_progress: Callable[[], None] = lambda: None) -> None:
-        """Lets records share batches if the model allows it, at the greatest width that fits into memory."""
+    def widen(self) -> None:
+        """Lets records share batches if the model allows it."""
         model = self.task.model
         # A head alone reads cached outputs, whose bits must not depend on the batch in which they were first computed.
         if not model.adapters or not (self.packs or is_separable(model.base.config)):
@@ -54,14 +53,6 @@ class Batches:
         self.shapes = _sized(self.task, self.packs)
         if not (is_separable(model.base.config) or self.isolated.compute(self._agrees_with_single_records)):
             self.shapes = self.task.shapes
-        # A simulation may run out of memory later, because that reveals nothing.
-        while not self.packs and self.shapes.shared():
-            with contextlib.suppress(torch.OutOfMemoryError, MemoryError):
-                if self._computes_every_shape():
-                    return
-            widest = max(shape.width for shape in self.shapes.shared())
-            self.shapes = dataclasses.replace(self.shapes, max_width=widest // 2, max_tokens=self.shapes.max_tokens // 2)
-            report_progress()
 
     def unit_gradients(
         self, units: Sequence[Sequence[Record]], draws: Sequence[int] = ()
@@ -118,7 +109,9 @@ class Batches:
     ) -> Iterator[RowResult]:
         for shape, rows in batches:
             examples = {position: example for position, row in rows.items() if (example := self.task.read(*records[row]))}
-            yield from zip(rows.values(), self._results(function, Batch(shape, examples, is_packed)))
+            # A view would keep the whole batch's results alive during the next batch, whose shape may need that memory.
+            results = (None if own is None else own.clone() for own in self._results(function, Batch(shape, examples, is_packed)))
+            yield from zip(rows.values(), results, strict=True)
 
     def _alone(self, function: Function, example: Example | None) -> torch.Tensor | None:
         return None if example is None else self._results(function, Batch.alone(example))[0]
@@ -129,17 +122,6 @@ class Batches:
         if results is not None or len(batch.examples) == 1:
             return results or [None]
         return [self._results(function, batch._replace(examples={place: own}))[0] for place, own in batch.examples.items()]
-
-    def _computes_every_shape(self) -> bool:
-        """Trains on and scores a full synthetic batch of each shape, so that no later failure depends on a record."""
-        # This stands for what `clipped_sum` holds while a batch is computed.
-        _sums = self.task.model.values.new_zeros(3, len(self.task.model.values), dtype=torch.float64)
-        for shape in self.shapes.shared():
-            example = self.task.made_up_example((shape.lengths[0] - shape.is_masked, *shape.lengths[1:]))
-            batch = Batch(shape, dict.fromkeys(range(shape.width), example))
-            if not all(self.isolated.compute(function, batch) is not None for function in (self.task.gradients, self.task.scores)):
-                return False
-        return True
 
     def _agrees_with_single_records(self) -> bool:
         """Whether a simulation can pack a model of an unlisted type. No privacy claim rests on this test."""

@@ -116,7 +116,7 @@ class IsolatedTask:
             self._finite_gradient(self.task.made_up_records()[0])
 
     def check_independence(self, report_progress: Callable[[], None]) -> None:
-        """Refuses a model whose gradients still depend on earlier records or on chance, or that does not fit into memory."""
+        """Refuses a model whose gradients still depend on earlier records or on chance."""
         model, records = self.task.model, self.task.made_up_records()
         # With adapters at zero, half of the gradient would be zero whatever the model does.
         model.values.copy_(0.01 * torch.randn(len(model.values), generator=torch.Generator().manual_seed(0)))

@@ -21,6 +21,7 @@ from .device import Device
 from .generation import generate
 from .isolation import IsolatedTask, Record, Task
 from .language import LanguageTask
+from .passes import largest_passes
 from .protocol import Channel, Refusal
 
 #: Least seconds between two reports of progress within a batch.
@@ -102,6 +103,7 @@ class Server:
         cache = task.cache if isinstance(task, ClassificationTask) else None
         if method == "Open":
             sizes = {"dimension": len(task.model.values), "outputs": call.header["network"]["outputs"]}
+            sizes["passes"] = [] if batches.packs else largest_passes(batches, call.header["network"]["inputs"])
             return {"Opened": {**sizes, "window_tokens": task.context if isinstance(task, LanguageTask) else 0}}, b""
         if method == "CacheStatus":
             return {"Cache": cache.status() if cache else None}, b""
@@ -156,7 +158,7 @@ def prepare(task: Task, packs: bool = False, report_progress: Callable[[], None]
             isolated.compute(task.take_over_head)
         isolated.select_kernels()
         isolated.check_independence(report_progress)
-        batches.widen(report_progress)
+        batches.widen()
     return batches
 
 

@@ -129,7 +129,9 @@ class Shapes:
         """Like ``place``, but in order and without gaps. Only for a simulation, or the rows of one privacy unit."""
         groups: list[list[int]] = []
         for row in lengths:
-            if groups and len(groups[-1]) < self.of(_longest(lengths[each] for each in (*groups[-1], row))).width:
+            longest = _longest(lengths[each] for each in (*groups[-1], row)) if groups else ()
+            # One row's long prompt and another's long answer must not form a shape that the node's trial has not covered.
+            if groups and len(groups[-1]) < self.of(longest).width and sum(longest) <= self.limits[0]:
                 groups[-1].append(row)
             else:
                 groups.append([row])
