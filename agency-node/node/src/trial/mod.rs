@@ -134,7 +134,13 @@ impl WorstCase {
         // Consecutive draws leave no position empty.
         let draws = Vec::from_iter(0..count);
         let batch = if trainer.uses_positions() { batch.with_draws(&draws, 0)? } else { batch };
-        trainer.clipped_gradient_sum(parameters, &batch, 1.0)?;
+        let sum = trainer.clipped_gradient_sum(parameters, &batch, 1.0)?;
+        // Rounds would drop every record of this shape. A custom network, however, may be undefined on synthetic values.
+        if sum.non_finite == batch.unit_count() && spec.model.family().custom_network().is_none() {
+            let message =
+                "no gradient is finite: try `microbatch = 1` and `precision = \"full\"`".into();
+            return Err(TrainerError::Backend { trainer: trainer.name(), message });
+        }
         Ok(batch.len())
     }
 

@@ -1,4 +1,4 @@
-//! Tests of the calls that a trial makes, and of the stored speeds. `tests/device` tests the real trainers' memory.
+//! Tests of the calls that a trial makes, and of the stored speeds. The part `device` tests real trainers.
 
 use super::speed::{read_seconds_per_row, store_seconds_per_row};
 use super::*;
