@@ -20,6 +20,7 @@ jobs:
           - oracles
           - web
           - tuning
+          - device
           - transformers
           - benchmarks
           - packages

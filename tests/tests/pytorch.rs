@@ -93,3 +93,17 @@ fn the_language_demo_runs() {
 fn every_verb_works_or_refuses_by_name_for_networks() {
     run(&["scientific/test_network_verbs.py"]);
 }
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn on_a_stand_in_device_declared_passes_bound_the_memory() {
+    run(&["tuning/device/test_passes.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn on_a_stand_in_device_no_failure_depends_on_a_record() {
+    if tributary_federation::trainers::trainer_is_built() {
+        run(&["tuning/device/test_twins.py"]);
+    }
+}

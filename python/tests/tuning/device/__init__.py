@@ -1,0 +1,1 @@
+"""Tests of both trainer programs on a stand-in for a GPU."""
