@@ -19,8 +19,9 @@ use tributary_training::remote::{
     Library, PROGRAM, ProcessPool, Program, RemoteTrainer, SplitTrainer, TRANSFORMERS_PROGRAM,
     TrainerStatus, transformers_program,
 };
+use tributary_training::trainers::text_head::{self, CacheScope};
 use tributary_training::trainers::{Machine, Runtimes, transformers};
-use tributary_training::{Compute, TrainerKind, trainers};
+use tributary_training::{Compute, Trainer, TrainerKind, trainers};
 
 use crate::engine::{MakeTrainerError, TrainerFactory, TrainerHandle, TrainerResult};
 use crate::policy::Policy;
@@ -173,13 +174,17 @@ impl Trainers {
         policy: &Policy,
     ) -> TrainerResult {
         let (assets, allowed) = (self.assets_for(model, data)?, policy.allowed_model_types());
+        let with_head = |trainer: Box<dyn Trainer>| {
+            text_head::attach(trainer, (model, data), &assets, CacheScope::Trainer)
+                .map_err(MakeTrainerError::Factory)
+        };
         if self.machine().uses_transformers((model, data), Some(allowed)) {
             let opened = self.open_transformers((model, data), &assets, allowed);
             let (trainer, status) = opened.map_err(MakeTrainerError::Factory)?;
             record_device(&self.data_dir, model.policy_name(), &status);
             check_sandbox(TRANSFORMERS_PROGRAM, &status, policy)?;
             tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", describe_runtime(&status));
-            return Ok(Box::new(trainer));
+            return with_head(Box::new(trainer));
         }
         let process = Arc::new(ProcessPool::new(self.program.clone()));
         let compute = &self.machine().compute_for((model, data), Some(allowed));
@@ -196,7 +201,7 @@ impl Trainers {
             check_sandbox(PROGRAM, &status, policy)?;
             tracing::info!("{PROGRAM} trains this job {}", describe_runtime(&status));
         }
-        Ok(trainer)
+        with_head(trainer)
     }
 
     /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests

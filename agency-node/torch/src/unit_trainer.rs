@@ -93,6 +93,15 @@ pub trait Family: Debug + Send {
         Err(TrainerError::Unsupported { trainer: NAME, what: "generate text" })
     }
 
+    /// As [`Trainer::token_states`].
+    fn token_states(
+        &self,
+        _: &TrainerCore<Self::Network>,
+        _: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        Err(TrainerError::Unsupported { trainer: NAME, what: "encode texts" })
+    }
+
     /// As [`Trainer::window_tokens`].
     fn window_tokens(&self) -> usize {
         0
@@ -159,6 +168,10 @@ impl<F: Family> Trainer for UnitTrainer<F> {
 
     fn cache_status(&mut self) -> Result<Option<CacheStatus>, TrainerError> {
         Ok(self.core.cache().map(FrozenCache::status))
+    }
+
+    fn token_states(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        self.family.token_states(&self.core, texts)
     }
 
     fn allow_cache_writes(&mut self, allowed: bool) {

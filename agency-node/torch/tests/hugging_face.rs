@@ -165,6 +165,7 @@ fn released_encoder_outputs_match_transformers() {
         embedding_norm: None,
         pooling: tributary_job::family::Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch: 2,
     };
     let tokens = |rows: &[f32], width: usize| -> Vec<Vec<i64>> {
@@ -254,6 +255,7 @@ fn pretrained_sentence_encoder_gives_the_same_embeddings_as_in_python() {
         embedding_norm: None,
         pooling: tributary_job::family::Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch: 3,
     };
     let mut trainer = ClassifierTrainer::new(&model, 64, 1, &assets).unwrap();

@@ -153,6 +153,7 @@ impl Fixture {
             embedding_norm: None,
             pooling: tributary_job::family::Pooling::Mean,
             normalise: false,
+            text_features: None,
             resolved: PinnedBase {
                 revision: None,
                 licence: None,

@@ -150,6 +150,11 @@ impl<'a> Batch<'a> {
         self.units.map_or(self.len(), <[u32]>::len)
     }
 
+    /// Returns the same records with other inputs, one row for each.
+    pub(crate) fn with_rows(self, rows: Rows<'a>) -> Self {
+        Self { rows, ..self }
+    }
+
     /// Applies the centre to the rows themselves, for a model whose layer reads them. `buffer` holds the new rows.
     pub(crate) fn centre_rows<'b>(self, buffer: &'b mut Vec<f32>) -> Batch<'b>
     where

@@ -259,6 +259,15 @@ pub trait Trainer: Send {
         self.window_losses(parameters, windows)
     }
 
+    /// Returns a frozen encoder's last states of all tokens of these texts, `[tokens, width]`, without padding and without
+    /// using the cache. Each text is computed alone, and its states are NaN if the encoder fails on it. The rows must be valid.
+    ///
+    /// # Errors
+    /// As [`Trainer::predict`], and [`TrainerError::Unsupported`] for other models.
+    fn token_states(&mut self, _texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        Err(TrainerError::Unsupported { trainer: self.name(), what: "encode texts" })
+    }
+
     /// Returns the wanted values of a custom network without a label, row major. They are NaN for an invalid row.
     ///
     /// # Errors

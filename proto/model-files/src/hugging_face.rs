@@ -91,6 +91,7 @@ mod tests {
             embedding_norm: None,
             pooling: tributary_job::family::Pooling::Mean,
             normalise: false,
+            text_features: None,
             microbatch: 4,
         });
         let path = write_config(&model_path, &encoder, &data).unwrap().unwrap();

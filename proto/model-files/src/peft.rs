@@ -127,6 +127,7 @@ pub(crate) mod tests {
             embedding_norm: None,
             pooling: tributary_job::family::Pooling::Mean,
             normalise: false,
+            text_features: None,
             microbatch: 4,
         });
         let label = LabelSpec::binary("y", "1", "0");

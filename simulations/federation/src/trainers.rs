@@ -14,6 +14,7 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_training::compute::Device;
 use tributary_training::remote::{self, Library, ProcessPool, Program, RemoteTrainer};
+use tributary_training::trainers::text_head::{self, CacheScope};
 use tributary_training::trainers::{Machine, Runtimes, transformers};
 use tributary_training::{Compute, Trainer, generation, trainers};
 
@@ -221,7 +222,7 @@ fn make_with(
         let network = model.0.family().custom_network().filter(|network| network.base.is_none());
         trainer.allow_packing(may_batch);
         trainer.allow_batching(may_batch && network.is_some() && compute.microbatch.is_none());
-        return Ok(trainer);
+        return text_head::attach(trainer, model, assets, CacheScope::Process);
     }
     let mut network = transformers::network(model, &machine.compute, assets, None)?;
     if let Some(request) = &mut network.adapters {
@@ -230,7 +231,7 @@ fn make_with(
     let trainer = RemoteTrainer::open_network(program(TRANSFORMERS, assets.folder()), network);
     let mut trainer = trainer.map_err(|error| error.to_string())?;
     trainer.allow_packing(may_batch);
-    Ok(Box::new(trainer))
+    text_head::attach(Box::new(trainer), model, assets, CacheScope::Process)
 }
 
 /// Creates a trainer that uses all cores. The results of the built-in trainer do not depend on the thread count.

@@ -3,6 +3,7 @@
 pub mod byte_pairs;
 pub mod conversation;
 pub(crate) mod detokenizer;
+pub mod labelled;
 mod marks;
 pub mod masking;
 pub mod preview;

@@ -160,6 +160,23 @@ impl Family for ClassifierFamily {
         self.texts(batch.rows(), Some(batch.labels())).with_units_of(batch)
     }
 
+    fn token_states(
+        &self,
+        core: &TrainerCore<EncoderClassifier>,
+        rows: Rows<'_>,
+    ) -> Result<Vec<f32>, TrainerError> {
+        let mut states = Vec::new();
+        for row in rows.values().chunks_exact(rows.width()) {
+            tributary_training::remote::report_progress();
+            let tokens: Vec<i64> =
+                row.iter().take_while(|token| **token >= 0.0).map(|token| *token as i64).collect();
+            states.extend(
+                core.network.token_states(&core.parameters, &tokens).map_err(backend_error)?,
+            );
+        }
+        Ok(states)
+    }
+
     fn set_centre(network: &mut EncoderClassifier, centre: Option<&tributary_job::Centre>) {
         network.centre = centre.cloned();
     }

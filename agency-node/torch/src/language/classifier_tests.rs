@@ -89,6 +89,7 @@ fn write_base_with_sizes(
         embedding_norm: None,
         pooling: family::Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch: 4,
     }
 }
@@ -126,6 +127,10 @@ fn a_scaled_head_trains_and_predicts_as_in_the_built_in_trainer() {
         found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-4),
         "{found:?} {expected:?}"
     );
+    let (found, expected) =
+        (trainer.token_states(view()).unwrap(), built_in.token_states(view()).unwrap());
+    assert_eq!(found.len(), expected.len());
+    assert!(found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-4));
     // A prediction does not use the centre of the call before it.
     let (found, expected) =
         (trainer.predict(&head, view()).unwrap(), built_in.predict(&head, view()).unwrap());
@@ -396,6 +401,7 @@ fn an_encoder_without_a_base_model_trains_all_its_parameters() {
         embedding_norm: None,
         pooling: family::Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch: 4,
     };
     let layout = model.layout(CONTEXT, 3);

@@ -74,6 +74,19 @@ impl EncoderClassifier {
         self.encoder.pooled_from(tape, value, tokens, (self.frozen_blocks, self.pooling))
     }
 
+    /// Returns the frozen blocks' output for one text, `[length, width]`, without using the cache.
+    pub(super) fn token_states(
+        &self,
+        parameters: &Parameters,
+        tokens: &[i64],
+    ) -> Result<Vec<f32>, PerSampleError> {
+        let row = Tensor::f_from_slice(tokens)?.f_unsqueeze(0)?.f_to(parameters.device())?;
+        let states = no_grad(|| {
+            self.encoder.forward_until(&mut Tape::plain(parameters), &row, self.frozen_blocks)
+        })?;
+        Ok(crate::tensors::to_f32(&states.f_to_kind(Kind::Float)?)?)
+    }
+
     /// Returns logits `[B, outputs]`. For a text pair, the head reads the cosine similarity of the embeddings.
     pub(super) fn logits(
         &self,

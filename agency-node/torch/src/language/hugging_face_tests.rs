@@ -56,6 +56,7 @@ fn encoder(base: Option<String>, lora: Option<LoraSpec>) -> Encoder {
         embedding_norm: None,
         pooling: tributary_job::family::Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch: 2,
     }
 }

@@ -35,6 +35,7 @@ fn model(masking: Option<f64>, microbatch: u32) -> Encoder {
         embedding_norm: None,
         pooling: tributary_job::family::Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch,
     }
 }

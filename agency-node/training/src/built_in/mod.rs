@@ -41,6 +41,7 @@ use network::{Layers, Network};
 use pass::Pass;
 use scratch::ScratchBuffers;
 use sums::{Column, SumPartition};
+pub(crate) use texts::read_text;
 pub use texts::text_trainer;
 use threads::run_in_parallel;
 use tiled::{MAX_COPIED_PARAMETERS, TiledNetwork};

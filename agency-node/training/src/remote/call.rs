@@ -129,6 +129,8 @@ pub(super) enum Method {
         learning_rate: f32,
     },
     Predict,
+    /// The call has no parameters.
+    TokenStates,
     WindowLosses,
     EventLosses,
     NetworkOutputs,

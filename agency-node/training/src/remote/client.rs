@@ -123,6 +123,10 @@ impl RemoteTrainer {
         let shape =
             network.model.family().custom_network().and_then(|graph| graph.prediction_shape());
         let max_row_len = shape.map_or(0, |shape| MAX_SCORES.max(shape.iter().product()));
+        let states_len = network
+            .model
+            .state_shape()
+            .map_or(0, |shape| inputs.saturating_mul(shape.width as usize));
         let mut trainer = Self {
             process,
             network,
@@ -133,7 +137,7 @@ impl RemoteTrainer {
             may_batch: false,
             may_pack: false,
             ignores_positions: false,
-            max_row_len: max_row_len.max(outputs),
+            max_row_len: max_row_len.max(outputs).max(states_len),
             passes: Vec::new(),
             trial: None,
             has_failed: false,
@@ -366,6 +370,13 @@ impl Trainer for RemoteTrainer {
         let rows = Rows::new(&[], self.network.inputs.max(1))?;
         match self.call(Arguments::from_rows(Method::CacheStatus, &[], rows))? {
             Response::Cache(status) => Ok(status),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    fn token_states(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        match self.call(Arguments::from_rows(Method::TokenStates, &[], texts))? {
+            Response::Numbers(states) => Ok(states),
             _ => Err(unexpected_response()),
         }
     }

@@ -212,6 +212,7 @@ impl Arguments {
                     what: "report memory use",
                 });
             }
+            Method::TokenStates => f32_response(trainer.token_states(rows)?),
             Method::Predict => f32_response(trainer.predict(parameters, rows)?),
             Method::NetworkOutputs => {
                 f32_response(trainer.network_values(parameters, rows, NetworkValues::Outputs)?)

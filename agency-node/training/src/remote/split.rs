@@ -127,6 +127,10 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         self.first.cache_status()
     }
 
+    fn token_states(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        self.first.token_states(texts)
+    }
+
     fn allow_cache_writes(&mut self, allowed: bool) {
         self.first.allow_cache_writes(allowed);
     }

@@ -2,6 +2,7 @@
 
 mod encoder;
 mod machine;
+pub mod text_head;
 pub mod transformers;
 
 use std::str::FromStr;
@@ -108,7 +109,7 @@ pub fn trainer_name(model: &ModelSpec) -> &'static str {
 /// Builds the trainer for a model and its data, within the limits of `compute`. Base models are loaded from `assets`.
 /// The device is the one that [`Machine::compute_for`] has chosen.
 /// `process` is called only if the libtorch trainer is needed. If [`Machine::uses_transformers`] is true, call
-/// [`transformers::open`] instead.
+/// [`transformers::open`] instead. Either result must then go through [`text_head::attach`].
 ///
 /// # Errors
 /// The model is incompatible with the data specification, or cannot be trained with this machine's trainers. The
@@ -120,6 +121,8 @@ pub fn make_trainer(
     assets: &Assets,
     process: impl FnOnce() -> Arc<ProcessPool>,
 ) -> Result<Box<dyn Trainer>, String> {
+    let encoder_spec = text_head::encoder_spec(model, data);
+    let (model, data) = encoder_spec.as_ref().map_or((model, data), |(model, data)| (model, data));
     let (inputs, outputs) = (data.input_width(), data.output_width());
     match model.family().trained_by() {
         TrainedBy::Reference => {

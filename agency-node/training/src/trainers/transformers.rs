@@ -44,6 +44,8 @@ pub fn network(
     assets: &Assets,
     allowed: Option<&[String]>,
 ) -> Result<Network, String> {
+    let encoder_spec = super::text_head::encoder_spec(model, data);
+    let (model, data) = encoder_spec.as_ref().map_or((model, data), |(model, data)| (model, data));
     let unsupported = || {
         format!(
             "the transformers trainer does not support the model family {:?}",

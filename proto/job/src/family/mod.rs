@@ -30,8 +30,8 @@ pub use cnn::{Cnn, CnnBlock, CnnShape, ImageShape};
 pub use cox::{Cox, MAX_INTERVALS};
 pub use decoder::{Decoder, NormKind};
 pub use encoder::{
-    ENCODER_EPSILON, Encoder, EncoderKind, LoraSpec, LoraTarget, Origin, Pooling,
-    masked_token_count,
+    ENCODER_EPSILON, Encoder, EncoderKind, LoraSpec, LoraTarget, Origin, Pooling, StateShape,
+    TextFeatures, masked_token_count,
 };
 pub use graph::Graph;
 pub use mlp::Mlp;

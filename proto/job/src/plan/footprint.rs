@@ -79,7 +79,7 @@ impl Sizes {
                     blocks: [stacks * adapted_blocks, base.width, base.hidden, base.heads],
                     dense_attention: base.dense_attention,
                     logits: if base.task.has_head() { 0 } else { base.vocabulary },
-                    positions: context.unwrap_or(base.positions),
+                    positions: context.map_or(base.positions, |tokens| tokens.min(base.positions)),
                 })
             }
             _ => None,

@@ -80,6 +80,12 @@ impl Base {
 }
 
 fn pooling(model: &ModelSpec) -> Option<String> {
+    if let Some(features) = model.text_features() {
+        return Some(format!(
+            "the embedding and {} buckets of hashed words; the manual's page \"Text features\" has a script that computes them",
+            features.buckets
+        ));
+    }
     let pooled = match model.pooling() {
         Pooling::Mean if !model.normalises_embeddings() => return None,
         Pooling::Mean => "the mean over all tokens",

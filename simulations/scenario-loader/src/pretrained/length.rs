@@ -25,6 +25,7 @@ pub(super) fn complete(
     base: BaseLimits,
     on_note: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
+    let has_windows = allow_windows(job, base).is_some();
     let mode = job.get("privacy").and_then(|privacy| privacy.get("mode")?.as_str());
     let has_persons = job.get("data").is_some_and(|data| data.get("person_column").is_some());
     let clips_units = mode == Some(if has_persons { "person" } else { "record" });
@@ -57,7 +58,7 @@ pub(super) fn complete(
     } else if kind != TextKind::Document
         && let Some(cut) = describe_cut(tokens, context)
     {
-        let remedy = if base.positions == Some(context.into()) {
+        let remedy = if base.positions == Some(context.into()) && !has_windows {
             "choose a base with a longer context"
         } else {
             "raise data.text.context, or split the records"
@@ -65,6 +66,20 @@ pub(super) fn complete(
         on_note(&format!("{cut} To read it whole, {remedy}."));
     }
     Ok(())
+}
+
+/// Gives a head on a frozen encoder text features if its context exceeds the encoder's, because they are computed in windows.
+/// Returns `None` if the job cannot have them.
+fn allow_windows(job: &mut Table, base: BaseLimits) -> Option<()> {
+    let text = job.get("data")?.get("text")?;
+    let context = text.get("context").and_then(Value::as_integer);
+    let has_single_texts = text.get("pair").is_none() && !base.has_alphabet;
+    let model = job.get_mut("model")?.as_table_mut()?;
+    let is_text_head = has_single_texts && model.get("lora")?.get("layers")?.as_integer()? == 0;
+    if is_text_head && context.zip(base.positions).is_some_and(|(context, limit)| context > limit) {
+        model.entry("text_features").or_insert_with(|| Table::new().into());
+    }
+    is_text_head.then_some(())
 }
 
 fn text_kind(data: &Table) -> TextKind {

@@ -12,6 +12,7 @@ use tributary_job::{Job, JobSpec};
 use tributary_render::{Section, format_sections};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::remote::{ProcessPool, Usage};
+use tributary_training::trainers::text_head::{CacheScope, TextHead};
 use tributary_training::{Trainer, trainers};
 
 use crate::commands::DataDirArg;
@@ -179,10 +180,18 @@ fn measure(
     let hint = || format!("`tributary node model fetch {}` downloads the base model", job.hash());
     let assets = trainers.assets_for(model, data).with_context(hint)?;
     let (allowed, load_start) = (policy.allowed_model_types(), Instant::now());
+    let compute = |trainer: &mut dyn Trainer| {
+        if model.text_features().is_none() {
+            return compute_gradients(job, trainer, trial, load_start);
+        }
+        let mut head = TextHead::open(trainer, (model, data), &assets, CacheScope::Trainer)
+            .map_err(anyhow::Error::msg)?;
+        compute_gradients(job, &mut head, trial, load_start)
+    };
     if trainers.machine().uses_transformers((model, data), Some(allowed)) {
         let opened = trainers.open_transformers((model, data), &assets, allowed);
         let (mut trainer, trainer_status) = opened.map_err(anyhow::Error::msg)?;
-        let mut measurement = compute_gradients(job, &mut trainer, trial, load_start)?;
+        let mut measurement = compute(&mut trainer)?;
         measurement.runtime = format!("transformers {}", describe_runtime(&trainer_status));
         measurement.usage =
             trainer.trainers_mut().map(|part| part.usage()).collect::<Result<_, _>>()?;
@@ -197,7 +206,7 @@ fn measure(
         || process.clone(),
     );
     let mut trainer = created.map_err(anyhow::Error::msg)?;
-    let mut measurement = compute_gradients(job, trainer.as_mut(), trial, load_start)?;
+    let mut measurement = compute(trainer.as_mut())?;
     if process.id().is_some() {
         measurement.runtime = format!(
             "libtorch {}",

@@ -55,6 +55,11 @@ pub(super) trait Network: Send + Sync {
     /// [`Trainer::allow_cache_writes`].
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
+    /// [`Trainer::token_states`] of one text; `None` if it is invalid, or if the network is no encoder.
+    fn token_states(&self, _text: &[f32]) -> Option<Vec<f32>> {
+        None
+    }
+
     /// Computes the logits of a record.
     fn forward<'a>(
         &self,
@@ -209,6 +214,23 @@ impl<N: Network> Trainer for RecordTrainer<N> {
 
     fn cache_status(&mut self) -> Result<Option<CacheStatus>, TrainerError> {
         Ok(self.network.cache_status())
+    }
+
+    fn token_states(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        check_call(0, self.sizes.inputs, &[], texts)?;
+        let (network, width) = (&self.network, texts.width());
+        let per_thread = texts.len().div_ceil(self.threads.get()).max(1);
+        let mut states: Vec<Option<Vec<f32>>> = vec![None; texts.len()];
+        let pieces = texts.values().chunks(per_thread * width).zip(states.chunks_mut(per_thread));
+        run_in_parallel(pieces, |(texts, states)| {
+            for (text, states) in texts.chunks_exact(width).zip(states) {
+                *states = network.token_states(text);
+            }
+        });
+        let states: Option<Vec<Vec<f32>>> = states.into_iter().collect();
+        states
+            .map(|states| states.concat())
+            .ok_or(TrainerError::Unsupported { trainer: N::NAME, what: "encode these rows" })
     }
 
     fn allow_cache_writes(&mut self, allowed: bool) {

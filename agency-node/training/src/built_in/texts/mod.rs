@@ -91,9 +91,8 @@ struct TextClassifier {
 
 /// Activations and gradients of one text.
 struct Pass {
+    /// Empty if the record is not a valid text.
     tokens: Vec<u32>,
-    /// Whether the record consists of at least one token ID of the vocabulary, followed only by padding.
-    is_valid_text: bool,
     blocks: Vec<BlockPass>,
     /// The pooled embedding. The next three fields hold the logits, the gradient with respect to this embedding,
     /// and the gradient with respect to the last block's output.
@@ -108,6 +107,18 @@ struct Pass {
 }
 
 impl TextClassifier {
+    /// Returns the output of the frozen blocks, `[tokens, width]`.
+    fn frozen_states(&self, tokens: &[u32]) -> Panels<f32> {
+        let mut pass = BlockPass::default();
+        self.base.embed(tokens, &mut pass.input);
+        for block in &self.base.blocks[..self.frozen_blocks] {
+            // None of a frozen block's six linear layers has an adapter.
+            pass.forward(block, self.base.heads, &[const { None }; 6]);
+            std::mem::swap(&mut pass.input, &mut pass.output);
+        }
+        pass.input
+    }
+
     /// Computes the input of the first block with adapters. If no block has adapters, computes the head's input
     /// instead: the last block's pooled output.
     fn run_frozen_blocks(&self, tokens: &[u32], out: &mut Panels<f32>) {
@@ -119,18 +130,12 @@ impl TextClassifier {
             (self.frozen_blocks, pooling, tokens),
             self.writes_cache,
             || {
-                let mut pass = BlockPass::default();
-                self.base.embed(tokens, &mut pass.input);
-                for block in &self.base.blocks[..self.frozen_blocks] {
-                    // None of a frozen block's six linear layers has an adapter.
-                    pass.forward(block, self.base.heads, &[const { None }; 6]);
-                    std::mem::swap(&mut pass.input, &mut pass.output);
-                }
+                let states = self.frozen_states(tokens);
                 if pooling.is_none() {
-                    return pass.input;
+                    return states;
                 }
                 let mut mean = Panels::new(1, self.base.width);
-                add_pooled(&pass.input, self.pooling, &mut mean);
+                add_pooled(&states, self.pooling, &mut mean);
                 mean
             },
         );
@@ -173,6 +178,16 @@ impl Network for TextClassifier {
         (self.frozen_blocks > 0).then(|| self.base.cache.status())
     }
 
+    fn token_states(&self, text: &[f32]) -> Option<Vec<f32>> {
+        let tokens = read_text(text, self.base.vocabulary_size)?;
+        let states = self.frozen_states(&tokens);
+        let mut values = vec![0.0; tokens.len() * self.base.width];
+        for (row, out) in values.chunks_exact_mut(self.base.width).enumerate() {
+            states.read_row(row, out);
+        }
+        Some(values)
+    }
+
     fn allow_cache_writes(&mut self, allowed: bool) {
         self.writes_cache = allowed;
     }
@@ -211,7 +226,6 @@ impl Network for TextClassifier {
         let (width, outputs) = (self.base.width, self.sizes.outputs);
         Pass {
             tokens: Vec::new(),
-            is_valid_text: false,
             blocks: self.base.blocks[self.frozen_blocks..]
                 .iter()
                 .map(|_| BlockPass::default())
@@ -226,9 +240,9 @@ impl Network for TextClassifier {
     }
 
     fn forward<'a>(&self, weights: &Weights, pass: &'a mut Pass, text: &[f32]) -> &'a [f32] {
-        pass.read_tokens(text, self.base.vocabulary_size);
+        pass.tokens = read_text(text, self.base.vocabulary_size).unwrap_or_default();
         pass.mean.clear_row(0);
-        if pass.is_valid_text {
+        if !pass.tokens.is_empty() {
             // Reuse the gradient buffer for the activations. That also gives the buffer the shape that the backward
             // pass needs.
             let mut activations = std::mem::take(&mut pass.output_gradient);
@@ -259,7 +273,7 @@ impl Network for TextClassifier {
     }
 
     fn backward(&self, weights: &Weights, pass: &mut Pass, label: f32, out: &mut Gradient<f32>) {
-        if !pass.is_valid_text || softmax::class(label, self.sizes.outputs.max(2)).is_none() {
+        if pass.tokens.is_empty() || softmax::class(label, self.sizes.outputs.max(2)).is_none() {
             return out.mark_non_finite();
         }
         match &mut pass.output[..] {
@@ -348,16 +362,14 @@ impl Pass {
         gradient.iter_mut().zip(&scaled).for_each(|(g, y)| *g = factor * (*g - along * y));
         self.mean_gradient.write_row(0, &gradient);
     }
+}
 
-    /// Reads the token ids of a record and sets `is_valid_text`.
-    fn read_tokens(&mut self, row: &[f32], vocabulary_size: usize) {
-        let is_token =
-            |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < vocabulary_size;
-        let length = row.iter().take_while(is_token).count();
-        self.is_valid_text = length > 0 && row[length..].iter().all(|value| *value == PADDING);
-        self.tokens.clear();
-        self.tokens.extend(row[..length].iter().map(|token| *token as u32));
-    }
+/// Returns the tokens of a row, if it consists of at least one token of the vocabulary, followed only by padding.
+pub(crate) fn read_text(row: &[f32], vocabulary_size: usize) -> Option<Vec<u32>> {
+    let is_token = |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < vocabulary_size;
+    let tokens: Vec<u32> = row.iter().take_while(is_token).map(|token| *token as u32).collect();
+    (!tokens.is_empty() && row[tokens.len()..].iter().all(|value| *value == PADDING))
+        .then_some(tokens)
 }
 
 #[cfg(test)]

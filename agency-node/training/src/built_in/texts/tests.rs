@@ -36,6 +36,7 @@ fn model(folder: &Path) -> Encoder {
         embedding_norm: None,
         pooling: Pooling::Mean,
         normalise: false,
+        text_features: None,
         microbatch: 4,
     };
     let layout = encoder.layout(CONTEXT, 1);
@@ -250,4 +251,47 @@ fn a_scaled_head_reads_embeddings_of_the_stated_norm() {
     let centred = trainer.gradient_sum(&vec![0.0; scaled.len() + 1], &batch).unwrap();
     let is_centred = |(x, gradient): (&f64, &f64)| (3.0 * (x - 0.5) - 2.0 * gradient).abs() < 1e-4;
     assert!(scaled.iter().zip(&centred).all(is_centred), "{centred:?}");
+}
+
+/// The context is longer than the encoder's positions, so the long text has two windows.
+#[test]
+fn text_features_depend_on_neither_other_texts_nor_the_cache_nor_the_process() {
+    use crate::trainers::text_head::{CacheScope, attach};
+    use tributary_job::family::{ModelSpec, TextFeatures};
+
+    let folder = tempfile::tempdir().unwrap();
+    let (mut encoder, assets) = (model(folder.path()), Assets::new(folder.path()));
+    encoder.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    let model = ModelSpec::Encoder(Encoder {
+        text_features: Some(TextFeatures::default()),
+        ..encoder.clone()
+    });
+    let data = r#"{"label": {"column": "y", "positive": "1"},
+        "text": {"column": "t", "context": 8, "tokenizer": {"kind": "characters", "characters": "abcd\n"}}}"#;
+    let data: tributary_job::spec::DataSpec = serde_json::from_str(data).unwrap();
+    let open = |encoder: Box<dyn Trainer>| {
+        attach(encoder, (&model, &data), &assets, CacheScope::Trainer).unwrap()
+    };
+    let sum = |trainer: &mut dyn Trainer, texts: &[[f32; 8]]| {
+        let labels = vec![1.0; texts.len()];
+        let batch = Batch::new(Rows::new(texts.as_flattened(), 8).unwrap(), &labels).unwrap();
+        trainer.clipped_gradient_sum(&[0.0; 24 + 1024 + 1], &batch, 0.5).unwrap()
+    };
+    let long = [1.0, 2.0, 1.0, 2.0, 1.0, 4.0, 5.0, PADDING];
+    let mut local = open(text_trainer(&encoder, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap());
+    let alone = sum(&mut *local, &[long]).sum;
+    let buckets: Vec<usize> = (0..1024).filter(|bucket| alone[24 + bucket] != 0.0).collect();
+    assert_eq!(buckets, [1, 2, 4, 5]);
+    assert!((0.2499..=0.25).contains(&alone.iter().map(|v| v * v).sum::<f64>()));
+
+    let remote =
+        open(Box::new(crate::remote::tests::remote_text_trainer(&encoder, CONTEXT, &assets)));
+    for (mut trainer, entries) in [(local, 1), (remote, 0)] {
+        trainer.allow_cache_writes(false);
+        for invalid in [PADDING, f32::NAN, 6.0, OVERFLOWING_TOKEN as f32] {
+            let found = sum(&mut *trainer, &[[invalid; 8], long]);
+            assert!(found.non_finite == 1 && found.sum == alone, "{invalid}");
+        }
+        assert_eq!(trainer.cache_status().unwrap().unwrap().entries, entries);
+    }
 }

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Encoder;
+use super::text_features::TextFeatures;
 use crate::data::DataSpec;
 use crate::family::layout::{Initial, ParameterLayout};
 use crate::family::{Memory, check_bounded};
@@ -113,7 +114,11 @@ pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option
     let adapters = u64::from(lora.rank).checked_mul(parameters_per_rank)?;
     let adapters = adapters.checked_mul(lora.blocks(base.layers).len() as u64)?;
     // For pairs of texts, the head's only input is their cosine similarity.
-    let head_inputs = if base.pairs { 1 } else { u64::from(base.width) };
+    let head_inputs = if base.pairs {
+        1
+    } else {
+        u64::from(TextFeatures::head_inputs(base.text_features, base.width))
+    };
     logits.checked_mul(head_inputs + 1)?.checked_add(adapters)
 }
 
@@ -136,7 +141,10 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
         // The initial logit is `10 * cosine - 4`, so two texts count as similar if their cosine similarity exceeds 0.4.
         (1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
     } else {
-        (width, [Initial::Constant(0.0); 2])
+        (
+            TextFeatures::head_inputs(base.text_features, base.width) as usize,
+            [Initial::Constant(0.0); 2],
+        )
     };
     layout.push(format!("{head}.weight"), vec![logits, head_inputs], head_inputs, weight);
     layout.push(format!("{head}.bias"), vec![logits], head_inputs, bias);

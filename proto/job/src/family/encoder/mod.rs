@@ -7,6 +7,7 @@ mod full_layout;
 mod kind;
 mod origin;
 mod pooling;
+mod text_features;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,7 @@ pub use adapters::{LoraSpec, LoraTarget};
 pub use kind::EncoderKind;
 pub use origin::Origin;
 pub use pooling::Pooling;
+pub use text_features::{StateShape, TextFeatures};
 
 /// BERT's layer normalisation epsilon.
 pub const ENCODER_EPSILON: f64 = 1e-12;
@@ -84,6 +86,10 @@ pub struct Encoder {
     /// base model's files normalise embeddings. It needs version 0.6.0 at every agency.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub normalise: bool,
+    /// With `lora.layers = 0`: hashed words and the names of the classes as further features of a text. A job with a tokenizer
+    /// file gets them whenever it gets the default `embedding_norm`, if all agencies have version 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text_features: Option<TextFeatures>,
     /// Texts per microbatch. It bounds a node's memory use regardless of the batch size.
     #[serde(
         default = "number::<DEFAULT_MICROBATCH>",
@@ -96,6 +102,11 @@ impl Encoder {
     /// Returns the L2 norm to which an embedding is scaled before the head reads it, if it is scaled.
     pub fn head_input_norm(&self) -> Option<f64> {
         pooling::head_input_norm(self.embedding_norm, self.normalise)
+    }
+
+    /// Whether only a head is trained, on single texts.
+    fn is_text_head(&self) -> bool {
+        self.trains_head_alone() && !self.pairs
     }
 
     /// Returns whether the job trains adapters on a base model.
@@ -150,6 +161,7 @@ impl Family for Encoder {
             );
         }
         errors.check(self.check_parts());
+        errors.check(TextFeatures::check(self.text_features, self.is_text_head()));
         errors.check(super::check_embedding_norm(self.embedding_norm, self.trains_head_alone()));
         errors.into_result()
     }
@@ -162,9 +174,14 @@ impl Family for Encoder {
         self.check_vocabulary(text)?;
         let problem =
             format!("is {} tokens, but the model has {} positions", text.context, self.positions);
-        require(text.context <= self.positions, "data.text.context", problem)?;
+        // Text features are computed in windows.
+        require(
+            text.context <= self.positions || self.text_features.is_some(),
+            "data.text.context",
+            problem,
+        )?;
         // The first check limits the number of tokens in a microbatch, and the second the number of its logits.
-        check_memory(self.microbatch, text.context, 1)?;
+        check_memory(self.microbatch, text.context.min(self.positions), 1)?;
         let predicted_tokens =
             self.masking.map_or(1, |share| masked_token_count(share, text.context as usize));
         check_memory(
@@ -285,6 +302,7 @@ mod tests {
             embedding_norm: None,
             pooling: Pooling::Mean,
             normalise: false,
+            text_features: None,
             microbatch: 4,
         }
     }

@@ -65,7 +65,11 @@ fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> 
     let max_context = architecture.positions.saturating_sub(if alphabet.is_some() { 2 } else { 0 });
     let problem =
         format!("{} is too long: the base model reads {max_context} tokens at most", text.context);
-    require(text.context <= max_context, "data.text.context", problem)?;
+    require(
+        text.context <= max_context || model.text_features.is_some(),
+        "data.text.context",
+        problem,
+    )?;
     let (tokens, base_vocabulary) = (text.tokenizer.vocabulary(), architecture.vocabulary);
     let Some(alphabet) = alphabet else {
         let problem = format!(

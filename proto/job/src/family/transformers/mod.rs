@@ -15,7 +15,9 @@ use super::pretrained::{
     AdaptedLinearLayer, PREFIX, PublicFile, check_companions, check_files, describe_base,
 };
 use super::transformer::microbatch_bytes;
-use super::{AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, Pooling, TrainedBy};
+use super::{
+    AdapterExport, Export, Family, ImageShape, LoraSpec, Memory, Pooling, TextFeatures, TrainedBy,
+};
 use crate::data::DataSpec;
 use crate::family::layout::OutputLayer;
 use crate::family::layout::{Initial, ParameterLayout};
@@ -54,6 +56,10 @@ pub struct Transformers {
     /// base model's files normalise embeddings. It needs version 0.6.0 at every agency.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub normalise: bool,
+    /// With `lora.layers = 0`: hashed words and the names of the classes as further features of a text. A job with a tokenizer
+    /// file gets them whenever it gets the default `embedding_norm`, if all agencies have version 0.7.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text_features: Option<TextFeatures>,
     /// The base model's pinned files and architecture. `tributary model pin` writes this section.
     pub resolved: PinnedBase,
 }
@@ -95,6 +101,17 @@ impl Transformers {
         self.resolved.architecture.select_layers(&self.lora)
     }
 
+    /// Whether only a head is trained, on texts and not on proteins or images.
+    pub(super) fn is_text_head(&self) -> bool {
+        self.trains_head_alone()
+            && self.task() == Task::TextClassification
+            && self.resolved.alphabet.is_none()
+    }
+
+    fn head_inputs(&self) -> u32 {
+        TextFeatures::head_inputs(self.text_features, self.resolved.architecture.width)
+    }
+
     /// Whether only a classification head is trained.
     pub fn trains_head_alone(&self) -> bool {
         self.task().has_head() && self.lora.layers == Some(0)
@@ -110,6 +127,7 @@ impl Family for Transformers {
         let PinnedBase { revision, licence, files, companions, architecture, .. } = &self.resolved;
         let mut errors = ErrorCollector::default();
         errors.check(check_line("model.base", &self.base, 256));
+        errors.check(TextFeatures::check(self.text_features, self.is_text_head()));
         errors.check(super::check_embedding_norm(self.embedding_norm, self.trains_head_alone()));
         errors.check(check_files(files, revision.as_deref(), licence.as_deref()));
         errors.check(check_companions("model.resolved.companions", companions));
@@ -134,7 +152,7 @@ impl Family for Transformers {
     }
 
     fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
-        let width = u64::from(self.resolved.architecture.width);
+        let width = u64::from(self.head_inputs());
         let head = if self.task().has_head() { outputs.checked_mul(width + 1)? } else { 0 };
         self.adapted_layers().iter().try_fold(head, |sum, layer| {
             let parameters_per_rank = layer.inputs as u64 + layer.outputs as u64;
@@ -155,7 +173,7 @@ impl Family for Transformers {
             );
         }
         if self.task().has_head() {
-            let (width, zero) = (self.resolved.architecture.width as usize, Initial::Constant(0.0));
+            let (width, zero) = (self.head_inputs() as usize, Initial::Constant(0.0));
             layout.push(format!("{PREFIX}.classifier.weight"), vec![outputs, width], width, zero);
             layout.push(format!("{PREFIX}.classifier.bias"), vec![outputs], width, zero);
         }
@@ -188,7 +206,9 @@ impl Family for Transformers {
             // If only the head is trained, each record's embedding is cached: `width` floats plus 200 bytes of
             // overhead.
             cached_per_record: if self.trains_head_alone() {
-                4 * u64::from(width) + 200
+                // Text features add each token, its bucket and its weight.
+                let tokens = self.text_features.map_or(0, |_| data.input_width() as u64);
+                4 * u64::from(width) + 200 + 12 * tokens
             } else {
                 0
             },

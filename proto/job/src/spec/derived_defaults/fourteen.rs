@@ -18,6 +18,15 @@ const DEFAULT_FOLDS: u32 = 5;
 const MAX_COUNTS_PER_FOLD: usize = 400_000;
 
 impl JobSpec {
+    /// Whether defaults may change what a head reads. An explicit learning rate or clip norm was chosen for the encoder's own
+    /// scale.
+    pub(super) fn chooses_head_input(&self) -> bool {
+        self.open.optimiser
+            && self.open.clip_norm
+            && !self.open.continues_unscaled_head
+            && self.from_job.is_none()
+    }
+
     /// Whether [`Self::resolve_defaults`] will choose the defaults of manifest version 14.
     #[must_use]
     pub fn gets_defaults_of_version_14(&self) -> bool {
@@ -29,11 +38,7 @@ impl JobSpec {
 pub(super) fn fill(job: &mut JobSpec) {
     // If the privacy unit is the agency, no rows are counted, and the setting only keeps the rows of persons.
     job.data.row_account |= job.unit() != Unit::Silo || job.data.person_column.is_some();
-    // An explicit learning rate or clip norm was chosen for the encoder's own scale.
-    if job.open.optimiser
-        && job.open.clip_norm
-        && !job.open.continues_unscaled_head
-        && job.from_job.is_none()
+    if job.chooses_head_input()
         && let Some(norm) = job.model.embedding_norm_mut()
     {
         norm.get_or_insert(DEFAULT_EMBEDDING_NORM);

@@ -16,6 +16,15 @@ const MOMENTUM: f32 = 0.9;
 /// The final learning rate as a fraction of the first.
 const FINAL_RATE_FRACTION: f64 = 0.1;
 
+/// A head with text features is several times as large, and a round costs in proportion to its classes. So many classes get
+/// fewer rounds: this number divided by the classes, but at least [`MIN_TEXT_ROUNDS`].
+const TEXT_ROUNDS_TIMES_CLASSES: f64 = 3600.0;
+
+const MIN_TEXT_ROUNDS: f64 = 80.0;
+
+/// The longest first step of such a head, for each of its rounds. Words are almost orthogonal, and so tolerate longer steps.
+const TEXT_STEP_PER_ROUND: f64 = 4.0;
+
 /// The constants for one kind of label. A *step* is the effective learning rate times the clip norm.
 struct HeadDefaults {
     /// The clip norm, which is the largest residual that is not clipped.
@@ -50,7 +59,20 @@ pub(in crate::spec) fn input_norm(job: &JobSpec) -> Option<f64> {
     Some((squares + 1.0).sqrt()).filter(|norm| norm.is_finite() && job.training.local.is_none())
 }
 
-/// Replaces the steps in the defaults of a tabular model, whose rounds and sampling rate are kept. `signal` is the number
+/// Makes the same passes over the records in fewer rounds, as far as the longest step allows.
+fn merge_rounds(defaults: DefaultSettings, classes: usize, signal: f64) -> DefaultSettings {
+    let needed = CLASSES.noise * signal / (CLASSES.max_step * (1.0 + FINAL_RATE_FRACTION) / 2.0);
+    let affordable = (TEXT_ROUNDS_TIMES_CLASSES / classes as f64).max(MIN_TEXT_ROUNDS);
+    let rounds = defaults.rounds.min(needed.max(affordable) as u32);
+    let sampling_rate = defaults.sampling_rate * f64::from(defaults.rounds) / f64::from(rounds);
+    DefaultSettings {
+        rounds,
+        sampling_rate: round_to_two_digits(sampling_rate.min(1.0)),
+        ..defaults
+    }
+}
+
+/// Replaces the steps in the defaults of a tabular model. `signal` is the number
 /// of records times the job's Gaussian privacy parameter, and `norm` is the result of [`input_norm`].
 pub(super) fn adjust(
     defaults: DefaultSettings,
@@ -58,6 +80,12 @@ pub(super) fn adjust(
     signal: f64,
     norm: f64,
 ) -> DefaultSettings {
+    let has_words = job.model.text_features().is_some();
+    let defaults = if has_words && job.open.rounds && job.privacy.mode.is_private() {
+        merge_rounds(defaults, job.data.output_width(), signal)
+    } else {
+        defaults
+    };
     let HeadDefaults { clip, noise, max_step, rate } =
         if job.data.label.is_number() { NUMBERS } else { CLASSES };
     let clip_norm =
@@ -68,7 +96,8 @@ pub(super) fn adjust(
         let mean_fraction =
             if job.open.optimiser { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
         // Few rounds cannot recover from a long first step.
-        let step = (noise * signal / rounds / mean_fraction).min(max_step).min(rounds);
+        let recoverable = if has_words { TEXT_STEP_PER_ROUND * rounds } else { rounds };
+        let step = (noise * signal / rounds / mean_fraction).min(max_step).min(recoverable);
         step / (clip_norm * norm)
     } else {
         rate / (norm * norm)

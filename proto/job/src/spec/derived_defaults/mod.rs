@@ -19,6 +19,7 @@ use super::training::calibration;
 use super::{
     JobSpec, ModelSpec, OptimiserKind, PLACEHOLDER_RECORDS, PrivacySpec, TrainingSpec, recipe,
 };
+use crate::family::TextFeatures;
 use crate::family::trees::Method;
 use crate::version::Version;
 use measurements::OpenNoise;
@@ -243,6 +244,7 @@ impl JobSpec {
         let omits_centring = self.training.centring_rounds.is_none();
         let omits_weight = self.training.max_agency_weight.is_none();
         if self.gets_defaults_of_version_14() {
+            self.fill_text_features(self.default_text_features());
             fourteen::fill(self);
             fifteen::fill(self, declared);
             sixteen::allow_refreshes(self);
@@ -317,6 +319,7 @@ impl JobSpec {
     /// only be continued with the tree settings with which it was trained. The same holds for the scaling of a head's
     /// input.
     pub fn inherit_defaults_from(&mut self, earlier: &Self) {
+        self.fill_text_features(earlier.model.text_features());
         if let Some(norm) = self.model.embedding_norm_mut() {
             *norm = norm.or(earlier.model.embedding_norm());
             self.open.continues_unscaled_head = norm.is_none();
@@ -388,6 +391,7 @@ impl JobSpec {
         self.data.max_windows_per_text =
             self.data.max_windows_per_text.or(resolved.data.max_windows_per_text);
         if self.open.any() {
+            self.fill_text_features(resolved.model.text_features());
             fourteen::take_from(self, resolved);
         }
         self.fill(&chosen);
@@ -429,6 +433,14 @@ impl JobSpec {
         // The learning rate and the clip norm suit only this norm.
         let norm = self.model.embedding_norm().filter(|_| self.open.optimiser);
         values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));
+        let features = self
+            .model
+            .text_features()
+            .filter(|features| self.open.optimiser && *features == TextFeatures::default());
+        values.extend(
+            features
+                .map(|features| format!("text_features = {{ buckets = {} }}", features.buckets)),
+        );
         let centring = training.centring_rounds.filter(|_| omits_centring);
         values.extend(centring.map(|rounds| format!("centring_rounds = {rounds}")));
         let windows = self.data.max_windows_per_text.filter(|_| self.open.has_recipe);

@@ -1,6 +1,8 @@
 //! The defaults that need manifest version 16. Like those of version 14, reading a job file never sets them.
 
 use super::JobSpec;
+use crate::data::TokenizerSpec;
+use crate::family::TextFeatures;
 
 impl JobSpec {
     /// Whether the job may get settings that need manifest version 16.
@@ -20,6 +22,23 @@ impl JobSpec {
         let is_default =
             is_open && is_new_training && !keeps_tokens && self.data.may_have_text_marks();
         self.data.text_marks.or(is_default.then_some(true))
+    }
+
+    /// Returns the default of `model.text_features`. A job that states or inherits `model.embedding_norm` has already described
+    /// its head's input.
+    pub(in crate::spec) fn default_text_features(&self) -> Option<TextFeatures> {
+        let has_words = matches!(self.data.text.as_ref()?.tokenizer, TokenizerSpec::File { .. });
+        let is_open = self.chooses_head_input() && self.model.embedding_norm().is_none();
+        let is_new_head = self.model.state_shape().is_some() && !self.only_evaluates();
+        (has_words && is_open && is_new_head && self.allows_version_16())
+            .then(TextFeatures::default)
+    }
+
+    /// Sets `model.text_features`, unless the job states it or cannot have it.
+    pub(super) fn fill_text_features(&mut self, features: Option<TextFeatures>) {
+        if let Some(own) = self.model.text_features_mut() {
+            *own = own.or(features);
+        }
     }
 
     /// Removes the traits of a pinned chat format that need manifest version 16 and that the job can do without. Returns what

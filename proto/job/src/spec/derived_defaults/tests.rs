@@ -200,3 +200,64 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
         assert_eq!(resolved(continued).model, earlier.model);
     }
 }
+
+fn text_head(classes: usize, more: &str) -> JobSpec {
+    let classes: Vec<String> = (0..classes).map(|class| class.to_string()).collect();
+    let hash = "0".repeat(64);
+    let text = format!(
+        r#"name = "h"
+        description = "A head."
+        agencies = ["a", "b", "c"]
+        dataset = "d"
+        privacy = {{ mode = "record", epsilon = 4.0, delta = 1e-6 }}
+        data.label = {{ column = "y", classes = {classes:?} }}
+        data.text = {{ column = "t", context = 8, tokenizer = {{ kind = "file", sha256 = "{hash}", vocabulary = 256 }} }}
+        [model]
+        family = "encoder"
+        base = "{hash}"
+        layers = 1
+        width = 8
+        heads = 2
+        hidden = 8
+        vocabulary = 256
+        positions = 8
+        lora = {{ rank = 1, alpha = 1.0, targets = ["query"], layers = 0 }}
+        {more}"#
+    );
+    JobSpec::from_toml(&text).unwrap()
+}
+
+#[test]
+fn only_new_heads_get_text_features_and_later_stages_keep_their_inputs() {
+    let resolved = |job: JobSpec| job.with_resolved_defaults(&[3000; 3]);
+    let new = resolved(text_head(3, ""));
+    assert_eq!(new.model.parameters(8, 3), Some(3 * (8 + 1024 + 1)));
+    for explicit in ["embedding_norm = 4.0", "[training]\nlearning_rate = 1.0"] {
+        assert_eq!(resolved(text_head(3, explicit)).model.text_features(), None);
+    }
+    let mut older = text_head(3, "");
+    let party = crate::spec::Party {
+        name: "a",
+        version: Some(Version::OF_RELEASE_0_6),
+        can_be_awaited: true,
+    };
+    assert!(older.downgrade(&[party], |names| names.concat()).concat().contains("hashed words"));
+    let older = resolved(older);
+    assert_eq!(older.model.text_features(), None);
+    for earlier in [new, older] {
+        let mut continued = text_head(3, "");
+        continued.inherit_defaults_from(&earlier);
+        assert_eq!(resolved(continued).model, earlier.model);
+    }
+}
+
+#[test]
+fn text_features_of_many_classes_take_fewer_and_larger_rounds() {
+    let schedule = |classes, records| {
+        let job = text_head(classes, "").with_resolved_defaults(&[records; 3]);
+        (job.training.rounds, job.privacy.sampling_rate)
+    };
+    assert_eq!(schedule(5, 3000), (400, 0.22));
+    assert_eq!(schedule(36, 3000), (100, 0.88));
+    assert_eq!(schedule(36, 100_000), (400, 0.1));
+}

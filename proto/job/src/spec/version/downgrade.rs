@@ -78,6 +78,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
                 ignore_text_marks(before, job),
                 lift_limit_of_persons(job),
                 omit_unlisted_labels(job),
+                omit_text_features(before),
                 omit_unusable_files(before),
                 weight_all_records(before),
             ]
@@ -150,6 +151,11 @@ fn assume_unchanged_tables(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
     } else {
         Vec::new()
     }
+}
+
+fn omit_text_features(before: &JobSpec) -> Vec<String> {
+    let loss = "the classifier reads neither hashed words nor label names, and may be several points less accurate";
+    Vec::from_iter(before.default_text_features().map(|_| loss.to_owned()))
 }
 
 fn omit_unusable_files(before: &JobSpec) -> Vec<String> {

@@ -82,4 +82,10 @@ pub(super) static ALL: &[Feature] = &[
         name: "the evaluation of a time-to-event model",
         outdated_message: "the installed version cannot evaluate a time-to-event model",
     },
+    Feature {
+        is_used_by: |spec| spec.model.text_features().is_some(),
+        field: "model.text_features",
+        name: "hashed words and label names in a text classifier",
+        outdated_message: "the installed version cannot give a classifier hashed words and label names",
+    },
 ];

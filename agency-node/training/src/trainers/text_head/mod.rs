@@ -1,0 +1,172 @@
+//! The trainer of a model with `model.text_features`. Any trainer computes the frozen encoder's token states, and the
+//! built-in one trains a linear layer on the features.
+//!
+//! A text's features depend only on that text and on the job, so the built-in trainer's sensitivity bound holds unchanged.
+
+mod features;
+mod reader;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::ops::DerefMut;
+use std::sync::Arc;
+
+use tributary_data::Assets;
+use tributary_job::family::Mlp;
+use tributary_job::spec::{DataSpec, ModelSpec};
+
+use crate::batch::{Batch, Rows};
+use crate::built_in::BuiltInTrainer;
+use crate::cache::CacheStatus;
+use crate::trainer::{ClippedSum, Trainer, TrainerError, Trial, check_call};
+use reader::Reader;
+
+/// Who may use the features that a trainer has cached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CacheScope {
+    /// Only this trainer, as at a node.
+    Trainer,
+    /// Also later trainers of the same model, such as a simulation's other agencies, baselines and seeds.
+    Process,
+}
+
+/// Returns the model and data for which the encoder's trainer is opened, if the model has text features.
+pub(super) fn encoder_spec(model: &ModelSpec, data: &DataSpec) -> Option<(ModelSpec, DataSpec)> {
+    let shape = model.text_features().and(model.state_shape())?;
+    let (mut model, mut data) = (model.clone(), data.clone());
+    *model.text_features_mut()? = None;
+    let text = data.text.as_mut()?;
+    text.context = text.context.min(shape.positions);
+    Some((model, data))
+}
+
+/// Puts a [`TextHead`] on the trainer of a model with text features, and returns any other trainer as it is.
+///
+/// # Errors
+/// As [`TextHead::open`].
+pub fn attach(
+    trainer: Box<dyn Trainer>,
+    model: (&ModelSpec, &DataSpec),
+    assets: &Assets,
+    scope: CacheScope,
+) -> Result<Box<dyn Trainer>, String> {
+    if model.0.text_features().is_none() {
+        return Ok(trainer);
+    }
+    Ok(Box::new(TextHead::open(trainer, model, assets, scope)?))
+}
+
+/// A linear classifier on text features. `E` owns or borrows the encoder's trainer.
+pub struct TextHead<E> {
+    encoder: E,
+    reader: Arc<Reader>,
+    head: BuiltInTrainer,
+    writes_cache: bool,
+}
+
+impl<E: DerefMut<Target: Trainer>> TextHead<E> {
+    /// Encodes the names of the classes, and creates the head.
+    ///
+    /// # Errors
+    /// The model has no valid text features, its tokenizer is missing, or the encoder fails.
+    pub fn open(
+        mut encoder: E,
+        model: (&ModelSpec, &DataSpec),
+        assets: &Assets,
+        scope: CacheScope,
+    ) -> Result<Self, String> {
+        let reader = match scope {
+            CacheScope::Trainer => Reader::open(&mut *encoder, model, assets)?,
+            CacheScope::Process => Reader::open_shared(&mut *encoder, model, assets)?,
+        };
+        Ok(Self::new(encoder, reader))
+    }
+
+    fn new(encoder: E, reader: Arc<Reader>) -> Self {
+        let linear = ModelSpec::Mlp(Mlp { hidden: Vec::new() });
+        let head = BuiltInTrainer::new(&linear, reader.head_inputs(), encoder.outputs());
+        Self { encoder, reader, head, writes_cache: true }
+    }
+
+    fn read(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        check_call(self.head.dimension(), self.reader.context, parameters, rows)?;
+        self.reader.read(&mut *self.encoder, rows, self.writes_cache)
+    }
+}
+
+impl<E: DerefMut<Target: Trainer> + Send> Trainer for TextHead<E> {
+    fn name(&self) -> &'static str {
+        self.encoder.name()
+    }
+
+    fn dimension(&self) -> usize {
+        self.head.dimension()
+    }
+
+    fn outputs(&self) -> usize {
+        self.head.outputs()
+    }
+
+    fn cache_status(&mut self) -> Result<Option<CacheStatus>, TrainerError> {
+        Ok(Some(self.reader.cache.status()))
+    }
+
+    fn allow_cache_writes(&mut self, allowed: bool) {
+        self.writes_cache = allowed;
+    }
+
+    fn require_trial(&mut self, trial: &Arc<dyn Trial>) -> Result<Option<f64>, TrainerError> {
+        let trial: Arc<dyn Trial> =
+            Arc::new(EncoderTrial { trial: trial.clone(), reader: self.reader.clone() });
+        // A cached synthetic text would not reach the encoder in a later trial.
+        self.writes_cache = false;
+        self.encoder.require_trial(&trial)
+    }
+
+    fn clipped_gradient_sum(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+        clip_norm: f64,
+    ) -> Result<ClippedSum, TrainerError> {
+        let inputs = self.read(parameters, batch.rows())?;
+        let batch = batch.with_rows(Rows::new(&inputs, self.reader.head_inputs())?);
+        self.head.clipped_gradient_sum(parameters, &batch, clip_norm)
+    }
+
+    fn gradient_sum(
+        &mut self,
+        parameters: &[f32],
+        batch: &Batch<'_>,
+    ) -> Result<Vec<f64>, TrainerError> {
+        let inputs = self.read(parameters, batch.rows())?;
+        let batch = batch.with_rows(Rows::new(&inputs, self.reader.head_inputs())?);
+        self.head.gradient_sum(parameters, &batch)
+    }
+
+    fn predict(&mut self, parameters: &[f32], texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        let (mut inputs, width) = (self.read(parameters, texts)?, self.reader.head_inputs());
+        // As with the other trainers of texts, the bias alone predicts an invalid row.
+        inputs.chunks_exact_mut(width).filter(|row| row[0].is_nan()).for_each(|row| row.fill(0.0));
+        self.head.predict(parameters, Rows::new(&inputs, width)?)
+    }
+}
+
+/// A trial of the whole model, which the encoder's trainer can repeat after a restart.
+struct EncoderTrial {
+    trial: Arc<dyn Trial>,
+    reader: Arc<Reader>,
+}
+
+impl Trial for EncoderTrial {
+    fn run(&self, encoder: &mut dyn Trainer) -> Result<f64, TrainerError> {
+        self.trial.run(&mut TextHead::new(encoder, self.reader.clone()))
+    }
+}
+
+impl fmt::Debug for EncoderTrial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.trial, f)
+    }
+}
