@@ -276,7 +276,7 @@ impl JobSpec {
         require(is_allowed, "data.score_unlisted", problem)?;
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
         let stops_by_loss =
-            evaluation.stopping.is_none_or(|rule| rule.metric == self::evaluation::Metric::LogLoss);
+            evaluation.stopping.is_none_or(|rule| rule.metric == evaluation::Metric::LogLoss);
         let problem = "a time-to-event model has neither accuracy nor AUC; use log_loss";
         require(
             stops_by_loss || self.data.label.duration.is_none(),
