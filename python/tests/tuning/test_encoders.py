@@ -2,6 +2,7 @@
 
 import json
 import os
+import runpy
 import shutil
 import tempfile
 import unittest
@@ -50,6 +51,28 @@ class Encoders(unittest.TestCase):
         self.assertLess((found - expected).abs().max(), 1e-4)
         return json.loads((out / "model-card.json").read_text())
 
+    def compare_with_script(self, base, labels, context=None, **model):
+        """Trains a default private head, and runs its export with the manual's script."""
+        rows = [{"text": f"The {label} was hurt on day {n}.", "label": label} for n in range(25) for label in labels]
+        settings = {f"model.{key}": value for key, value in model.items()}
+        fitted = tributary.tune(rows, base, target="label", epsilon=8, rounds=3, context=context, progress=False, settings=settings, no_comparisons=True)
+        script = runpy.run_path(str(Path(__file__).resolve().parents[3] / "docs/reference/training/classify.py"))
+        texts = ["He twisted his knee [SEP] at work.", "Der Rücken schmerzt. 膝が痛い。", "It rained all day. " * 105 + "Dust hit her eye."]
+        expected = script["classify"](str(fitted.save(self.folder / "export") / "model.safetensors"), str(base), texts)
+        for own, found in zip(expected, fitted.predict_proba(texts)):
+            for label, probability in own.items():
+                self.assertAlmostEqual(found[list(fitted.classes_).index(label)], probability, delta=1e-4)
+
+    def test_the_script_computes_words_and_names_also_in_windows(self):
+        self.compare_with_script(MINI_LM, ["knee", "left_eye", "Rücken", "S72.1"], context=600)
+
+    def test_the_script_reads_a_prompt_and_a_binary_label(self):
+        self.compare_with_script(E5, ["knee", "eye"])
+
+    @unittest.skipUnless(os.environ.get("TRIBUTARY_TRANSFORMERS_TRAINER"), "TRIBUTARY_TRANSFORMERS_TRAINER is not set")
+    def test_the_script_agrees_with_the_transformers_trainer(self):
+        self.compare_with_script(self.with_first_token(), ["knee", "eye", "back"], context=600, family="transformers")
+
     def with_first_token(self):
         """A copy of MiniLM that asks for the first token, as BGE does."""
         base = Path(shutil.copytree(download(MINI_LM), self.folder / "base"))
@@ -61,7 +84,7 @@ class Encoders(unittest.TestCase):
         self.compare(MINI_LM, download(MINI_LM), lambda states: states.mean(0))
 
     def test_e5_reads_its_prompt_and_the_card_says_so(self):
-        card = self.compare(E5, download(E5), lambda states: states.mean(0), "query: ", layers=0)
+        card = self.compare(E5, download(E5), lambda states: states.mean(0), "query: ", layers=0, embedding_norm=4.0)
         self.assertIn("query: {text}", json.dumps(card))
 
     def test_the_first_token_in_the_built_in_trainer(self):

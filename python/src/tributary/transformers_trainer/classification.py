@@ -127,6 +127,11 @@ class ClassificationTask:
         probabilities = _probabilities(torch.nn.functional.linear(self._embeddings(batch), *self.model.head)).cpu()
         return [probabilities[position] for position in batch.examples]
 
+    def token_states(self, tokens: torch.Tensor) -> torch.Tensor:
+        """The base model's last hidden states for one text: ``[tokens, hidden size]``, as 32-bit floats on the host."""
+        states: torch.Tensor = self.model.base(tokens[None].to(self.model.device.name)).last_hidden_state
+        return states.reshape(len(tokens), self.model.head[0].shape[1]).float().cpu()
+
     def predict_without_input(self) -> torch.Tensor:
         """The probabilities of the bias alone, which stand in for those of a bad row."""
         return _probabilities(self.model.head[1])

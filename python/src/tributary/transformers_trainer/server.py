@@ -115,7 +115,8 @@ class Server:
             cache.is_writable = call.header["writes_cache"]
         if isinstance(task, ClassificationTask):
             task.set_centre(call.header.get("centre"))
-        task.model.values.copy_(call.parameters)
+        if method != "TokenStates":
+            task.model.values.copy_(call.parameters)
         if method == "Sum" or (isinstance(method, dict) and "Clipped" in method):
             units = call.units()
             if method == "Sum":
@@ -177,6 +178,11 @@ def _evaluate(batches: Batches, method: Any, call: Call) -> Answer:
         parts = [isolated.restoring(task.next_logits, row) for row in rows]
     elif isinstance(task, LanguageTask) and method == "Generate":
         parts = [isolated.restoring(generate, task, row, call.header["decoding"], call.report_progress) for row in rows]
+    elif isinstance(task, ClassificationTask) and method == "TokenStates":
+        parts = []
+        for tokens in (row[row >= 0].long() for row in rows):
+            states = isolated.compute(task.token_states, tokens)
+            parts.append(torch.full((len(tokens), task.model.head[0].shape[1]), math.nan) if states is None else states)
     elif isinstance(task, ClassificationTask) and method == "Predict":
         found = batches.scores(call.rows, call.finish_record)
         parts = [task.predict_without_input() if part is None else part for part in found]

@@ -86,6 +86,9 @@ pub struct Run {
     /// R squared for a numeric label, or the explained deviance for a count.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub explained: Option<f64>,
+    /// The macro-F1 of a federated classifier on the held-out records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub macro_f1: Option<f64>,
     /// Fraction of the triggered records that are predicted as the backdoor's target.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backdoor_success: Option<f64>,

@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 use std::time::Instant;
 
 use tributary_coordinator::RoundEntry;
-use tributary_data::Dataset;
+use tributary_data::{Dataset, TokenizerCache};
 use tributary_diagnostics::baselines::{self, BaselineModels, Passes};
 use tributary_diagnostics::personal::average_evaluations;
 use tributary_evidence::charges::epsilon_by_round;
@@ -19,6 +19,8 @@ use tributary_federation::trainers::{self, TrainerKind, with_all_cores};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 use tributary_results::results_folder::{Contents, WrittenFiles};
 use tributary_results::summary::RoundMillis;
+use tributary_training::scoring::classes::{ClassScores, decide};
+use tributary_training::scoring::evaluation::predict;
 use tributary_training::{Evaluation, Trainer, evaluate};
 
 use super::file::{Sweep, SweepCell};
@@ -156,6 +158,7 @@ impl<'a> Runner<'a> {
         let (data, mut cell) =
             (sweep_cell.source.data(self.written.root())?, sweep_cell.cell.clone());
         cell.job.resolve_reading_defaults();
+        let _tokenizers = TokenizerCache::enable();
         let tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared_records(cell.job.privacy.mode);
         sweep_cell.conditions.choose_hyperparameters(&mut cell.job, &declared);
@@ -362,6 +365,19 @@ impl<'a> Runner<'a> {
         {
             run.backdoor_success =
                 measure(state.released_parameters(), &state.normalisation, &triggered)?.accuracy;
+        }
+        if personalised.is_empty() && job.data.class_count().is_some() {
+            let (test, rows) = (&tables.test, all_rows(&tables.test));
+            let predictions = predict(
+                trainer.as_mut(),
+                state.released_parameters(),
+                test,
+                &rows,
+                &state.normalisation,
+            )?;
+            let decisions = decide(&predictions, job.data.output_width(), &test.labels(&rows));
+            run.macro_f1 =
+                ClassScores::new(&job.data.label, &decisions).map(|scores| scores.macro_f1);
         }
         Ok([overall].into_iter().chain(sites).collect())
     }

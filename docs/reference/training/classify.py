@@ -1,0 +1,67 @@
+"""Runs an exported text classifier with torch and transformers alone: python classify.py model.safetensors ENCODER < texts.txt"""
+
+import json
+import sys
+from typing import Any
+
+import safetensors
+import torch
+import transformers
+
+
+def unit(values: torch.Tensor) -> torch.Tensor:
+    return torch.nn.functional.normalize(values, dim=-1)
+
+
+class Features:
+    """The input of a head with ``text_features``. ``model`` and ``data`` are those sections of its job."""
+
+    def __init__(self, encoder: str, model: dict[str, Any], data: dict[str, Any]) -> None:
+        self.encoder = transformers.AutoModel.from_pretrained(encoder, dtype="float32").requires_grad_(False)
+        self.tokenizer: Any = transformers.AutoTokenizer.from_pretrained(encoder, split_special_tokens=True)
+        self.model, self.text, self.settings = model, data["text"], model["text_features"]
+        self.window = model.get("positions") or model["resolved"]["architecture"]["positions"]
+        labels = data["label"].get("classes", []) if self.settings["name_focus"] else []
+        names = [name for name in labels if sum(c.isalpha() for c in name) > sum(c in "0123456789" for c in name)]
+        self.names = [unit(self.encode(name.replace("_", " "))[1].mean(0)) for name in names]
+
+    def encode(self, text: str) -> tuple[torch.Tensor, torch.Tensor]:
+        """A text's tokens and their states. Each window of a long text repeats the special tokens."""
+        encoding = self.tokenizer(text, truncation=True, max_length=self.text["context"])
+        ids, own = encoding["input_ids"], [at for at, part in enumerate(encoding.sequence_ids()) if part == 0]
+        windows = [ids]
+        if len(ids) > self.window:
+            before, body, after = ids[: own[0]], ids[own[0] : own[-1] + 1], ids[own[-1] + 1 :]
+            step = self.window - len(before + after)
+            windows = [before + body[at : at + step] + after for at in range(0, len(body), step)]
+        rows = [torch.tensor(window) for window in windows]
+        return torch.cat(rows), torch.cat([self.encoder(row[None]).last_hidden_state[0] for row in rows])
+
+    def compute(self, tokens: torch.Tensor, states: torch.Tensor) -> torch.Tensor:
+        """The embedding, followed by the hashed words."""
+        mean, focus = unit(states.mean(0)), torch.zeros(len(tokens))
+        embedding = unit(states[:: self.window].mean(0)) if self.model.get("pooling") == "first" else mean
+        if self.names:
+            similarity = (unit(states) @ torch.stack(self.names).T).amax(1).relu()
+            focus = self.settings["name_focus"] * (similarity - similarity.mean().clamp(min=0.3)).relu()
+            embedding = unit(embedding + unit(focus.softmax(0) @ states))
+        weights = (states - torch.outer(states @ mean, mean)).norm(dim=1) * (focus / 4).exp()
+        buckets, share = self.settings["buckets"], self.settings["word_share"]
+        words = unit(torch.zeros(buckets).scatter_reduce(0, tokens % buckets, weights, "amax"))
+        return torch.cat([(1 - share) ** 0.5 * embedding, share**0.5 * words]).mul(self.model.get("embedding_norm", 4))
+
+
+def classify(path: str, encoder: str, texts: list[str]) -> list[dict[str, float]]:
+    """Each text's probability of every class or, with a binary label, of the positive one."""
+    with safetensors.safe_open(path, "pt") as file:
+        model, data = (json.loads(file.metadata()[f"tributary.{key}"]) for key in ("model", "data"))
+        weight, bias = (file.get_tensor(f"base_model.model.classifier.{part}") for part in ("weight", "bias"))
+    features, prefix = Features(encoder, model, data), data["text"].get("prefix", "")
+    logits = torch.stack([features.compute(*features.encode(prefix + text)) for text in texts]) @ weight.T + bias
+    labels = data["label"].get("classes") or [data["label"]["positive"]]
+    return [dict(zip(labels, row.tolist())) for row in (logits.softmax(1) if len(labels) > 1 else logits.sigmoid())]
+
+
+if __name__ == "__main__":
+    for probabilities in classify(sys.argv[1], sys.argv[2], [line.rstrip("\n") for line in sys.stdin]):
+        print(json.dumps(probabilities))
