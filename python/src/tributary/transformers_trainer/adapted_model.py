@@ -103,7 +103,7 @@ def load_model(request: Mapping[str, Any], outputs: int, device: Device) -> Adap
         )
     base, report = model.from_pretrained(
         None, config=config, state_dict=weights, dtype=device.dtype, output_loading_info=True, trust_remote_code=False,
-        generation_config=transformers.GenerationConfig(), ignore_mismatched_sizes=True, **options,
+        generation_config=transformers.GenerationConfig(), ignore_mismatched_sizes=True, use_kernels=False, **options,
     )
     # transformers would fill missing or wrongly shaped tensors with random values.
     unread = sorted({*report["missing_keys"], *(mismatch[0] for mismatch in report["mismatched_keys"])})

@@ -121,10 +121,10 @@ class ClassificationTask:
                 return of_head
             return [torch.cat(parts) for parts in zip(adapter_gradients(batch, adapters, means, by_logits @ weight), of_head)]
 
-    @torch.no_grad()
     def scores(self, batch: Batch) -> Sequence[torch.Tensor]:
         """For each example, the probability of the positive class, or of every class."""
-        probabilities = _probabilities(torch.nn.functional.linear(self._embeddings(batch), *self.model.head)).cpu()
+        with torch.no_grad():
+            probabilities = _probabilities(torch.nn.functional.linear(self._embeddings(batch), *self.model.head)).cpu()
         return [probabilities[position] for position in batch.examples]
 
     def token_states(self, tokens: torch.Tensor) -> torch.Tensor:

@@ -59,7 +59,6 @@ class LanguageTask:
         #: The matrix of the model's head, if this class applies it instead of the model.
         self._head: torch.Tensor | None = None
 
-    @torch.no_grad()
     def take_over_head(self) -> None:
         """Applies the head outside the model from now on, if the logits are a matrix product without a bias, scale or cap."""
         head, batch = self.model.base.get_output_embeddings(), Batch.alone(self.made_up_example((2,) * len(self.shapes.limits)))
@@ -108,12 +107,12 @@ class LanguageTask:
             self._apply(self._derivative, batch, outputs.detach(), by_outputs)
             return adapter_gradients(batch, adapters, outputs, by_outputs)
 
-    @torch.no_grad()
     def scores(self, batch: Batch) -> Sequence[torch.Tensor]:
         """For each example: its summed cross-entropy in nats, its learned tokens, and how many were the most probable."""
         if not batch.shape.lengths:
             return [torch.zeros(3, dtype=torch.float64)]
-        outputs = self._outputs(batch)
+        with torch.no_grad():
+            outputs = self._outputs(batch)
         losses = outputs.new_zeros(*outputs.shape[:2], 3, dtype=torch.float32)
         self._apply(self._losses, batch, outputs, losses)
         return [own.double().sum(dim=0) for own in _with_targets(batch, losses.cpu())]

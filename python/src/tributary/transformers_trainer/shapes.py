@@ -84,7 +84,7 @@ class Batch(NamedTuple):
     def targets(self, device: str) -> Sequence[torch.Tensor]:
         """The targets of each example, copied to the device at once."""
         targets = [example.targets for example in self.examples.values()]
-        return torch.cat(targets).to(device).split([len(own) for own in targets])
+        return list(torch.cat(targets).to(device).split([len(own) for own in targets]))
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ from .protocol import Refusal
 MIN_PYTHON = (3, 11)
 
 #: The oldest and the newest tested release of each library whose internals the trainer uses, with all their patches.
-TESTED = {"transformers": ((5, 20), (5, 27)), "peft": ((0, 21), (0, 22))}
+TESTED = {"transformers": ((5, 24), (5, 27)), "peft": ((0, 21), (0, 22))}
 
 #: With an older PyTorch, transformers disables its models.
 MIN_TORCH = (2, 6)
