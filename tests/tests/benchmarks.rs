@@ -348,3 +348,20 @@ fn a_private_classifier_is_compared_with_a_pooled_one() {
     scripts
         .run("training/classifiers.py texts . --vectors --records 250 --test-records 50", "pooled");
 }
+
+#[test]
+#[ignore = "a benchmark"]
+fn a_shared_text_classifier_is_compared_with_each_site() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let mut corpus = "site,text,label,split\n".to_owned();
+    for row in 0..180 {
+        let (part, split) =
+            (["knee", "eye", "back"][row % 3], ["train", "train", "validation", "test"][row % 4]);
+        writeln!(corpus, "{},He hurt his {part} on day {row}.,{part},{split}", row % 5).unwrap();
+    }
+    fs::write(scripts.path("corpus.csv"), corpus).unwrap();
+    scripts.run(
+        "training/text_coding.py corpus.csv --out out --seeds 1 --epsilon 4",
+        "of 5 sites gain",
+    );
+}
