@@ -81,20 +81,15 @@ impl WorstCase {
         let trial: Arc<dyn Trial> = Arc::new(self.clone());
         let speed = trainer.require_trial(&trial)?.map_or_else(|| self.run(trainer), Ok)?;
         let affordable = ((speed * TIMING_SECONDS) as usize).min(self.round_rows).min(MICROBATCH);
-        // The other jobs compute no such sample, so it might not fit.
-        let has_samples = !(self.job.spec().only_evaluates()
-            || self.has_units()
-            || self.job.plan().main().local.is_some());
+        let (spec, operation) = (self.job.spec(), self.job.plan().main());
+        // The rounds of other jobs do not resemble such a sample.
+        let has_samples = !spec.only_evaluates()
+            && operation.local.is_none()
+            && operation.rows_per_unit(spec) <= 1;
         match timed_rows.or((has_samples && affordable >= MIN_TIMED_ROWS).then_some(affordable)) {
             Some(rows) => Ok(time_gradients(&self.job, trainer, rows)?.1 / rows as f64),
             None => Ok(speed.recip()),
         }
-    }
-
-    /// Whether rounds group their rows by person or by text.
-    fn has_units(&self) -> bool {
-        let operation = self.job.plan().main();
-        operation.unit == Unit::Person || operation.limits_windows(self.job.spec())
     }
 
     /// Returns the rows of each privacy unit of a call that fills `pass` at all workers at once. The call has more than one
@@ -126,11 +121,7 @@ impl WorstCase {
         if operation.local.is_some() {
             return train_locally(trainer, parameters, &Batch::new(rows, &labels)?);
         }
-        let batch = if self.has_units() {
-            Batch::with_units(rows, &labels, &lengths)?
-        } else {
-            Batch::new(rows, &labels)?
-        };
+        let batch = make_batch(&self.job, rows, &labels, &lengths)?;
         // Consecutive draws leave no position empty.
         let draws = Vec::from_iter(0..count);
         let batch = if trainer.uses_positions() { batch.with_draws(&draws, 0)? } else { batch };
@@ -204,7 +195,8 @@ pub(crate) fn time_gradients(
     count: usize,
 ) -> Result<(ClippedSum, f64), TrainerError> {
     let (values, labels) = (make_rows(job.spec(), count, None), vec![LABEL; count]);
-    let batch = Batch::new(Rows::new(&values, job.spec().data.input_width())?, &labels)?;
+    let (rows, lengths) = (Rows::new(&values, job.spec().data.input_width())?, vec![1; count]);
+    let batch = make_batch(job, rows, &labels, &lengths)?;
     trainer.allow_cache_writes(false);
     let (parameters, start) = (make_parameters(job), Instant::now());
     let sum = trainer.clipped_gradient_sum(&parameters, &batch, 1.0)?;
@@ -215,6 +207,22 @@ pub(crate) fn time_gradients(
 pub(crate) fn declared_records(job: &Job, agency: &str) -> u64 {
     let entry = job.manifest().roster.iter().find(|entry| entry.agency == agency);
     entry.map_or(0, |entry| entry.declared_records)
+}
+
+/// Groups the rows by person or by text if the job's rounds do, because a trainer may compute such batches differently.
+fn make_batch<'a>(
+    job: &Job,
+    rows: Rows<'a>,
+    labels: &'a [f32],
+    lengths: &'a [u32],
+) -> Result<Batch<'a>, TrainerError> {
+    let operation = job.plan().main();
+    let has_units = match operation.unit {
+        Unit::Record => operation.groups_texts(job.spec()),
+        Unit::Person => true,
+        Unit::Silo => false,
+    };
+    if has_units { Batch::with_units(rows, labels, lengths) } else { Batch::new(rows, labels) }
 }
 
 fn measure_speed(

@@ -23,11 +23,10 @@ use tributary_job::family::graph::Graph;
 use tributary_training::numerics::softmax;
 use tributary_training::survival::follow_up::Intervals;
 use tributary_training::trainer::NetworkValues;
-use tributary_training::{Batch, EventLosses, Rows, TokenLosses, Trainer as _, TrainerError};
+use tributary_training::{Batch, EventLosses, Rows, TokenLosses, TrainerError};
 
 use crate::compute;
 use crate::inputs::{IGNORED, Inputs};
-use crate::private::step::try_first_row;
 use crate::unit_sums::TrainerCore;
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error};
@@ -109,25 +108,7 @@ impl GraphTrainer {
             &model.layout(inputs, outputs),
         )?;
         core.row_activations = row_activations;
-        let mut trainer = Self { core, family };
-        trainer.try_synthetic_row()?;
-        Ok(trainer)
-    }
-
-    /// Computes the gradient of a made-up row. A network that cannot be trained thus fails before it reads any record, and
-    /// not in the first round whose sample has a usable one.
-    fn try_synthetic_row(&mut self) -> Result<(), TrainerError> {
-        let zeros = vec![0.0; self.family.width()];
-        let rows = self.family.inputs_with_targets(
-            Rows::new(&zeros, zeros.len())?,
-            &[0.0],
-            &Salt::fixed(),
-        );
-        let rows = if self.family.separate_passes { rows.with_separate_passes() } else { rows };
-        self.allow_cache_writes(false);
-        let result = try_first_row(&self.core.network, &self.core.parameters, &rows);
-        self.allow_cache_writes(true);
-        result.map_err(backend_error)
+        Ok(Self { core, family })
     }
 }
 

@@ -194,23 +194,6 @@ pub fn plain_gradient(
     gradients.into_iter().zip(&leaves).map(zero_if_undefined).collect()
 }
 
-/// Runs the first row of `inputs` through the backward passes that [`clipped_sum`] can take, and discards the results.
-///
-/// # Errors
-/// Inputs that do not fit the network, or a failure of libtorch.
-pub(crate) fn try_first_row(
-    network: &dyn Network,
-    parameters: &Parameters,
-    inputs: &Inputs,
-) -> Result<(), PerSampleError> {
-    let tensors = inputs.tensors(0, 1, 1, parameters.device())?;
-    plain_gradient(network, parameters, &tensors)?;
-    if inputs.units().is_none() {
-        gradients(network, parameters, &tensors, 1)?;
-    }
-    Ok(())
-}
-
 /// Returns the relative increase eta in the sensitivity of [`clipped_sum`] that rounding causes. For two inputs that
 /// differ in one unit, the computed sums differ by at most `clip_norm * (1 + eta)` in L2 norm, provided that a unit's
 /// gradient is bitwise independent of the other units.
