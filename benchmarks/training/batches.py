@@ -60,14 +60,20 @@ def released_sum(source: Path, name: str, sizes: tuple[int, int]) -> Sum:
     """The same with the code that a node of release 0.6.0 runs."""
     sys.modules["released"] = types.ModuleType("released")
     sys.modules["released"].__path__ = [str(source / "python/src/tributary/transformers_trainer")]
-    # A process has one table of attention functions, and this module has not changed.
-    sys.modules["released.attention"] = attention
-    old = {part: importlib.import_module(f"released.{part}") for part in ("adapted_model", "clipping", "isolation", "language")}
+    old = {part: importlib.import_module(f"released.{part}") for part in ("adapted_model", "attention", "clipping", "isolation", "language")}
     model = load(name, old["adapted_model"].AdaptedModel)
     task = old["isolation"].IsolatedTask(old["language"].LanguageTask(model, *sizes))
     task.select_kernels()
     seed_adapters(model)
-    return lambda texts: old["clipping"].clipped_sum(task, [[(text.float(), 0.0)] for text in texts], CLIP_NORM).total
+
+    def step(texts: Sequence[torch.Tensor]) -> Any:
+        # Both releases register their attention function in the same table.
+        transformers.AttentionInterface.register("sdpa", old["attention"]._attend)
+        result = old["clipping"].clipped_sum(task, [[(text.float(), 0.0)] for text in texts], CLIP_NORM)
+        transformers.AttentionInterface.register("sdpa", attention._attend)
+        return result.total
+
+    return step
 
 
 def opacus_sum(model: AdaptedModel, context: int, batch: int) -> Sum:

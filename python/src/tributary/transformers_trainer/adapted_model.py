@@ -30,9 +30,10 @@ class AdaptedModel:
 
     def __init__(self, base: Any, request: Mapping[str, Any], outputs: int, device: Device) -> None:
         self.base, self.device = base.eval().requires_grad_(False), device
-        #: The adapters' matrices A and B as layers.
+        #: The layers that have adapters.
         self.adapters = _add_adapters(base, request)
-        self.trained: list[torch.Tensor] = [layer.weight for layer in self.adapters]
+        parts = [part["default"] for layer in self.adapters for part in (layer.lora_A, layer.lora_B)]
+        self.trained: list[torch.Tensor] = [part.float().weight.requires_grad_() for part in parts]
         #: Weight and bias of the classification head; empty for a language model.
         self.head: list[torch.Tensor] = []
         if request["task"].endswith("classification"):
@@ -50,13 +51,14 @@ class AdaptedModel:
     @contextlib.contextmanager
     def separate_adapters(self, width: int) -> Iterator[list[torch.Tensor]]:
         """Gives each position of a batch its own view of every adapter matrix, so that autograd keeps their gradients apart."""
+        matrices = self.trained[: 2 * len(self.adapters)]
         if width == 1:
-            yield self.trained[: len(self.adapters)]
+            yield matrices
             return
-        views = [layer.weight.detach().expand(width, -1, -1).requires_grad_() for layer in self.adapters]
+        views = [matrix.detach().expand(width, -1, -1).requires_grad_() for matrix in matrices]
         with contextlib.ExitStack() as undo:
-            for layer, view in zip(self.adapters, views):
-                layer.forward = functools.partial(_separate_products, view)
+            for layer, down, up in zip(self.adapters, views[::2], views[1::2]):
+                layer.forward = functools.partial(_adapt_separately, layer, down, up)
                 undo.callback(delattr, layer, "forward")
             yield views
 
@@ -70,10 +72,13 @@ def adapter_gradients(batch: Batch, adapters: Sequence[torch.Tensor], outputs: t
     return [gradients[position].clone() for position in batch.examples]
 
 
-def _separate_products(weights: torch.Tensor, inputs: torch.Tensor) -> torch.Tensor:
+def _adapt_separately(layer: Any, down: torch.Tensor, up: torch.Tensor, inputs: torch.Tensor) -> torch.Tensor:
+    """What PEFT's layer computes, with matrices A and B for each position."""
     # Some models join the axes of records and tokens. An input that all records share makes the product fail.
-    rows = inputs.reshape(len(weights if inputs.dim() == 2 else inputs), -1, inputs.shape[-1])
-    return torch.bmm(rows, weights.mT).view(*inputs.shape[:-1], -1)
+    rows = inputs if inputs.dim() == 3 else inputs.reshape(len(down), -1, inputs.shape[-1])
+    frozen = layer.base_layer(rows)
+    outputs = torch.baddbmm(frozen.float(), torch.bmm(rows.float(), down.mT), up.mT, alpha=layer.scaling["default"])
+    return outputs.to(frozen.dtype).view(*inputs.shape[:-1], -1)
 
 
 def load_model(request: Mapping[str, Any], outputs: int, device: Device) -> AdaptedModel:
@@ -140,7 +145,7 @@ def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
 
 
 def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[Any]:
-    """Adds a LoRA adapter to each requested linear layer, and returns the layers A and B, in 32-bit floats."""
+    """Adds a LoRA adapter to each requested linear layer, and returns those layers."""
     names = [adapted["name"] for adapted in request["maps"]]
     if not names:
         return []
@@ -154,8 +159,7 @@ def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[Any]:
             "PEFT puts adapters on other layers than the job names: choose fewer model.lora.targets or another base "
             "model"
         )
-    layers = [base.get_submodule(name) for name in names]
-    return [part["default"].float().requires_grad_() for layer in layers for part in (layer.lora_A, layer.lora_B)]
+    return [base.get_submodule(name) for name in names]
 
 
 def _recompute_blocks(base: Any, maps: list[str]) -> None:

@@ -49,5 +49,8 @@ def _attend(layer: torch.nn.Module, *inputs: Any, **options: Any) -> Any:
         with sdpa_kernel(SDPBackend.MATH):
             return sdpa_attention_forward(layer, *tensors, **options)
 
-    # The memory estimate allows for the scores of only one layer at a time.
+    # The memory estimate allows for the scores of only one layer at a time, unless they are about as small as its inputs.
+    length, head_size = inputs[1].shape[-2:]
+    if length <= 2 * head_size:
+        return attend_unfused(*inputs)
     return torch.utils.checkpoint.checkpoint(attend_unfused, *inputs, use_reentrant=False, preserve_rng_state=False)
