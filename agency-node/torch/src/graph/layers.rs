@@ -153,10 +153,16 @@ fn lstm(
     padding: Padding,
 ) -> Result<(Tensor, Tensor), PerSampleError> {
     let [input, forget, cell, output] = split_gates(gates)?;
-    let retained_memory = sigmoid(&forget, padding)?.f_mul(cell_state)?;
-    let new_memory = sigmoid(&input, padding)?.f_mul(&tanh(&cell, padding)?)?;
-    let cell_state = retained_memory.f_add(&new_memory)?;
-    Ok((sigmoid(&output, padding)?.f_mul(&tanh(&cell_state, padding)?)?, cell_state))
+    let [input, forget, output] = match padding {
+        // Padding each gate separately would cost more than the unused sigmoid of the cell gate.
+        Padding::PerRecord => {
+            let [input, forget, _, output] = split_gates(&sigmoid(gates, padding)?)?;
+            [input, forget, output]
+        }
+        Padding::Omitted => [input.f_sigmoid()?, forget.f_sigmoid()?, output.f_sigmoid()?],
+    };
+    let cell_state = forget.f_mul(cell_state)?.f_add(&input.f_mul(&tanh(&cell, padding)?)?)?;
+    Ok((output.f_mul(&tanh(&cell_state, padding)?)?, cell_state))
 }
 
 /// Returns a GRU's next hidden state (Cho et al. 2014), with the reset gate applied after the linear map, as in
