@@ -290,3 +290,18 @@ fn intervals_without_noise_are_those_of_the_persons_if_their_rows_are_alike() {
     let of_persons = 1.96 * (accuracy * (1.0 - accuracy) / 90.0).sqrt();
     assert!((accuracy - low - of_persons).abs() < 0.002, "{result}");
 }
+
+#[test]
+fn an_unknown_code_counts_as_an_error() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let mut rows = Vec::from_iter((0..300).map(|row| format!("x{0},code{0}\n", row % 3)));
+    write_tables(folder, "x,y", &rows);
+    tributary(folder, "new t.csv --target y --keep-all --epsilon none --out job", true);
+    tributary(folder, "run job/scenario.toml --rounds 10 --out model --no-comparisons", true);
+    rows.extend((0..100).map(|row| format!("x0,new{row}\n")));
+    fs::write(folder.join("later.csv"), format!("x,y\n{}", rows.concat())).unwrap();
+    let line = "evaluate --data later.csv --json --model model --epsilon none --holdout 1";
+    let result: Value = serde_json::from_str(&tributary(folder, line, true)[0]).unwrap();
+    assert!((figure(&result, 0, "accuracy", "interval")[0] - 0.75).abs() < 1e-3, "{result}");
+}

@@ -14,6 +14,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import huggingface_hub
 import peft
 import tokenizers
 import torch
@@ -263,6 +264,10 @@ class Family(unittest.TestCase):
         self.assertAlmostEqual(after, mean_loss(merged, records), delta=2e-4)
         self.assertGreater(abs(after - before), 2e-3)
         adapted = peft.PeftModel.from_pretrained(base, tuned.save(out / "adapter"))
+        for name, library in (("adapter", "peft"), ("merged", "transformers")):
+            card = huggingface_hub.ModelCard.load(out / name / "README.md")
+            self.assertEqual((card.data.library_name, card.data.pipeline_tag), (library, "text-generation"))
+            self.assertIn(f"{merged.num_parameters()} parameters", card.text)
         difference = compute(adapted, records[0]).logits - compute(merged, records[0]).logits
         self.assertLess(difference.abs().max().item(), 1e-4)
         self.merged, self.tokenizer = merged, tokenizer
