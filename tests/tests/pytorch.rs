@@ -107,3 +107,11 @@ fn on_a_stand_in_device_no_failure_depends_on_a_record() {
         run(&["tuning/device/test_twins.py"]);
     }
 }
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn on_a_stand_in_device_every_local_command_uses_one_process() {
+    if tributary_federation::trainers::trainer_is_built() {
+        run(&["tuning/device/test_commands.py"]);
+    }
+}
