@@ -67,18 +67,34 @@ def adapter_gradients(batch: Batch, adapters: Sequence[torch.Tensor], outputs: t
     """Each example's flat gradient of a loss whose derivative with respect to ``outputs`` is ``by_outputs``."""
     parts = torch.autograd.grad(outputs, adapters, by_outputs, materialize_grads=True)
     gradients = torch.cat([part.reshape(batch.shape.width, -1) for part in parts], dim=1).detach()
-    del parts
-    # A view would keep the whole batch in memory during the next one.
-    return [gradients[position].clone() for position in batch.examples]
+    return [gradients[position] for position in batch.examples]
 
 
 def _adapt_separately(layer: Any, down: torch.Tensor, up: torch.Tensor, inputs: torch.Tensor) -> torch.Tensor:
     """What PEFT's layer computes, with matrices A and B for each position."""
-    # Some models join the axes of records and tokens. An input that all records share makes the product fail.
+    # Some models join the axes of records and tokens. For an input that all records share, autograd rejects the gradients.
     rows = inputs if inputs.dim() == 3 else inputs.reshape(len(down), -1, inputs.shape[-1])
     frozen = layer.base_layer(rows)
-    outputs = torch.baddbmm(frozen.float(), torch.bmm(rows.float(), down.mT), up.mT, alpha=layer.scaling["default"])
-    return outputs.to(frozen.dtype).view(*inputs.shape[:-1], -1)
+    adapted = frozen + _Adapter.apply(rows.float(), down, up, layer.scaling["default"])
+    return adapted.to(frozen.dtype).view(*inputs.shape[:-1], -1)
+
+
+class _Adapter(torch.autograd.Function):  # type: ignore[misc, unused-ignore]
+    """The scaled product x A' B'. A position's gradient is the product of its inputs and output gradients (Goodfellow 2015)."""
+
+    @staticmethod
+    def forward(context: Any, rows: torch.Tensor, down: torch.Tensor, up: torch.Tensor, scale: float) -> torch.Tensor:
+        """Applies the matrices, which are the same at every position."""
+        reduced, context.scale = (rows @ down[0].T).mul_(scale), scale
+        context.save_for_backward(rows, reduced, down[0], up[0])
+        return reduced @ up[0].T
+
+    @staticmethod
+    def backward(context: Any, by_outputs: torch.Tensor) -> tuple[torch.Tensor | None, ...]:
+        """The gradients of the inputs, and of each position's matrices."""
+        rows, reduced, down, up = context.saved_tensors
+        by_reduced = (by_outputs @ up).mul_(context.scale)
+        return by_reduced @ down, by_reduced.mT @ rows, (reduced.mT @ by_outputs).mT, None
 
 
 def load_model(request: Mapping[str, Any], outputs: int, device: Device) -> AdaptedModel:
