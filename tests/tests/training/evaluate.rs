@@ -241,6 +241,7 @@ fn a_survival_model_keeps_its_cards_rules_and_is_evaluated_and_continued() {
         );
         node.call(&["dataset", "card", "--name", "notes", "--set", card.to_str().unwrap()]).ok();
         node.write_policy(&["notes"], 3);
+        node.edit("policy.toml", |text| text.replace("\"trees\"]", "\"cox\"]"));
     }
     federation.serve_nodes();
     person(&federation.aggregator, root, "researcher", "ada");
