@@ -144,7 +144,7 @@ class Fitting(unittest.TestCase):
             frame.loc[:59, "code"] = [f"rare{row}" for row in range(60)]
             with self.subTest(classes=count), tempfile.TemporaryDirectory() as folder:
                 printed, out = io.StringIO(), Path(folder) / "out"
-                with contextlib.redirect_stdout(printed), self.assertWarnsRegex(Warning, "never predicts"):
+                with contextlib.redirect_stderr(printed), self.assertWarnsRegex(Warning, "never predicts"):
                     model = tributary.fit(frame, target="code", site="site", epsilon=None, progress=False, out=out)
                 run = model.run
                 test = pandas.read_csv(run.folder / "data" / "test.csv")
