@@ -58,7 +58,7 @@ def draft(table: Any, base: str, folder: Path) -> dict[str, Any]:
     train, test = (table[table["split"] == split] for split in ("train", "test"))
     write(train, "corpus.csv")
     new = ["new", "corpus.csv", "--base", base, "--target", "label", "--site", "agency", "--out", "draft", "--replace"]
-    for command in (new, ["model", "pin", "draft/job.toml", "--out", "pinned.toml"]):
+    for command in (new, ["resolve", "draft/job.toml", "--out", "pinned.toml"]):
         subprocess.run([find(), *command], cwd=folder, check=True, stdout=subprocess.DEVNULL)
     job: dict[str, Any] = tomllib.loads((folder / "pinned.toml").read_text(encoding="utf-8"))
     # The draft omits rare classes. Their test rows stay, and count as errors.
