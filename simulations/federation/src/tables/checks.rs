@@ -49,10 +49,11 @@ impl Tables {
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
+        // Unlisted labels are left out only if the scenario asks for it.
         let mut others = account.clone();
-        others
-            .left_out
-            .retain(|entry| !matches!(entry.reason, Omission::Missing | Omission::Invalid));
+        others.left_out.retain(|entry| {
+            !matches!(entry.reason, Omission::Missing | Omission::Invalid | Omission::Unlisted)
+        });
         others.changed.retain(|entry| entry.reason == Change::Sampled);
         warnings.extend(others.warnings_above(|_| 0.0, spec.max_windows_per_text));
         Ok(Findings { account, warnings })

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use tributary_render::Column::{self, Number, Text};
-use tributary_render::table;
+use tributary_render::{nowrap, table};
 
 use super::sentences::{format_gain, format_thousands};
 use crate::summary::Summary;
@@ -84,7 +84,9 @@ pub fn section(summary: &Summary) -> Markup {
         columns.into_iter().filter(|(_, cells)| cells.iter().any(Option::is_some)).unzip();
     let row = |index: usize| -> Vec<Markup> {
         let cells = cells.iter().map(|column| column.get(index).cloned().flatten());
-        cells.map(|text| html! { (text.unwrap_or_default()) }).collect()
+        let mut texts = cells.map(Option::unwrap_or_default);
+        let agency = texts.next().map(|name| nowrap(name.as_str()));
+        agency.into_iter().chain(texts.map(|text| html! { (text) })).collect()
     };
     let rows: Vec<Vec<Markup>> = (0..summary.agencies.len()).map(row).collect();
     html! {

@@ -7,15 +7,19 @@ use tributary_render::{facts, table};
 
 use super::charts;
 use super::participation_chart::{self, Presence, presence_spans};
-use super::sentences::{format_thousands, headline, privacy_unit, result};
+use super::sentences::{format_thousands, headline_parts, privacy_unit, result};
 use crate::summary::Summary;
 
 /// Renders the title and the summary of the result.
 pub fn header(summary: &Summary) -> Markup {
+    let mut rest = headline_parts(summary).into_iter();
+    let title = rest.next().unwrap_or_default();
+    let rest = Vec::from_iter(rest).join(" ");
     html! {
         header {
             p.kicker { "Tributary \u{b7} report of the job \u{201c}" (summary.job) "\u{201d}" }
-            h1 { (headline(summary)) }
+            h1 { (title) }
+            @if !rest.is_empty() { p.lead { b { (rest) } } }
             p.lead { (result(summary)) }
             @if !summary.personal.is_empty() {
                 p.lead {
@@ -36,11 +40,12 @@ pub fn header(summary: &Summary) -> Markup {
     }
 }
 
-/// Renders the headline numbers: the test metric, that of the pooled baseline if there is one, epsilon and the number
+/// Renders the headline numbers: the test metric, a classifier's gain or else the pooled baseline, epsilon and the number
 /// of rounds.
 pub fn figures(summary: &Summary) -> Markup {
     let figure =
         |value: String, text: String| html! { div.figure { b { (value) } span { (text) } } };
+    let comparison = summary.shared_and_alone().filter(|_| summary.classification.is_some());
     let dropout_count: usize = summary.dropped.values().map(Vec::len).sum();
     let rounds_caption = match dropout_count {
         0 => "secure rounds, no dropouts".to_owned(),
@@ -49,7 +54,7 @@ pub fn figures(summary: &Summary) -> Markup {
     };
     html! {
         div.figures {
-            @if let Some((shared, alone)) = summary.shared_and_alone().filter(|_| summary.classification.is_some()) {
+            @if let Some((shared, alone)) = comparison {
                 div.figure.main {
                     b { (format!("{:+.3}", shared - alone)) }
                     span { (summary.metric_name()) " gained over training alone" }
@@ -59,7 +64,7 @@ pub fn figures(summary: &Summary) -> Markup {
                 b { (format!("{:.3}", summary.quality())) }
                 span { "test " (summary.metric_name()) " of the shared model" }
             }
-            @if let Some(pooled) = summary.pooled_quality() {
+            @if let Some(pooled) = summary.pooled_quality().filter(|_| comparison.is_none()) {
                 (figure(
                     format!("{pooled:.3}"),
                     format!("test {} with pooled data, no privacy", summary.metric_name()),

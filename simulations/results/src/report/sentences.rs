@@ -40,11 +40,16 @@ const LOSS_TOLERANCE: f64 = 0.01;
 /// which agencies it harms. That of a tuned language model begins with the agencies that gain on its base, and that
 /// of a classifier with those that gain on training alone. A defect of the model follows the result.
 pub fn headline(summary: &Summary) -> String {
+    headline_parts(summary).join(" ")
+}
+
+/// Returns the parts of the [`headline`], of which the first is the main result.
+pub fn headline_parts(summary: &Summary) -> Vec<String> {
     let mut sentences = Vec::new();
     sentences.extend(BaseComparison::new(summary).map(|base| base.verdict()));
     let gain = classifier_gain(summary);
     let is_compared = gain.is_some();
-    sentences.extend(gain);
+    sentences.extend(gain.into_iter().flatten());
     sentences.push(overall_outcome(summary, is_compared));
     sentences.extend(defect(summary).map(str::to_owned));
     let harmed = summary.harmed_sites();
@@ -52,11 +57,11 @@ pub fn headline(summary: &Summary) -> String {
         let names = join_truncated(harmed.iter().map(|site| site.agency.as_str()), ", ");
         sentences.push(format!("The shared model harms {names}."));
     }
-    sentences.join(" ")
+    sentences
 }
 
 /// Compares a classifier with the agencies' own models, and names the agencies that lose, the worst affected first.
-fn classifier_gain(summary: &Summary) -> Option<String> {
+fn classifier_gain(summary: &Summary) -> Option<Vec<String>> {
     summary.classification.as_ref()?;
     let Verdict { compared, better, worse } = summary.site_verdict()?;
     let ((shared, alone), metric) = (summary.shared_and_alone()?, summary.metric_name());
@@ -69,7 +74,7 @@ fn classifier_gain(summary: &Summary) -> Option<String> {
         sentences.push(format!("It is worse at {}.", join_truncated(losers, ", ")));
         sentences.extend(convergence_caveat(summary).map(str::to_owned));
     }
-    Some(sentences.join(" "))
+    Some(sentences)
 }
 
 /// Returns the most serious defect of the model, if it has one.

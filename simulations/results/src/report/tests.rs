@@ -228,7 +228,7 @@ fn miscalibrated_model_is_reported_with_a_warning_and_a_calibration_curve() {
     ] {
         assert!(page.contains(text), "{text}");
     }
-    assert!(page.contains("It beats") && page.contains("record. It is worse than a constant"));
+    assert!(page.contains("It beats") && page.contains("It is worse than a constant"));
     assert!(!page.contains("<yes>"));
 }
 
@@ -376,7 +376,8 @@ fn a_classifier_leads_with_the_gain_and_names_the_agencies_that_lose() {
     let page = page(&summary, &example_job_log());
     for text in [
         "<h1>On the common test table, 1 of 3 agencies are better off",
-        "accuracy 0.700, against 0.600 alone. It is worse at c, a.",
+        "accuracy 0.700, against 0.600 alone.</h1>",
+        "It is worse at c, a.",
         "1 of 2 test records have none",
         "&lt;arm&gt;",
     ] {
