@@ -25,7 +25,7 @@ pub(super) fn add_to(
     sums: &mut Sums,
     mut weigh: impl FnMut(usize, f64) -> Option<f64>,
 ) -> Result<(), PerSampleError> {
-    let mut totals: Vec<Option<Tensor>> = parts.iter().map(|_| None).collect();
+    let mut totals: Vec<Tensor> = Vec::new();
     for unit in (0..gaps.len()).filter(|unit| !gaps[*unit]) {
         let gradients: Vec<Tensor> =
             parts.iter().map(|part| part.gradient(unit as i64)).collect::<Result<_, _>>()?;
@@ -34,20 +34,18 @@ pub(super) fn add_to(
             .map(|gradient| gradient.f_square()?.f_sum(Kind::Double))
             .collect::<Result<_, _>>()?;
         let squared_norm = Tensor::f_stack(&squares, 0)?.f_sum(Kind::Double)?.f_double_value(&[])?;
+        // Memory use must not depend on whether a gradient is finite, because a node's trial may have no finite one.
+        if totals.is_empty() {
+            totals = gradients.iter().map(Tensor::f_zeros_like).collect::<Result<_, _>>()?;
+        }
         let Some(weight) = weigh(unit, squared_norm) else { continue };
-        for (total, gradient) in totals.iter_mut().zip(gradients) {
-            let weighted = gradient.f_mul_scalar(weight)?;
-            *total = Some(match total.take() {
-                Some(total) => total.f_add(&weighted)?,
-                None => weighted,
-            });
+        for (total, mut gradient) in totals.iter_mut().zip(gradients) {
+            drop(total.f_add_(&gradient.f_mul_scalar_(weight)?)?);
         }
     }
     for (part, total) in parts.iter().zip(totals) {
-        if let Some(total) = total {
-            let values = Vec::<f64>::try_from(&total)?;
-            sums.slice_mut(part.id).iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
-        }
+        let values = Vec::<f64>::try_from(&total)?;
+        sums.slice_mut(part.id).iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
     }
     Ok(())
 }

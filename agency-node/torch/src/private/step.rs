@@ -110,21 +110,17 @@ fn sum_by_person(
         new_thread_state,
         |(parameters, out, person_gradient), index| {
             let rows = persons[index].clone();
-            let norm_squared = if rows.clone().any(|row| inputs.is_bad(row)) {
-                f64::NAN
-            } else {
-                person_gradient.fill(0.0);
-                for first in rows.clone().step_by(microbatch) {
-                    let rows = first..rows.end.min(first + microbatch);
-                    read_gradient(network, parameters, inputs, rows, |first, values| {
-                        person_gradient[first..]
-                            .iter_mut()
-                            .zip(values)
-                            .for_each(|(sum, v)| *sum += v);
-                    })?;
-                }
-                squared_norm(person_gradient) * rounding_margin
-            };
+            // An invalid unit is computed too, so that a failure does not show whether a valid one exists.
+            let is_bad = rows.clone().any(|row| inputs.is_bad(row));
+            person_gradient.fill(0.0);
+            for first in rows.clone().step_by(microbatch) {
+                let rows = first..rows.end.min(first + microbatch);
+                read_gradient(network, parameters, inputs, rows, |first, values| {
+                    person_gradient[first..].iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
+                })?;
+            }
+            let norm_squared =
+                if is_bad { f64::NAN } else { squared_norm(person_gradient) * rounding_margin };
             let factor = weigh_unit(out, weighting, norm_squared, inputs.is_padding(index));
             if let Some(factor) = factor {
                 add_row(person_gradient, factor, &mut out.sum);

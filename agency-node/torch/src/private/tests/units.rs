@@ -166,3 +166,14 @@ fn drawn_positions_bound_a_network_that_depends_on_its_position() {
     });
     assert!(packed > 198.0 && (drawn - 1.0).abs() < 1e-6, "{packed} {drawn}");
 }
+
+#[test]
+fn a_broken_network_fails_whether_or_not_a_unit_is_valid() {
+    let mut p = Parameters::new(Kind::Float, 1);
+    let layer = Linear::new(&mut p, "l", 2, 1, false).unwrap();
+    let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| layer.forward(t, &x[0]));
+    for is_bad in [false, true] {
+        let too_narrow = Inputs::new(vec![is_bad]).with_floats(vec![0.0], 1).with_separate_passes();
+        assert!(clipped_sum(&network, &p, &too_narrow, ClipNorm::new(1.0).unwrap(), 2).is_err());
+    }
+}
