@@ -48,7 +48,8 @@ def lock_files(confinement: Mapping[str, Any], assets: str | None) -> bool:
     exposed = [folder for folder in libraries if models and Path(assets or "").parent.resolve().is_relative_to(folder)]
     if exposed and not confinement.get("is_simulation"):
         raise Refusal(
-            f"the data directory lies in {exposed[0]}, which the trainer must read: move the data directory elsewhere"
+            f"the data directory lies in {exposed[0]}, which the trainer must read: move the data directory elsewhere, "
+            "or remove that folder from PYTHONPATH and LD_LIBRARY_PATH"
         )
     handled = (1 << FILE_RIGHTS.get(version, 16)) - 1
     # Landlock also restricts TCP from ABI version 4, and abstract sockets and signals from version 6.
