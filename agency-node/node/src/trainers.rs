@@ -153,10 +153,26 @@ impl Trainers {
         transformers::open(&self.transformers(), self.machine().processes_for(model.0), &network)
     }
 
+    /// Returns the settings for a second trial, if the transformers trainer may have chosen batches that do not fit.
+    pub(crate) fn without_batches(&self, job: &Job, policy: &Policy) -> Option<Self> {
+        let (mut single, model) = (self.clone(), (&job.spec().model, &job.spec().data));
+        let earlier = single.program.compute.microbatch.replace(NonZeroUsize::MIN);
+        let has_batches = earlier != Some(NonZeroUsize::MIN)
+            && self.machine().uses_transformers(model, Some(policy.allowed_model_types()));
+        has_batches.then_some(single)
+    }
+
     fn create_and_try(&self, job: &Job, declared_records: u64, policy: &Policy) -> TrainerResult {
         let mut trainer = self.create_trainer(&job.spec().model, &job.spec().data, policy)?;
-        let seconds =
-            WorstCase::new(job, declared_records, policy).impose(trainer.as_mut(), None)?;
+        let outcome = WorstCase::new(job, declared_records, policy).impose(trainer.as_mut(), None);
+        if let Err(error) = &outcome
+            && let Some(single) = self.without_batches(job, policy)
+        {
+            tracing::warn!("trying one record at a time, because {error}");
+            drop(trainer);
+            return single.create_and_try(job, declared_records, policy);
+        }
+        let seconds = outcome?;
         tracing::info!(
             "the job's largest batches fit, and a record of full length takes {seconds:.4} s"
         );

@@ -82,9 +82,12 @@ class Twins(unittest.TestCase):
         self.assert_refused(ONLY_TRAINING, needed - 1)
 
     def test_transformers_trainer(self) -> None:
-        self.start("transformers")
+        federation, node = self.start("transformers"), TWINS[0]
         _, needed = self.train_within_the_trials_memory(ONLY_TRAINING)
-        self.assert_refused(ONLY_TRAINING, needed - 1)
+        federation.meters[node].capacity = needed - 1
+        federation.approve(federation.run(f"{JOB} {ONLY_TRAINING}").split()[-1], node)
+        federation.wait_for(lambda: len(re.findall("accepted job|refused a job", federation.log(node))) > 1)
+        self.assertRegex(federation.log(node), "(?s)one record at a time.*memory ran out.*accepted job")
 
     def test_restarts_with_memory_for_short_records_only(self) -> None:
         federation = self.start("libtorch")

@@ -17,6 +17,7 @@ use tributary_training::{Trainer, trainers};
 
 use crate::commands::DataDirArg;
 use crate::commands::support::context::CommandContext;
+use crate::engine::MakeTrainerError;
 use crate::policy::{Policy, resources};
 use crate::trainers::{Trainers, describe_runtime};
 use crate::trial::speed::store_seconds_per_row;
@@ -85,7 +86,15 @@ fn report(
         .and_then(|()| policy.check_size(job))
         .context("the policy refuses this job's model")?;
     let case = WorstCase::new(job, declared_records, policy);
-    let measurement = measure(job, trainers, policy, Some((&case, options)))?;
+    let mut outcome = measure(job, trainers, policy, Some((&case, options)));
+    if let Err(error) = &outcome
+        && matches!(error.downcast_ref::<MakeTrainerError>(), Some(MakeTrainerError::Trial(_)))
+        && let Some(single) = trainers.without_batches(job, policy)
+    {
+        eprintln!("warning: trying one record at a time, because {error}");
+        outcome = measure(job, &single, policy, Some((&case, options)));
+    }
+    let measurement = outcome?;
     let (spec, operation) = (job.spec(), job.plan().main());
     let table = TableSize::upper_bound(declared_records);
     if let Err(error) =
