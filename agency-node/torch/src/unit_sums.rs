@@ -27,8 +27,9 @@ const BALANCED_ACTIVATIONS: usize = 1 << 22;
 /// The widest microbatch with gaps on the CPU. At this width, 256 rows fill a little over half of the positions.
 const MAX_POSITIONS: usize = 32;
 
-/// The width for the predefined families, whose rows are costly.
-const DEFAULT_POSITIONS: usize = 8;
+/// The width for the predefined families, whose rows are costly. They do not pad a row to whole SIMD registers, and on ARM
+/// one large value changes how GELU rounds the others in its register.
+const DEFAULT_POSITIONS: usize = if cfg!(target_arch = "x86_64") { 8 } else { 1 };
 
 /// A network with its parameters.
 #[derive(Debug)]

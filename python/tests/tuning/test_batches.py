@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import platform
 import random
 import subprocess
 import sys
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import torch
 import transformers
@@ -45,6 +47,11 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "deberta-v2": {"relative_attention": True, "pos_att_type": ["p2c", "c2p"], "conv_kernel_size": 3},
     "esm": {"position_embedding_type": "rotary", "token_dropout": True, "mask_token_id": 7},
 }
+
+
+def setUpModule() -> None:
+    if platform.machine() != "x86_64":
+        raise unittest.SkipTest("a node with this processor computes one record at a time")
 
 
 def opened(name: str, dtype: torch.dtype = torch.float32, **settings: Any) -> Batches:
@@ -197,6 +204,10 @@ class Rule(unittest.TestCase):
         dynamic = [opened("llama", rope_parameters=rope), opened("gemma3_text", rope_parameters=by_layer)]
         for batches in (opened("mixtral", intermediate_size=48), opened("deberta-v2"), *dynamic):
             self.assertEqual(batches.shapes.shared(), [])
+
+    def test_other_processors_stay_at_one_record(self) -> None:
+        with mock.patch.object(platform, "machine", return_value="aarch64"):
+            self.assertEqual(opened("bert").shapes.shared(), [])
 
     def test_the_setting_limits_the_width(self) -> None:
         for microbatch, widths in [(1, set()), (3, {3})]:

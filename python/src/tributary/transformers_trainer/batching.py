@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
+import platform
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Optional
@@ -49,6 +50,9 @@ class Batches:
         model = self.task.model
         # A head alone reads cached outputs, whose bits must not depend on the batch in which they were first computed.
         if not model.adapters or not (self.packs or is_separable(model.base.config)):
+            return
+        # On ARM, one large value changes how GELU rounds the others in its SIMD register, which may span two records.
+        if not (self.packs or model.device.is_gpu or platform.machine() == "x86_64"):
             return
         self.shapes = _sized(self.task, self.packs)
         if not (is_separable(model.base.config) or self.isolated.compute(self._agrees_with_single_records)):
