@@ -1,8 +1,8 @@
 //! The environment variables of a trainer program. A node passes on only those that locate libraries and devices,
 //! whereas a simulation passes on all. This module is independent of the trainer protocol.
 
-use std::env::{join_paths, split_paths, var_os};
-use std::ffi::{OsStr, OsString};
+use std::env::var_os;
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +54,7 @@ pub(super) fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch
     let mut command = Command::new(path);
     if !is_inherited() {
         command.env_clear();
-        command.envs(NODE_VARIABLES.iter().filter_map(|name| Some((name, read_variable(name)?))));
+        command.envs(NODE_VARIABLES.iter().filter_map(|name| Some((name, var_os(name)?))));
     }
     command.env("OMP_NUM_THREADS", "1").env("MKL_NUM_THREADS", "1");
     // By default, glibc returns a microbatch's memory to the system, and takes a page fault for each page of the next one.
@@ -64,7 +64,7 @@ pub(super) fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch
         command.env("NVIDIA_TF32_OVERRIDE", "0");
     }
     if let Some(libtorch) = libtorch {
-        command.env("LD_LIBRARY_PATH", prepend(&libtorch.folder, read_variable("LD_LIBRARY_PATH")));
+        command.env("LD_LIBRARY_PATH", prepend(&libtorch.folder, var_os("LD_LIBRARY_PATH")));
         // The program references no symbol of the library for GPUs, so that library must be preloaded.
         if let Some(library) = libtorch.gpu_library().filter(|_| compute.device != Device::Cpu) {
             command.env(
@@ -74,16 +74,6 @@ pub(super) fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch
         }
     }
     command
-}
-
-fn read_variable(name: &str) -> Option<OsString> {
-    let value = var_os(name)?;
-    if name.ends_with("PATH") && !is_inherited() { keep_absolute(&value) } else { Some(value) }
-}
-
-/// The sandbox leaves search paths readable. An empty or relative entry would include a node's working directory.
-fn keep_absolute(paths: &OsStr) -> Option<OsString> {
-    join_paths(split_paths(paths).filter(|path| path.is_absolute())).ok()
 }
 
 /// Puts `first` in front of a list of paths.
@@ -100,11 +90,6 @@ fn prepend(first: &Path, others: Option<OsString>) -> OsString {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_nodes_search_paths_exclude_its_working_directory() {
-        assert_eq!(keep_absolute(OsStr::new(":/a:.:data:/b:")).unwrap(), "/a:/b");
-    }
 
     #[test]
     fn a_nodes_trainer_inherits_only_the_listed_variables() {
