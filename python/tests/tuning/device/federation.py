@@ -37,11 +37,11 @@ class Federation(contextlib.ExitStack):
         self.meters: dict[str, stand_in.Meters] = {}
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
 
-    def start(self, tables: Mapping[str, list[dict[str, str]]], trainer: str) -> None:
+    def start(self, tables: Mapping[str, list[dict[str, str]]], card: str, trainer: str) -> None:
         """Enrols a node for each table. The twins use ``trainer``, which is "libtorch" or "transformers"."""
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
-        (self.folder / "notes.card.toml").write_text("".join(f'columns.{name}.about = "A text."\n' for name in tables[THIRD][0]))
+        (self.folder / "notes.card.toml").write_text(card)
         self.run(f"aggregator init --listen 127.0.0.1:{port} --host 127.0.0.1")
         self.serve("aggregator", "centre")
         self.run("aggregator status --wait")
@@ -49,6 +49,8 @@ class Federation(contextlib.ExitStack):
         for node, rows in tables.items():
             (self.folder / f"{node}.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
             self.run(f"node setup invitations/{node}.invitation --path {node}.jsonl --steward-key {node}.key {SETUP}", node)
+            policy = self.folder / node / "policy.toml"
+            policy.write_text(policy.read_text().replace("model_families = [", 'model_families = ["graph", '))
             self.run("node model fetch --from base", node)
         roster = self.run("node peers roster --quiet", THIRD)
         for node in tables:

@@ -12,7 +12,6 @@ from . import stand_in
 METERS = stand_in.install()
 
 # The device must be installed before PyTorch is imported.
-# ruff: noqa: E402
 import torch
 from tributary.transformers_trainer.batching import Batches
 from tributary.transformers_trainer.clipping import clipped_sum

@@ -11,12 +11,29 @@ from ..test_merged import ANSWERS, FAMILIES, publish
 from .federation import THIRD, TWINS, Federation
 
 #: Every round computes every record.
-JOB = "job new notes --base base --epsilon 2 --context 128 --set training.rounds=2 --set privacy.sampling_rate=1.0 --submit"
+JOB = "job new notes --epsilon 2 --set training.rounds=2 --set privacy.sampling_rate=1.0 --submit"
 ONLY_TRAINING = "--unset evaluation"
-AS_DOCUMENTS = "--target answer --prompt '' --set data.max_windows_per_text=6"
+TUNING = "--base base --context 128"
+AS_ANSWERS = f"{TUNING} {ONLY_TRAINING}"
+AS_DOCUMENTS = f"{AS_ANSWERS} --target answer --prompt '' --set data.max_windows_per_text=6"
+NETWORK = (
+    """--target part --family mlp --set 'data.features=[{kind="number", column="day", min=0.0, max=30.0}]' --unset model """
+    """--set 'model={family="graph", inputs=[{shape=[1, 1]}], steps=[{op="linear", x=0, weight="w", bias="b"}], """
+    """tensors=[{name="w", shape=[3, 1], initial={uniform=0.3}}, {name="b", shape=[3], initial={uniform=0.3}}]}'"""
+)
 
-ROWS = [{"question": f"what hit the {part} {number}", "answer": bird} for number in range(30) for part, bird in ANSWERS.items()]
-LONG_ROW = {"question": "what", "answer": "a gull " * 500}
+CARD = f"""[columns]
+question.about = "A question."
+answer.about = "Its answer."
+day.number = {{ min = 0, max = 30 }}
+part.category.values = {list(ANSWERS)}
+"""
+ROWS = [
+    {"question": f"what hit the {part} {day}", "answer": bird, "day": str(day), "part": part}
+    for day in range(30)
+    for part, bird in ANSWERS.items()
+]
+LONG_ROW = {**ROWS[0], "answer": "a gull " * 500}
 
 
 class Twins(unittest.TestCase):
@@ -24,7 +41,7 @@ class Twins(unittest.TestCase):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         publish(FAMILIES["gpt_neox"], folder / "base")
         self.federation = self.enterContext(Federation(folder))
-        self.federation.start({TWINS[0]: [*ROWS[1:], LONG_ROW], TWINS[1]: ROWS, THIRD: ROWS}, trainer)
+        self.federation.start({TWINS[0]: [*ROWS[1:], LONG_ROW], TWINS[1]: ROWS, THIRD: ROWS}, CARD, trainer)
         return self.federation
 
     def offer(self, options: str, capacity: int = 0) -> tuple[str, str]:
@@ -56,7 +73,7 @@ class Twins(unittest.TestCase):
             self.assertGreater(meters.backward_passes, 0)
             # An evaluation's batches have no backward pass by which to count them.
             if ONLY_TRAINING in options:
-                print(f"{self.id()} {options}: {meters.waits / meters.backward_passes:.1f} waits per batch")
+                print(f"{self.id()}: {meters.waits / meters.backward_passes:.1f} waits per batch")
                 self.assertLessEqual(meters.waits, 10 * meters.backward_passes)
         return federation.status(job)["hash"], needed
 
@@ -74,16 +91,21 @@ class Twins(unittest.TestCase):
 
     def test_libtorch_trainer(self) -> None:
         federation = self.start("libtorch")
-        self.train_within_the_trials_memory(f"{AS_DOCUMENTS} {ONLY_TRAINING} --set model.microbatch=4")
-        self.train_within_the_trials_memory("--set model.microbatch=4")
-        digest, needed = self.train_within_the_trials_memory(ONLY_TRAINING)
+        self.train_within_the_trials_memory(f"{AS_DOCUMENTS} --set model.microbatch=4")
+        self.train_within_the_trials_memory(f"{TUNING} --set model.microbatch=4")
+        digest, needed = self.train_within_the_trials_memory(AS_ANSWERS)
         self.assertIn("by this node's trial", " ".join(federation.run(f"node study show {digest}", TWINS[0]).split()))
         self.assertRegex(federation.run(f"node model try {digest}", TWINS[0]), "(?s)libtorch on CUDA.*relative L2 norm")
-        self.assert_refused(ONLY_TRAINING, needed - 1)
+        self.assert_refused(AS_ANSWERS, needed - 1)
+
+    def test_custom_network(self) -> None:
+        federation = self.start("libtorch")
+        digest, _ = self.train_within_the_trials_memory(f"{NETWORK} {ONLY_TRAINING}")
+        self.assertRegex(federation.run(f"node model try {digest}", TWINS[0]), "(?s)libtorch on CUDA.*relative L2 norm")
 
     def test_transformers_trainer(self) -> None:
         federation, node = self.start("transformers"), TWINS[0]
-        _, needed = self.train_within_the_trials_memory(ONLY_TRAINING)
+        _, needed = self.train_within_the_trials_memory(AS_ANSWERS)
         federation.meters[node].capacity = needed - 1
         federation.approve(federation.run(f"{JOB} {ONLY_TRAINING}").split()[-1], node)
         federation.wait_for(lambda: len(re.findall("accepted job|refused a job", federation.log(node))) > 1)
@@ -91,7 +113,7 @@ class Twins(unittest.TestCase):
 
     def test_restarts_with_memory_for_short_records_only(self) -> None:
         federation = self.start("libtorch")
-        job, _ = self.offer(ONLY_TRAINING)
+        job, _ = self.offer(AS_ANSWERS)
         for node, meters in federation.meters.items():
             meters.capacity = meters.peak // 2
             federation.kill_trainer(node)
