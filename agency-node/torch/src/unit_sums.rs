@@ -22,14 +22,14 @@ const BATCHED_PASS: (usize, usize) = (1 << 20, 256);
 
 /// A wider microbatch shares the fixed cost of a pass among more rows, but has more gaps. On the CPU, the best width is about
 /// the square root of this number divided by the activations of one row.
-const BALANCED_ACTIVATIONS: usize = 1 << 22;
+const BALANCED_ACTIVATIONS: usize = 1 << 25;
 
-/// The widest microbatch with gaps on the CPU. At this width, 256 rows fill a little over half of the positions.
-const MAX_POSITIONS: usize = 32;
+/// The widest microbatch with gaps on the CPU. At this width, 256 rows fill about a third of the positions.
+const MAX_POSITIONS: usize = 96;
 
-/// The width for the predefined families, whose rows are costly. They do not pad a row to whole SIMD registers, and on ARM
+/// The width for the predefined families. They do not pad a row to whole SIMD registers, and on ARM
 /// one large value changes how GELU rounds the others in its register.
-const DEFAULT_POSITIONS: usize = if cfg!(target_arch = "x86_64") { 8 } else { 1 };
+const DEFAULT_POSITIONS: usize = if cfg!(target_arch = "x86_64") { 32 } else { 1 };
 
 /// A network with its parameters.
 #[derive(Debug)]
@@ -44,6 +44,8 @@ pub struct TrainerCore<N> {
     pub(crate) may_batch: bool,
     /// Number of activations of one row, if it is known.
     pub(crate) row_activations: Option<usize>,
+    /// Whether rows with few activations may have more positions than `microbatch`.
+    pub(crate) may_widen: bool,
 }
 
 impl<N: Network> TrainerCore<N> {
@@ -73,6 +75,7 @@ impl<N: Network> TrainerCore<N> {
             may_pack: false,
             may_batch: false,
             row_activations: None,
+            may_widen: false,
         })
     }
 
@@ -228,10 +231,11 @@ impl<N: Network> TrainerCore<N> {
         if self.parameters.device() != Device::Cpu {
             return self.microbatch;
         }
-        let balanced = |row: usize| (BALANCED_ACTIVATIONS / row.max(1)).isqrt().next_power_of_two();
-        self.row_activations
-            .map_or(DEFAULT_POSITIONS, balanced)
-            .min(MAX_POSITIONS)
-            .min(self.microbatch)
+        let balanced = |row: usize| (BALANCED_ACTIVATIONS / row.max(1)).isqrt();
+        let width =
+            self.row_activations.map_or(DEFAULT_POSITIONS, balanced).clamp(1, MAX_POSITIONS);
+        // Matrix products are fastest with a multiple of 16 rows.
+        let width = if width > 16 { width.next_multiple_of(16) } else { width };
+        if self.may_widen { width } else { width.min(self.microbatch) }
     }
 }

@@ -52,8 +52,8 @@ data.text.end = "."
 
 const DOCUMENTS: &str = "training.rounds = 1\n";
 
-/// A custom network that turns the last bits of a matrix product into the direction of its gradient. Kernels round such a
-/// product differently in the last rows of a batch of seven.
+/// A custom network that turns the last bits of a matrix product into the direction of its gradient. With three columns and seven
+/// rows, MKL's rounding depends on the row's position, with both AVX-512 and AVX2.
 const MAGNIFIER: &str = r#"
 training.rounds = 2
 data.label = { column = "y", positive = "1", negative = "0" }
@@ -71,8 +71,8 @@ model.steps = [
     { op = "linear", x = 6, weight = "head" },
 ]
 model.tensors = [
-    { name = "inner", shape = [1, 32], initial = { uniform = 0.5 } },
-    { name = "spread", shape = [16, 1], initial = { uniform = 0.5 } },
+    { name = "inner", shape = [3, 32], initial = { uniform = 0.5 } },
+    { name = "spread", shape = [16, 3], initial = { uniform = 0.5 } },
     { name = "head", shape = [1, 16], initial = { uniform = 0.1 } },
 ]
 "#;

@@ -34,6 +34,9 @@ use elementwise::Padding;
 use network::{Interpreter, Mode};
 use rows::RowReader;
 
+/// A job with a smaller microbatch than this, which is the default, has asked to save memory.
+const MIN_WIDENED_MICROBATCH: u32 = 32;
+
 /// Trains custom networks.
 pub type GraphTrainer = UnitTrainer<GraphFamily>;
 
@@ -108,6 +111,10 @@ impl GraphTrainer {
             &model.layout(inputs, outputs),
         )?;
         core.row_activations = row_activations;
+        // The activations omit a base's cached values, which may be large.
+        core.may_widen = model.microbatch >= MIN_WIDENED_MICROBATCH
+            && model.base.is_none()
+            && compute::settings().microbatch.is_none();
         Ok(Self { core, family })
     }
 }
