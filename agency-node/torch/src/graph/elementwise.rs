@@ -103,7 +103,11 @@ pub(super) fn apply_padded(
     let elements_per_record = x.numel() as i64 / rows;
     let padding = (SIMD_BLOCK - elements_per_record % SIMD_BLOCK) % SIMD_BLOCK;
     if padding == 0 {
-        return Ok(f(x)?);
+        // A network can arrange that the records' values alternate in memory.
+        let strides = x.stride();
+        let are_apart = strides.first() == Some(&elements_per_record)
+            && strides.iter().all(|stride| *stride <= elements_per_record);
+        return Ok(if are_apart { f(x)? } else { f(&x.f_contiguous()?)? });
     }
     let padded = x.f_reshape([rows, elements_per_record])?.f_constant_pad_nd([0, padding])?;
     Ok(f(&padded)?.f_narrow(1, 0, elements_per_record)?.f_reshape(size)?)
@@ -142,6 +146,12 @@ mod tests {
     fn register_dependent_function(x: &Tensor) -> Result<Tensor, TchError> {
         let registers = x.f_reshape([-1, SIMD_BLOCK])?;
         registers.f_add(&registers.f_amax([1], true)?)?.f_reshape(x.size())
+    }
+
+    #[test]
+    fn records_that_alternate_in_memory_are_separated() {
+        let alternating = Tensor::from_slice(&[1.0_f32; 3 * 64]).view([64, 3]).transpose(0, 1);
+        assert_eq!(apply_padded(&alternating, Tensor::f_sin).unwrap().stride(), [64, 1]);
     }
 
     #[test]
