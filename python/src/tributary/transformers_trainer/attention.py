@@ -50,7 +50,8 @@ def _attend(layer: torch.nn.Module, *inputs: Any, **options: Any) -> Any:
             return sdpa_attention_forward(layer, *tensors, **options)
 
     # The memory estimate allows for the scores of only one layer at a time, unless they are about as small as its inputs.
-    length, head_size = inputs[1].shape[-2:]
-    if length <= 2 * head_size:
+    # That exception must end with a length class of shared batches, or a shorter text could need more than the node's trial.
+    width, _, length, head_size = inputs[1].shape
+    if width > 1 and length <= 1 << head_size.bit_length():
         return attend_unfused(*inputs)
     return torch.utils.checkpoint.checkpoint(attend_unfused, *inputs, use_reentrant=False, preserve_rng_state=False)

@@ -134,7 +134,7 @@ class ClassificationTask:
 
     def predict_without_input(self) -> torch.Tensor:
         """The probabilities of the bias alone, which stand in for those of a bad row."""
-        return _probabilities(self.model.head[1])
+        return _probabilities(self.model.head[1]).cpu()
 
     def _embeddings(self, batch: Batch) -> torch.Tensor:
         """The result of ``_pooled_outputs``, from the cache if there is one. A batch then has a single example."""

@@ -13,6 +13,7 @@ METERS = stand_in.install()
 
 # The device must be installed before PyTorch is imported.
 import torch
+from tributary.transformers_trainer import attention
 from tributary.transformers_trainer.batching import Batches
 from tributary.transformers_trainer.clipping import clipped_sum
 from tributary.transformers_trainer.device import Device
@@ -25,7 +26,7 @@ from .. import test_batches, test_transformers_trainer
 INPUTS = 150
 
 
-def opened(name: str, device: str) -> Batches:
+def opened(name: str, device: str, **settings: Any) -> Batches:
     """A small model whose length classes have batches of different widths."""
     adapt = test_transformers_trainer.AdaptedModel
 
@@ -33,7 +34,7 @@ def opened(name: str, device: str) -> Batches:
         return adapt(base.to(device), request, outputs, Device(device, "full"))
 
     with mock.patch.object(test_transformers_trainer, "AdaptedModel", adapt_on_device), mock.patch.object(test_batches, "INPUTS", INPUTS):
-        return test_batches.opened(name, max_position_embeddings=INPUTS + 2)
+        return test_batches.opened(name, max_position_embeddings=INPUTS + 2, **settings)
 
 
 def text(prompt: int, length: int) -> Record:
@@ -76,6 +77,17 @@ class Passes(unittest.TestCase):
         self.assertEqual((found.total.device.type, found.non_finite), ("cuda", 0))
         expected = clipped_sum(opened(name, "cpu"), units, 1.0).total
         self.assertLess((found.total.cpu() - expected).norm(), 1e-4 * expected.norm())
+
+    def test_unfused_attention_needs_no_more_for_a_shorter_text(self) -> None:
+        with mock.patch.object(attention, "MAX_FUSED_SCORE", 0):
+            shared = opened("llama", "cuda:0", head_dim=12, num_hidden_layers=3)
+        for batches, lengths in [(Batches(shared.isolated), (17, 18)), (shared, (25, 26))]:
+            peaks = []
+            for length in lengths:
+                METERS.peak = 0
+                clipped_sum(batches, [[text(0, length)] * 2], 1.0)
+                peaks.append(METERS.peak)
+            self.assertLessEqual(*peaks)
 
     def test_decoder(self) -> None:
         self.check("llama")
