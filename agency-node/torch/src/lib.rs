@@ -71,6 +71,8 @@ pub fn trainer(
 /// # Errors
 /// A failure of libtorch.
 pub fn warm_up() -> Result<(), TrainerError> {
+    // If `ATEN_CPU_CAPABILITY` is set, the step below does not make libtorch identify the processor.
+    tch::Tensor::f_internal_nnpack_available().map_err(backend_error)?;
     let image = ImageShape { height: 6, width: 6, channels: 1 };
     let model = Cnn { image, channels: vec![2], kernel: 3, pool: 2, microbatch: 2 };
     let (values, labels) = ([0.5; 2 * 36], [0.0, 1.0]);
