@@ -138,6 +138,10 @@ fn every_step_keeps_rows_independent() {
     const WIDTH: u32 = 7;
     for mut sample in samples() {
         sample.model.microbatch = WIDTH;
+        let with_gradient =
+            sample.gradients.iter().position(|gradient| norm(gradient) > 1e-6).unwrap();
+        sample.rows.rotate_left(with_gradient);
+        sample.labels.rotate_left(with_gradient);
         let (mut trainer, record) = (sample.trainer(), &sample.rows[0]);
         for position in 0..WIDTH {
             let mut among = |others: usize, scale: f32| {
