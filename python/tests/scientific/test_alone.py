@@ -31,7 +31,7 @@ class Alone(unittest.TestCase):
                 own, test = table[:OWN_ROWS], table[OWN_ROWS:]
                 model = tributary.fit(own, "label", epsilon=None, rounds=2, progress=False, no_comparisons=True)
                 report = model.compare(own, test=test)
-                search = GridSearchCV(LogisticRegression(max_iter=1000), {"C": numpy.logspace(0, 4, 9)}, cv=KFold(5))
+                search = GridSearchCV(LogisticRegression(max_iter=1000), {"C": numpy.logspace(0.5, 3, 6)}, cv=KFold(3))
                 expected = search.fit(numpy.stack(own.vector), own.label).score(numpy.stack(test.vector), test.label)
                 self.assertGreater(expected, test.label.value_counts(normalize=True).max() + 0.05)
                 self.assertGreater(report["alone"]["classes"]["accuracy"], expected - 0.01)

@@ -80,12 +80,15 @@ fn subtract(left: &[f32], right: &[f32]) -> Vec<f32> {
 
 /// The inner product, in separate sums that the compiler can vectorise.
 pub(super) fn dot(left: &[f32], right: &[f32]) -> f32 {
-    const SUMS: usize = 64;
+    const SUMS: usize = 16;
+    let ((left, left_rest), (right, right_rest)) =
+        (left.as_chunks::<SUMS>(), right.as_chunks::<SUMS>());
     let mut sums = [0.0_f32; SUMS];
-    for (left, right) in left.chunks(SUMS).zip(right.chunks(SUMS)) {
-        for ((sum, left), right) in sums.iter_mut().zip(left).zip(right) {
-            *sum += left * right;
+    for (left, right) in left.iter().zip(right) {
+        for at in 0..SUMS {
+            sums[at] += left[at] * right[at];
         }
     }
-    sums.iter().sum()
+    let rest = left_rest.iter().zip(right_rest).map(|(left, right)| left * right);
+    sums.into_iter().chain(rest).sum()
 }

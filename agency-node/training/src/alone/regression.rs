@@ -12,17 +12,21 @@ use crate::numerics::target::sigmoid;
 
 /// The penalties of the summed loss, for inputs with a total variance of 1. Each is the inverse of scikit-learn's `C`.
 const PENALTIES: [f32; 11] = [10.0, 3.0, 1.0, 0.3, 0.1, 0.03, 0.01, 3e-3, 1e-3, 3e-4, 1e-4];
-/// The search ends after this many penalties without a better score.
-const PATIENCE: usize = 2;
+/// The weakest penalty is chosen whose score lacks at most this share of the best gain over the first penalty. With rare
+/// classes, accuracy still rises where the score has become flat.
+const SLACK: f64 = 0.02;
+/// Number of penalties that are always tried, because the scores of the strongest ones may differ only by chance.
+const MIN_PENALTIES: usize = 3;
 /// The penalty of an intercept, which only keeps that of an absent class finite.
 const INTERCEPT_PENALTY: f32 = 1e-3;
 /// The constant input of the intercepts. It gives them about the curvature of the inputs' main directions.
 const INTERCEPT_INPUT: f32 = 0.25;
 /// No further fold is fitted once this many records are scored.
 const ENOUGH_SCORED: usize = 800;
-/// The tolerances of [`minimise`] during the search, and for the result.
+/// The tolerances of [`minimise`] during the search, and for the result. They grow with the first ten outputs, because
+/// far more of a loss over many classes can be removed.
 const SEARCH_TOLERANCE: f64 = 1e-3;
-const FINAL_TOLERANCE: f64 = 1e-5;
+const FINAL_TOLERANCE: f64 = 1e-4;
 /// The floor of probabilities, which avoids slow subnormal numbers.
 const MIN_PROBABILITY: f32 = 1e-12;
 
@@ -77,21 +81,23 @@ impl Regression {
         let last_fold = folds.into_iter().take(ENOUGH_SCORED).max().unwrap_or(0);
         let mut point = vec![0.0; (self.means.len() + 1) * self.outputs];
         let mut points = vec![point.clone(); last_fold + 1];
-        let (mut best, mut best_score) = (0, f64::INFINITY);
+        let (mut best, mut best_score, mut first_score) = (0, f64::INFINITY, None);
+        let looseness = self.outputs.min(10) as f64;
         for (index, penalty) in PENALTIES.into_iter().enumerate() {
             let mut score = 0.0;
             for (fold, point) in points.iter_mut().enumerate() {
                 minimise(
                     &|point| self.objective(point, penalty, Some(fold)),
                     point,
-                    SEARCH_TOLERANCE,
+                    looseness * SEARCH_TOLERANCE,
                 );
                 score += self.score(point, fold).0;
             }
-            if score < best_score {
-                (best, best_score) = (index, score);
+            best_score = best_score.min(score);
+            if score <= best_score + SLACK * (*first_score.get_or_insert(score) - best_score) {
+                best = index;
                 point.clone_from(&points[0]);
-            } else if index >= best + PATIENCE {
+            } else if index + 1 >= MIN_PENALTIES {
                 break;
             }
         }
@@ -99,7 +105,7 @@ impl Regression {
         minimise(
             &|point| self.objective(point, PENALTIES[best], left_out),
             &mut point,
-            FINAL_TOLERANCE,
+            looseness * FINAL_TOLERANCE,
         );
         let mut weights = vec![0.0; self.outputs * self.width];
         for (column, values) in self.design.columns.iter().zip(point.chunks(self.outputs)) {

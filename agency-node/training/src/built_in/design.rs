@@ -104,10 +104,12 @@ impl Design {
 }
 
 /// Adds `factor * values` to `out`.
-#[inline]
+#[inline(always)]
 pub(crate) fn add_scaled(out: &mut [f32], values: &[f32], factor: f32) {
-    for (out, value) in out.iter_mut().zip(values) {
-        *out += factor * value;
+    // Iterators are not inlined in builds without LTO.
+    let values = &values[..out.len()];
+    for at in 0..values.len() {
+        out[at] += factor * values[at];
     }
 }
 
