@@ -17,7 +17,7 @@ TUNING = "--base base --context 128"
 AS_ANSWERS = f"{TUNING} {ONLY_TRAINING}"
 AS_DOCUMENTS = f"{AS_ANSWERS} --target answer --prompt '' --set data.max_windows_per_text=6"
 NETWORK = (
-    """--target part --family mlp --set 'data.features=[{kind="number", column="day", min=0.0, max=30.0}]' --unset model """
+    """--target part --family mlp --set 'data.features=[{kind="numeric", column="day", min=0.0, max=30.0}]' --unset model """
     """--set 'model={family="graph", inputs=[{shape=[1, 1]}], steps=[{op="linear", x=0, weight="w", bias="b"}], """
     """tensors=[{name="w", shape=[3, 1], initial={uniform=0.3}}, {name="b", shape=[3], initial={uniform=0.3}}]}'"""
 )
