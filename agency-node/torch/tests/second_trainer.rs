@@ -401,7 +401,7 @@ impl Trainer for ShiftedTrainer {
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
     // The suite expects the same bits at every position. The Python tests compare neighbouring samples in batches.
-    let microbatch = Some(std::num::NonZeroUsize::MIN);
+    let microbatch = Some(NonZeroUsize::MIN);
     let process = fixture.process(Compute { microbatch, ..Compute::default() });
     // The suite computes on the order of 100,000 gradients, which takes a quarter of an hour or more with adapters. By
     // default, only the head is trained (0 adapted layers); `TRIBUTARY_ALL` adds a run with 1 adapted layer.
