@@ -252,7 +252,8 @@ fn a_few_texts_suffice_to_train_a_head_alone() {
     write_lines(&folder.join("t.jsonl"), (0..300).map(row));
     write_encoder(&folder.join("base"), 1.0);
     train(folder, "t.jsonl --base base");
-    write_lines(&folder.join("own.jsonl"), (0..45).map(row));
+    let unlabelled = json!({ "text": "calm", "label": "" });
+    write_lines(&folder.join("own.jsonl"), (0..45).map(row).chain([unlabelled]));
     let unlisted = json!({ "text": "fire", "label": "smoke" });
     write_lines(&folder.join("test.jsonl"), (0..19).map(row).chain([unlisted]));
     let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));

@@ -40,8 +40,13 @@ pub(crate) fn load(
     spec: &DataSpec,
     assets: &Assets,
 ) -> Result<Dataset, InferenceError> {
-    let read =
-        source.open_for(spec).and_then(|mut table| read_dataset(source, &mut table, spec, assets));
+    let read = source.open_for(spec).and_then(|mut table| {
+        if spec.is_language_model() {
+            return read_dataset(source, &mut table, spec, assets);
+        }
+        // Rows without a label are common. The row account reports them, and any unusable cells.
+        Dataset::read_table_tolerant(&mut table, spec, assets)
+    });
     let dataset =
         read.and_then(
             |(dataset, _)| if dataset.is_empty() { Err(DataError::Empty) } else { Ok(dataset) },
