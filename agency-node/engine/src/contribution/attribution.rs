@@ -3,10 +3,9 @@
 //! how that gap depends on the training data.
 
 use tributary_data::Dataset;
-use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::fairness::Scores;
-use tributary_job::{Job, ModelState, Operation, OperationPlan, Plan};
+use tributary_job::{Job, ModelState, Operation};
 use tributary_training::Rows;
 use tributary_training::batch::SUM_GROUP_ROWS;
 
@@ -41,17 +40,6 @@ impl Contribution for Attribution {
         )?;
         let placed = BoundedSum::zeros(roster_index * length).followed_by(&own.sum);
         Ok(placed.padded_to(input.operation.vector_len as usize).into())
-    }
-
-    fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
-        let unit = if operation.unit == Unit::Person { "person" } else { "record" };
-        format!(
-            "if the model does not pass the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole \
-             federation and anyone with the job's evidence see beside its name: its records' influence on the gap \
-             between two groups, and its record counts by group and label. Noise limits what they reveal about a \
-             single {unit}, and does not hide the agency (up to {} attempts)",
-            operation.attempts
-        )
     }
 }
 

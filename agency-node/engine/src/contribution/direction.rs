@@ -1,7 +1,7 @@
 //! The direction round, which prepares fairness attribution. It estimates how the fairness gap, the difference in a
 //! metric between two groups, depends on the training data.
 
-use tributary_job::{OperationPlan, Plan, fairness};
+use tributary_job::fairness;
 
 use super::{Contribution, ContributionError, LocalSum, RoundInput, attribution_model, group_sums};
 
@@ -29,14 +29,6 @@ impl Contribution for Direction {
                 }
                 direction.add_to_gradient(groups, label, inputs, probability, out);
             },
-        )
-    }
-
-    fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
-        format!(
-            "if the model does not pass the fairness gate: one masked vector of {} numbers on how the model's parameters \
-             affect the gap between two groups (up to {} attempts)",
-            operation.vector_len, operation.attempts
         )
     }
 }

@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
+use tributary_job::OperationPlan;
 use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
-use tributary_job::{OperationPlan, Plan};
 use tributary_training::scoring::event_times::EventCounts;
 use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
@@ -84,27 +84,6 @@ impl Contribution for Evaluation {
                 sum.followed_by(&BoundedSum::unbounded(vec![sum_person_rows(persons, &held_out)]));
         }
         Ok(finish(sum, operation, &units))
-    }
-
-    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let early_stopping_note = if plan.rules.is_some_and(|rules| rules.patience.is_some()) {
-            "; the job ends early once the results stop improving"
-        } else {
-            ""
-        };
-        let records = if operation.holdout < 1.0 { "held-out records" } else { "all records" };
-        let contents = match operation.per_record {
-            None => "",
-            Some(ScoredModels::Model) => ", with sums of the model's losses and exact matches",
-            Some(ScoredModels::ModelAndBase) => {
-                ", with sums of the losses and exact matches of the model and of its pretrained base"
-            }
-        };
-        format!(
-            "one masked vector of {} numbers for each of {} evaluations on {records} (up to {} \
-             attempts in all){contents}{early_stopping_note}",
-            operation.vector_len, plan.schedule.evaluations, operation.attempts,
-        )
     }
 }
 

@@ -1,7 +1,6 @@
 //! A fairness round, which counts held-out records by group, label and prediction.
 
 use tributary_job::fairness::Cells;
-use tributary_job::{OperationPlan, Plan};
 use tributary_training::LastLayer;
 
 use super::{Contribution, ContributionError, LocalSum, RoundInput, group_sums};
@@ -21,14 +20,6 @@ impl Contribution for Fairness {
                 Ok(LastLayer { probabilities, ..LastLayer::default() })
             },
             |record, out| cells.add(record.groups, record.label, record.probability, out),
-        )
-    }
-
-    fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
-        format!(
-            "one masked vector of {} counts of held-out records by group, label and prediction (up to {} attempts); \
-             all parties use their sum to check the fairness gate",
-            operation.vector_len, operation.attempts
         )
     }
 }

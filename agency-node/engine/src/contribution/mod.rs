@@ -9,6 +9,7 @@ mod analysis;
 mod attribution;
 mod calibration;
 mod direction;
+mod disclosure;
 mod error;
 mod evaluation;
 mod fairness;
@@ -25,12 +26,13 @@ mod training;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::sum::BoundedSum;
 use tributary_dp::{Part, PreparedNoise, SecretRng, Unit};
-use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan, Plan};
+use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan};
 use tributary_secagg::Lanes;
 use tributary_training::{ExplainableModel, Trainer};
 
 pub(crate) use self::analysis::analysis_vector;
 pub use self::attribution::{RecordInfluence, score_records};
+pub(crate) use self::disclosure::describe_disclosure;
 pub use self::error::ContributionError;
 use self::padding::ComputedRows;
 pub(crate) use self::padding::{clipped_gradients, clipped_gradients_of_units};
@@ -44,13 +46,10 @@ pub(crate) trait Contribution {
     /// # Errors
     /// Fails if the inputs are inconsistent or the trainer fails.
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError>;
-
-    /// Describes the data that leaves this node, for the steward who approves the job.
-    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String;
 }
 
-/// Returns the computation for a kind of release. This is the only dispatch on the kind in this crate.
-pub(crate) fn for_operation(kind: Operation) -> &'static dyn Contribution {
+/// Returns the computation for a kind of release.
+fn for_operation(kind: Operation) -> &'static dyn Contribution {
     match kind {
         Operation::Statistics => &statistics::Statistics,
         Operation::Training => &training::Training,

@@ -2,8 +2,8 @@
 
 use tributary_dp::PreparedNoise;
 use tributary_dp::sum::QuantisedSum;
+use tributary_job::OperationPlan;
 use tributary_job::query::QuerySpec;
-use tributary_job::{OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use zeroize::Zeroizing;
 
@@ -14,20 +14,6 @@ pub(super) struct Query;
 impl Contribution for Query {
     fn sum(&self, _: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         Err(ContributionError::QueryAsRound)
-    }
-
-    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        if plan.is_analysis {
-            let (rounds, (_, sums)) = (plan.rounds, operation.analysis_vector());
-            return format!(
-                "one masked vector of {sums} sums in each round of the analysis ({rounds} in all)"
-            );
-        }
-        format!(
-            "one masked vector of {} sums for the answer, and another one with fresh noise each time the round has to be \
-             repeated (up to {} attempts)",
-            operation.vector_len, operation.attempts
-        )
     }
 }
 

@@ -5,7 +5,6 @@
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::plan::row_counts::RowCountPlan;
-use tributary_job::{OperationPlan, Plan};
 use tributary_training::SelectedUnits;
 
 use super::gradients::chunk_units;
@@ -25,27 +24,6 @@ impl Contribution for Statistics {
             }
         };
         Ok(sum.into())
-    }
-
-    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let counts = operation.row_counts.as_ref();
-        let statistics = match counts {
-            Some(counts) if counts.statistics_len == 0 => None,
-            _ if plan.grows_trees() => {
-                Some("counts of records by column, range of values and outcome")
-            }
-            _ => Some("the means and variances of the numeric columns"),
-        };
-        let account = counts.map(|_| "counts of the rows that are used, left out or changed");
-        let sizes = counts.and_then(|counts| counts.size_weight);
-        let sizes = sizes.map(|_| "counts of persons by their number of rows");
-        let content: Vec<&str> = [statistics, account, sizes].into_iter().flatten().collect();
-        format!(
-            "one masked vector of {} numbers for {} (up to {} attempts)",
-            operation.vector_len,
-            content.join(", and for "),
-            operation.attempts
-        )
     }
 }
 

@@ -3,9 +3,9 @@
 
 use rand_core::RngCore as _;
 use tributary_dp::sum::{Accumulator, Bound, BoundedSum};
+use tributary_job::Measurement;
 use tributary_job::calibration::TAIL_LEN;
 use tributary_job::spec::{LocalSpec, OptimiserKind};
-use tributary_job::{Measurement, OperationPlan, Plan};
 use tributary_training::TrainerError;
 use tributary_training::local::{Correction, LocalTraining, Optimiser, Source, train_corrected};
 use tributary_training::positions::Positions;
@@ -69,24 +69,6 @@ impl Contribution for Training {
             result.sum = result.sum.followed_by(&count_units(&sample).scaled(weight));
         }
         Ok(result)
-    }
-
-    fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let vectors = format!(
-            "one masked vector of {} numbers per training round, at most {} vectors in total",
-            operation.vector_len, operation.attempts
-        );
-        let mut clauses = plan.describe_measurements();
-        if clauses.is_empty() && plan.sums_histograms() {
-            clauses.push(
-                "the sum over all agencies holds exact histograms by leaf and column, which can show the \
-                 approximate feature values of a record that is alone in a leaf",
-            );
-        }
-        if operation.recount.is_some() {
-            clauses.push("one of the numbers counts the records or persons that the round uses");
-        }
-        clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
     }
 }
 

@@ -413,9 +413,8 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
 /// Lists everything that would leave this node during the job, for the data steward.
 fn describe_disclosures(job: &Job) -> Vec<String> {
     let plan = job.plan();
-    let describe_release = |planned: &OperationPlan| {
-        contribution::for_operation(planned.operation).describe_disclosure(plan, planned)
-    };
+    let describe_release =
+        |planned: &OperationPlan| contribution::describe_disclosure(plan, planned);
     let mut disclosures: Vec<String> = plan.releases().map(describe_release).collect();
     let noise = match plan.privacy {
         Some(_) => "with this node's share of noise added",

@@ -1,0 +1,117 @@
+//! Describes the data that each kind of round sends, for the steward who approves a job. This module reads no records.
+
+use tributary_dp::Unit;
+use tributary_job::evaluation::ScoredModels;
+use tributary_job::{Operation, OperationPlan, Plan};
+
+/// Describes the data that leaves this node in the rounds of `operation`.
+pub(crate) fn describe_disclosure(plan: &Plan, operation: &OperationPlan) -> String {
+    match operation.operation {
+        Operation::Statistics => describe_statistics(plan, operation),
+        Operation::Training => describe_training(plan, operation),
+        Operation::Evaluation => describe_evaluation(plan, operation),
+        Operation::Query => describe_query(plan, operation),
+        Operation::Fairness => describe_fairness(operation),
+        Operation::Direction => describe_direction(operation),
+        Operation::Attribution => describe_attribution(operation),
+    }
+}
+
+fn describe_statistics(plan: &Plan, operation: &OperationPlan) -> String {
+    let counts = operation.row_counts.as_ref();
+    let statistics = match counts {
+        Some(counts) if counts.statistics_len == 0 => None,
+        _ if plan.grows_trees() => Some("counts of records by column, range of values and outcome"),
+        _ => Some("the means and variances of the numeric columns"),
+    };
+    let account = counts.map(|_| "counts of the rows that are used, left out or changed");
+    let sizes = counts.and_then(|counts| counts.size_weight);
+    let sizes = sizes.map(|_| "counts of persons by their number of rows");
+    let content: Vec<&str> = [statistics, account, sizes].into_iter().flatten().collect();
+    format!(
+        "one masked vector of {} numbers for {} (up to {} attempts)",
+        operation.vector_len,
+        content.join(", and for "),
+        operation.attempts
+    )
+}
+
+fn describe_training(plan: &Plan, operation: &OperationPlan) -> String {
+    let vectors = format!(
+        "one masked vector of {} numbers per training round, at most {} vectors in total",
+        operation.vector_len, operation.attempts
+    );
+    let mut clauses = plan.describe_measurements();
+    if clauses.is_empty() && plan.sums_histograms() {
+        clauses.push(
+            "the sum over all agencies holds exact histograms by leaf and column, which can show the \
+             approximate feature values of a record that is alone in a leaf",
+        );
+    }
+    if operation.recount.is_some() {
+        clauses.push("one of the numbers counts the records or persons that the round uses");
+    }
+    clauses.into_iter().fold(vectors, |text, clause| format!("{text}; {clause}"))
+}
+
+fn describe_evaluation(plan: &Plan, operation: &OperationPlan) -> String {
+    let early_stopping_note = if plan.rules.is_some_and(|rules| rules.patience.is_some()) {
+        "; the job ends early once the results stop improving"
+    } else {
+        ""
+    };
+    let records = if operation.holdout < 1.0 { "held-out records" } else { "all records" };
+    let contents = match operation.per_record {
+        None => "",
+        Some(ScoredModels::Model) => ", with sums of the model's losses and exact matches",
+        Some(ScoredModels::ModelAndBase) => {
+            ", with sums of the losses and exact matches of the model and of its pretrained base"
+        }
+    };
+    format!(
+        "one masked vector of {} numbers for each of {} evaluations on {records} (up to {} \
+         attempts in all){contents}{early_stopping_note}",
+        operation.vector_len, plan.schedule.evaluations, operation.attempts,
+    )
+}
+
+fn describe_query(plan: &Plan, operation: &OperationPlan) -> String {
+    if plan.is_analysis {
+        let (rounds, (_, sums)) = (plan.rounds, operation.analysis_vector());
+        return format!(
+            "one masked vector of {sums} sums in each round of the analysis ({rounds} in all)"
+        );
+    }
+    format!(
+        "one masked vector of {} sums for the answer, and another one with fresh noise each time the round has to be \
+         repeated (up to {} attempts)",
+        operation.vector_len, operation.attempts
+    )
+}
+
+fn describe_fairness(operation: &OperationPlan) -> String {
+    format!(
+        "one masked vector of {} counts of held-out records by group, label and prediction (up to {} attempts); \
+         all parties use their sum to check the fairness gate",
+        operation.vector_len, operation.attempts
+    )
+}
+
+fn describe_direction(operation: &OperationPlan) -> String {
+    format!(
+        "if the model does not pass the fairness gate: one masked vector of {} numbers on how the model's parameters \
+         affect the gap between two groups (up to {} attempts)",
+        operation.vector_len, operation.attempts
+    )
+}
+
+fn describe_attribution(operation: &OperationPlan) -> String {
+    let unit = if operation.unit == Unit::Person { "person" } else { "record" };
+    format!(
+        "if the model does not pass the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole \
+         federation and anyone with the job's evidence see beside its name: its records' influence on the gap \
+         between two groups, and its record counts by group and label. Noise limits what they reveal about a \
+         single {unit}, and does not hide the agency (up to {} attempts)",
+        operation.attempts
+    )
+}
