@@ -29,7 +29,8 @@ impl TryFrom<v1::FileChunk> for FileChunk {
         let field = "file.path";
         let found = m.path.len();
         let path = bounded(field, m.path, found, 1, MAX_PATH_CHARS)?;
-        if !path.split('/').all(is_file_name) {
+        // The Hub prescribes the name of a release's README.
+        if path != "README.md" && !path.split('/').all(is_file_name) {
             // Prevent path traversal when the receiver writes the file.
             let problem = "is not a plain relative path";
             return Err(WireError::Invalid { field, problem });
