@@ -265,7 +265,11 @@ fn a_survival_model_keeps_its_cards_rules_and_is_evaluated_and_continued() {
     let inputs = inputs.ok();
     assert_eq!(inputs.lines().nth(1).unwrap(), inputs.lines().nth(2).unwrap());
 
-    tributary(root, &format!("job export {first} --out evidence")).ok();
+    let evidence = root.join("evidence");
+    federation
+        .aggregator
+        .call(&["job", "export", &first, "--out", evidence.to_str().unwrap()])
+        .ok();
     let mut file = fs::read(root.join("risk.safetensors")).unwrap();
     fs::write(root.join("evidence/model.safetensors"), &file).unwrap();
     tributary(root, "model verify --run evidence").ok();
