@@ -25,33 +25,34 @@ pub(super) fn add_to(
     sums: &mut Sums,
     mut weigh: impl FnMut(usize, f64) -> Option<f64>,
 ) -> Result<(), PerSampleError> {
-    let mut totals: Vec<Tensor> = Vec::new();
-    for unit in (0..gaps.len()).filter(|unit| !gaps[*unit]) {
-        let gradients: Vec<Tensor> =
-            parts.iter().map(|part| part.gradient(unit as i64)).collect::<Result<_, _>>()?;
-        let squares: Vec<Tensor> = gradients
-            .iter()
-            .map(|gradient| gradient.f_square()?.f_sum(Kind::Double))
-            .collect::<Result<_, _>>()?;
-        let squared_norm = Tensor::f_stack(&squares, 0)?.f_sum(Kind::Double)?.f_double_value(&[])?;
-        // Memory use must not depend on whether a gradient is finite, because a node's trial may have no finite one.
-        if totals.is_empty() {
-            totals = gradients.iter().map(Tensor::f_zeros_like).collect::<Result<_, _>>()?;
+    let units: Vec<usize> = (0..gaps.len()).filter(|unit| !gaps[*unit]).collect();
+    // Reading waits for the device, so half of a microbatch's gradients are held while their norms are read together.
+    for units in units.chunks(gaps.len().div_ceil(2).max(1)) {
+        let (mut gradients, mut squares) = (Vec::new(), Vec::new());
+        for unit in units {
+            let own = parts.iter().map(|part| part.gradient(*unit as i64));
+            let gradient = Tensor::f_cat(&own.collect::<Result<Vec<_>, _>>()?, 0)?;
+            squares.push(gradient.f_to_kind(Kind::Double)?.f_square()?.f_sum(Kind::Double)?);
+            gradients.push(gradient);
         }
-        let Some(weight) = weigh(unit, squared_norm) else { continue };
-        for (total, mut gradient) in totals.iter_mut().zip(gradients) {
+        let squares = Vec::<f64>::try_from(&Tensor::f_stack(&squares, 0)?)?;
+        let mut total = gradients[0].f_to_kind(Kind::Double)?.f_zeros_like()?;
+        for ((unit, gradient), squared_norm) in units.iter().zip(&gradients).zip(squares) {
+            // Memory use must not depend on whether a gradient is finite, because a node's trial may have no finite one.
+            let mut gradient = gradient.f_to_kind(Kind::Double)?;
+            let Some(weight) = weigh(*unit, squared_norm) else { continue };
             drop(total.f_add_(&gradient.f_mul_scalar_(weight)?)?);
         }
-    }
-    for (part, total) in parts.iter().zip(totals) {
-        let values = Vec::<f64>::try_from(&total)?;
-        sums.slice_mut(part.id).iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
+        let mut values = Vec::<f64>::try_from(&total)?.into_iter();
+        for part in parts {
+            sums.slice_mut(part.id).iter_mut().zip(&mut values).for_each(|(sum, v)| *sum += v);
+        }
     }
     Ok(())
 }
 
 impl ParameterFactors {
-    /// Returns one unit's flattened gradient in f64. Sums within the unit use the network's data type.
+    /// Returns one unit's flattened gradient, in the network's data type.
     fn gradient(&self, unit: i64) -> Result<Tensor, PerSampleError> {
         let mut total: Option<Tensor> = None;
         for form in &self.forms {
@@ -81,9 +82,8 @@ impl ParameterFactors {
                 None => part,
             });
         }
-        let total = total.ok_or_else(|| {
+        total.ok_or_else(|| {
             PerSampleError::Network("a parameter has no recorded use in the forward pass".into())
-        })?;
-        Ok(total.f_to_kind(Kind::Double)?)
+        })
     }
 }

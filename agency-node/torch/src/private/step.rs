@@ -160,7 +160,12 @@ pub(crate) fn read_gradient(
 ) -> Result<(), PerSampleError> {
     let tensors = inputs.tensors(rows.start, rows.end, rows.len(), parameters.device())?;
     let (mut offset, mut values) = (0, Vec::new());
-    for gradient in plain_gradient(network, parameters, &tensors)? {
+    let mut gradients = plain_gradient(network, parameters, &tensors)?;
+    if parameters.device().is_cuda() {
+        // Each copy waits for the device.
+        gradients = vec![Tensor::f_flatten_dense_tensors(&gradients)?];
+    }
+    for gradient in gradients {
         let length = gradient.numel();
         values.resize(length, 0.0);
         gradient.f_copy_data(&mut values, length)?;

@@ -107,7 +107,7 @@ class Twins(unittest.TestCase):
         federation, node = self.start("transformers"), TWINS[0]
         _, needed = self.train_within_the_trials_memory(AS_ANSWERS)
         federation.meters[node].capacity = needed - 1
-        federation.approve(federation.run(f"{JOB} {ONLY_TRAINING}").split()[-1], node)
+        federation.approve(federation.run(f"{JOB} {AS_ANSWERS}").split()[-1], node)
         federation.wait_for(lambda: len(re.findall("accepted job|refused a job", federation.log(node))) > 1)
         self.assertRegex(federation.log(node), "(?s)one record at a time.*memory ran out.*accepted job")
 
