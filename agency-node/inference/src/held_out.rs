@@ -12,10 +12,10 @@ pub struct HeldOut<'a> {
     data: DataSpec,
     share: f64,
     secret: &'a [u8],
-    /// The hashes of the jobs that must have read exactly the present table, because they identified records by content.
-    pub jobs_without_identity: Vec<String>,
-    /// Warnings about the stages on this agency's other datasets, whose records cannot be matched.
-    pub(crate) warnings: Vec<String>,
+    /// The hashes of the jobs that split this dataset. The node must check that no record has changed sides since.
+    pub jobs: Vec<String>,
+    /// Warnings about records that a stage may have trained on nevertheless.
+    pub warnings: Vec<String>,
 }
 
 impl<'a> HeldOut<'a> {
@@ -45,7 +45,7 @@ impl<'a> HeldOut<'a> {
             match &stage.holdout {
                 Some(own) if last.is_some_and(|last| last.selection == own.selection) => {
                     share = share.min(own.fraction);
-                    jobs.extend((!has_identity && !is_other_dataset).then(|| stage.job_hash.clone()));
+                    jobs.extend((!is_other_dataset).then(|| stage.job_hash.clone()));
                 }
                 _ if is_other_dataset => warnings.push(format!(
                     "The stage {name} trained on the dataset {dataset}. If that has records of {}, the shared model's \
@@ -59,7 +59,7 @@ impl<'a> HeldOut<'a> {
         // A job limits the rows of a person only for privacy. Every other setting may change what is held out.
         let row_account = job.data.row_account || has_identity;
         let data = DataSpec { max_records_per_person: None, row_account, ..job.data.clone() };
-        Ok(Self { data, share, secret, jobs_without_identity: jobs, warnings })
+        Ok(Self { data, share, secret, jobs, warnings })
     }
 
     /// Returns the specification with which the table must be read.
@@ -102,12 +102,11 @@ mod tests {
         };
         let after = |job: &JobSpec, first| {
             let found = HeldOut::new(job, &[first, stage(0.2, "a")], "north", b"");
-            found
-                .map(|found| (found.share, found.jobs_without_identity.len(), found.warnings.len()))
+            found.map(|found| (found.share, found.jobs.len(), found.warnings.len()))
         };
         assert_eq!(after(&job, stage(0.3, "a")), Ok((0.2, 2, 0)));
         job.data.key_column = Some("id".into());
-        assert_eq!(after(&job, stage(0.1, "a")), Ok((0.1, 0, 0)));
+        assert_eq!(after(&job, stage(0.1, "a")), Ok((0.1, 2, 0)));
         assert!(after(&job, stage(0.2, "b")).unwrap_err().contains("other records"));
         assert!(
             after(&job, Stage { continues: true, ..stage(0.2, "a") })
@@ -118,8 +117,8 @@ mod tests {
         assert!(after(&job, whole()).unwrap_err().contains("no records"));
         assert_eq!(
             after(&job, Stage { agencies: vec!["east".into()], ..whole() }),
-            Ok((0.2, 0, 0))
+            Ok((0.2, 1, 0))
         );
-        assert_eq!(after(&job, Stage { dataset: "other".into(), ..whole() }), Ok((0.2, 0, 1)));
+        assert_eq!(after(&job, Stage { dataset: "other".into(), ..whole() }), Ok((0.2, 1, 1)));
     }
 }

@@ -350,13 +350,8 @@ fn dataset_source(
     let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
     let declared_records = row.declared_records;
     let is_database = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
-    let (path, secret) = (PathBuf::from(&row.path), salt.to_owned());
-    let split_origin = Box::new(move || {
-        let config = is_database.then(|| postgres::Config::load(&path).ok()).flatten();
-        let statement = config.map(|config| config.query).unwrap_or_default();
-        tributary_secagg::hash("tributary/split-origin/v1", &[&secret, statement.as_bytes()])
-            .to_string()
-    });
+    let (registration, secret) = (row.clone(), salt.to_owned());
+    let split_origin = Box::new(move || hash_split_origin(&registration, &secret));
     (
         row.name.clone(),
         DatasetSource {
@@ -369,6 +364,14 @@ fn dataset_source(
             split_origin,
         },
     )
+}
+
+/// Computes [`DatasetSource::split_origin`].
+pub(crate) fn hash_split_origin(row: &DatasetRow, salt: &[u8]) -> String {
+    let is_database = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
+    let config = is_database.then(|| postgres::Config::load(Path::new(&row.path)).ok()).flatten();
+    let statement = config.map(|config| config.query).unwrap_or_default();
+    tributary_secagg::hash("tributary/split-origin/v1", &[salt, statement.as_bytes()]).to_string()
 }
 
 /// Converts a read error to a dataset problem whose message names the file.

@@ -136,6 +136,14 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
     let status = job(&format!("status {} --json", done.lines().next().unwrap())).ok();
     expect_words("status", &status, &["\"split\":{\"key_column\":\"stay\"}"]);
 
+    // A comparison follows the key into another extract, but only under the job's own confirmation.
+    let done = done.lines().next().unwrap();
+    let at_a = |command: &str| fixture.run(&format!("tributary node {command} --data-dir a"));
+    at_a(&format!("model export {done} --wait --out release/")).ok();
+    fixture.write("extract.csv", &fixture.read("visits.csv").replace(",8,no", ",7,no"));
+    let compare = format!("model compare {done} extract.csv");
+    expect_words("comparison", &at_a(&compare).ok(), &["jobs held out"]);
+
     // A running job outlasts a new card and a restart, but never gets its key from another column.
     let running = job("submit job.toml --rounds 200").last_line();
     let status = format!("status {running} --json");
@@ -153,6 +161,14 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
     dataset("key --confirm").refused(&["relies on an earlier confirmation"]);
     let mut c = fixture.spawn("last", "tributary node serve --data-dir c --trainer reference");
     c.wait_for_log("has ended: stopped by this node: the job's data.key_column", SHORT_TIMEOUT);
+
+    at_a("dataset key visits --revoke").ok();
+    at_a(&compare).refused(&["confirmation of the key stay", "--test"]);
+    eventually("a new confirmation", SHORT_TIMEOUT, || {
+        let outcome = at_a("dataset key visits --confirm");
+        outcome.stdout.contains("the key stay is confirmed").then_some(()).ok_or(outcome.stderr)
+    });
+    at_a(&compare).refused(&["confirmation of the key stay", "--test"]);
 }
 
 #[test]

@@ -10,11 +10,12 @@ use tributary_job::Job;
 use tributary_model_files::provenance::MODEL;
 
 use super::{access, held};
+use crate::budget_ledger::BudgetEntry;
 use crate::commands::lineage;
 use crate::commands::support::context::CommandContext;
-use crate::data_dir::DataDir;
+use crate::consent::studies::read_card;
+use crate::data_dir::{DataDir, hash_split_origin};
 use crate::datasets::records::Kind;
-use crate::datasets::version::VersionTracker;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// The argument that names a model.
@@ -111,24 +112,75 @@ impl ChosenModel {
         if job.spec().dataset != dataset.name {
             return Ok(Err(format!("the job did not read the dataset {}", dataset.name)));
         }
-        let rule = HeldOut::new(job.spec(), &job.stages()?, &context.config.agency, salt);
-        let jobs = rule.as_ref().map(|rule| rule.jobs_without_identity.clone()).unwrap_or_default();
-        for job in jobs {
-            // An edited record may have changed sides, and the version of a database does not follow its rows.
-            let is_registered_file = Kind::parse(&dataset.source.kind) != Ok(Kind::Postgres)
-                && table.canonicalize().ok() == Path::new(&dataset.path).canonicalize().ok();
-            let version = VersionTracker::for_dataset(dataset, salt).current().unwrap_or_default();
-            if !is_registered_file
-                || !lineage::has_read_only(&context.storage, &job, &version).await?
-            {
-                return Ok(Err("the job has no key or person column, and this table may differ from the one that it read".to_owned()));
-            }
+        let mut rule = match HeldOut::new(job.spec(), &job.stages()?, &context.config.agency, salt)
+        {
+            Ok(rule) => rule,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        let data = &job.spec().data;
+        if (data.key_column.is_some() && has_same_split(context, dataset, salt, &rule.jobs).await?)
+            || has_same_table(context, (table, dataset), &rule.jobs).await?
+        {
+            return Ok(Ok(rule));
         }
-        Ok(rule)
+        Ok(match (&data.key_column, &data.person_column) {
+            (Some(key), _) => Err(format!(
+                "the confirmation of the key {key}, the dataset's SQL statement or the node's secret has changed since \
+                 the training, so other records may be held out"
+            )),
+            (None, Some(person)) => {
+                rule.warnings.push(format!(
+                    "The job had no confirmed key, and this table may differ from the one that it read. If the \
+                     identifiers in {person} have changed, the shared model's scores are too good: name other records \
+                     with --test."
+                ));
+                Ok(rule)
+            }
+            (None, None) => Err(
+                "the job has no key or person column, and this table may differ from the one that it read".to_owned(),
+            ),
+        })
     }
 
     /// Describes the model for the audit log.
     pub(super) fn description(&self) -> &str {
         &self.description
     }
+}
+
+/// Whether the key is confirmed, and all charges of `jobs` name its present split.
+async fn has_same_split(
+    context: &CommandContext,
+    dataset: &DatasetRow,
+    salt: &[u8],
+    jobs: &[String],
+) -> anyhow::Result<bool> {
+    let card = read_card(&context.cards, &dataset.name).ok().flatten();
+    let Some(card) = card.filter(|card| card.key.is_some()) else { return Ok(false) };
+    let origin = hash_split_origin(dataset, salt);
+    let present = (card.key_confirmation.as_str(), origin.as_str());
+    let entries = context.storage.ledger_entries().await?;
+    Ok(entries.iter().all(|entry| match BudgetEntry::from_body(&entry.body) {
+        Ok(BudgetEntry::Charged { charge, .. }) if jobs.contains(&charge.job) => {
+            charge.table.split_once(':').is_none_or(|named| named == present)
+        }
+        _ => true,
+    }))
+}
+
+/// Whether all `jobs` have read exactly this table. The version of a database does not follow its rows.
+async fn has_same_table(
+    context: &CommandContext,
+    (table, dataset): (&Path, &DatasetRow),
+    jobs: &[String],
+) -> anyhow::Result<bool> {
+    let is_registered_file = Kind::parse(&dataset.source.kind) != Ok(Kind::Postgres)
+        && table.canonicalize().ok() == Path::new(&dataset.path).canonicalize().ok();
+    let version = context.version(&dataset.name).unwrap_or_default();
+    for job in jobs {
+        if !is_registered_file || !lineage::has_read_only(&context.storage, job, &version).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
