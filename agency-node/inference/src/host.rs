@@ -80,3 +80,20 @@ pub(crate) fn read_table<T>(
     })?;
     found.ok_or_else(|| InferenceError::file(path, "was not read"))
 }
+
+/// Returns a warning that names the columns on which the agencies' cards differed, according to the model's
+/// `metadata`, unless the table's own card describes them. `unread` is a column that the caller does not read.
+pub(crate) fn card_warning(
+    source: &dyn Source,
+    metadata: &BTreeMap<String, String>,
+    unread: Option<&str>,
+) -> Option<String> {
+    let mut columns = ReadingRules::from_metadata(metadata).ok()??.differing;
+    columns.retain(|name| Some(name.as_str()) != unread && !source.card_rules().describes(name));
+    (!columns.is_empty()).then(|| {
+        format!(
+            "the agencies' cards have different codes or missing-value markers for {columns:?}, so only those that they \
+             share were applied. Describe these columns in this table's card, which --card names outside a node"
+        )
+    })
+}

@@ -17,7 +17,7 @@ pub use self::report::Comparison;
 use self::report::Scores;
 use crate::error::InferenceError;
 use crate::held_out::HeldOut;
-use crate::host::{Host, read_table};
+use crate::host::{Host, card_warning, read_table};
 use crate::learning::{load, local_spec};
 
 /// The seed of the training, which makes a comparison repeatable.
@@ -56,11 +56,17 @@ pub fn run(
     };
     let mut warnings = Vec::new();
     let mut read = |path: &Path| -> Result<Dataset, InferenceError> {
-        let dataset = read_table(host, path, (&model.model, &spec), &file.metadata, |source| {
-            load(path, source, &spec, &assets)
-        })?;
+        let (dataset, of_cards) =
+            read_table(host, path, (&model.model, &spec), &file.metadata, |source| {
+                Ok((
+                    load(path, source, &spec, &assets)?,
+                    card_warning(source, &file.metadata, None),
+                ))
+            })?;
         let found = dataset.row_account(&spec, false).warnings();
-        warnings.extend(found.iter().map(|warning| format!("{}: {warning}", path.display())));
+        warnings.extend(
+            found.iter().chain(&of_cards).map(|warning| format!("{}: {warning}", path.display())),
+        );
         Ok(dataset)
     };
     let own = read(table)?;

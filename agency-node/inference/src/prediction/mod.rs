@@ -24,9 +24,9 @@ use tributary_training::scoring::numeric_targets::to_label_units;
 
 pub use self::output::STANDARD_OUTPUT;
 use self::output::{Identifiers, is_npy_path};
-use self::rows::{Rows, card_warning, load};
+use self::rows::{Rows, load};
 use crate::error::InferenceError;
-use crate::host::{Host, read_table};
+use crate::host::{Host, card_warning, read_table};
 
 /// What a prediction writes.
 #[derive(Debug, Clone, clap::Args)]
@@ -110,7 +110,7 @@ pub fn run(
         read_table(host, table, (&model.model, &spec), &metadata, |source| {
             let mut rows =
                 load((table, source), (id.as_deref(), xgboost.is_some()), &spec, &assets)?;
-            rows.warnings.extend(card_warning(source, &metadata, &spec));
+            rows.warnings.extend(card_warning(source, &metadata, Some(spec.label.column.as_str())));
             Ok(rows)
         })?;
     warnings.extend(warnings::input_warnings(&spec, &data, &observed));

@@ -1,12 +1,10 @@
 //! Reads a table for prediction. Its rows need no label.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use tributary_data::source::{Table as _, column_key};
 use tributary_data::{Assets, DataError, Dataset, DatePartsTable};
 use tributary_job::spec::{DataSpec, LabelSpec};
-use tributary_model_files::reading::ReadingRules;
 
 use super::labelled::{
     InvalidDate, LABEL, LabelledTable, PLACEHOLDER_LABEL, RetainedColumns, TableObservations,
@@ -28,23 +26,6 @@ pub(super) struct Rows {
     pub(super) warnings: Vec<String>,
     /// Whether the rows are an agency's records, read as jobs read them.
     pub(super) are_records: bool,
-}
-
-/// Returns a warning that names the input columns on which the agencies' cards differed, according to the model's
-/// `metadata`, unless the table's own card describes them.
-pub(super) fn card_warning(
-    source: &dyn Source,
-    metadata: &BTreeMap<String, String>,
-    spec: &DataSpec,
-) -> Option<String> {
-    let mut columns = ReadingRules::from_metadata(metadata).ok()??.differing;
-    columns.retain(|name| *name != spec.label.column && !source.card_rules().describes(name));
-    (!columns.is_empty()).then(|| {
-        format!(
-            "the agencies' cards have different codes or missing-value markers for {columns:?}, so only those that they \
-             share were applied. Describe these columns in this table's card, which `tributary predict` takes with --card"
-        )
-    })
 }
 
 /// Reads a table as training does, but also keeps rows that have no label. `id` is the identifier column that the user
