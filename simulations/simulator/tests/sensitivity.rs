@@ -189,6 +189,20 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
 }
 
 #[test]
+fn no_unit_moves_a_time_to_event_evaluation_beyond_its_sensitivity() {
+    let columns = COLUMNS.replace("negative = \"0\"", "negative = \"0\", duration = \"days\"");
+    let plain = job("record", [NETWORK, COLUMNS]);
+    let subject = Subject::new(&plain, &DECLARED, TrainerKind::Reference).unwrap();
+    for (family, mode) in [("cox", "record"), ("cox", "person"), ("trees", "record")] {
+        let model = format!(
+            "model = {{ family = '{family}', intervals = [0.5, 2.0] }}\ntraining.rounds = 8\n"
+        );
+        let shifts = measure_rounds(job(mode, [&model, &columns]), &subject, 1).unwrap();
+        assert!((0.1..=1.0).contains(&shifts["evaluation"]), "{family}, {mode}: {shifts:?}");
+    }
+}
+
+#[test]
 fn a_network_that_magnifies_rounding_stays_within_its_sensitivity() {
     if !trainers::trainer_is_built() {
         return;
