@@ -300,6 +300,8 @@ fn an_unknown_code_counts_as_an_error() {
     tributary(folder, "new t.csv --target y --keep-all --epsilon none --out job", true);
     tributary(folder, "run job/scenario.toml --rounds 10 --out model --no-comparisons", true);
     rows.extend((0..100).map(|row| format!("x0,new{row}\n")));
+    // Rows without a label are left out.
+    rows.splice(5..5, ["x1,\n", "x2,NA\n"].map(str::to_owned));
     fs::write(folder.join("later.csv"), format!("x,y\n{}", rows.concat())).unwrap();
     let line = "evaluate --data later.csv --json --model model --epsilon none --holdout 1";
     let result: Value = serde_json::from_str(&tributary(folder, line, true)[0]).unwrap();

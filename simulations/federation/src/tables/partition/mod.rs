@@ -16,7 +16,8 @@ use serde::Deserialize;
 use tributary_data::source::Format;
 use tributary_data::{Assets, Classes};
 use tributary_job::JobSpec;
-use tributary_job::spec::{DataSpec, MAX_SIMULATED_AGENCIES, SecureAggregationSpec};
+use tributary_job::spec::{DataSpec, LabelValues, MAX_SIMULATED_AGENCIES, SecureAggregationSpec};
+use tributary_value::matching::{ValueIndex, is_missing};
 
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
@@ -281,13 +282,13 @@ impl Partition {
             }
         };
         let mut test_output = TableWriter::new(test_output, reader.names())?;
-        let skips_labels = self.skip_unlisted_labels && job.data.class_count().is_some();
+        let skips_labels = self.skip_unlisted_labels && job.data.has_label();
         let label =
             skips_labels.then(|| reader.column_index(&job.data.label.column)).transpose()?;
-        let (classes, mut unlisted_labels) = (Classes::new(&job.data), 0);
+        let (is_skipped, mut unlisted_labels) = (build_label_filter(job), 0);
         let mut destinations = destination.iter();
         while let Some((row, destination)) = reader.next()?.zip(destinations.next()) {
-            let is_unlisted = |at: usize| classes.is_unlisted(row.cell(at).text(&mut Vec::new()));
+            let is_unlisted = |at: usize| is_skipped(row.cell(at).text(&mut Vec::new()));
             match *destination {
                 HELD_OUT => test_output.add(0, row)?,
                 _ if label.is_some_and(is_unlisted) => unlisted_labels += 1,
@@ -383,6 +384,23 @@ impl Partition {
             }
         }
         Ok(rows)
+    }
+}
+
+/// Returns the test for the label cells that [`Partition::skip_unlisted_labels`] leaves out. An evaluation has no drafted row
+/// filter, so its missing labels are among them.
+fn build_label_filter(job: &JobSpec) -> impl Fn(&[u8]) -> bool {
+    let listed: Vec<&String> = match &job.data.label.values {
+        LabelValues::Classes(classes) => classes.iter().collect(),
+        LabelValues::Binary { positive, negative } => negative.iter().chain([positive]).collect(),
+        _ => Vec::new(),
+    };
+    let listed = ValueIndex::new((0..).zip(listed.into_iter().map(String::as_str)));
+    let classes = job.data.class_count().map(|_| Classes::new(&job.data));
+    let skips_missing = job.only_evaluates();
+    move |text: &[u8]| {
+        let is_absent = (text.is_empty() || is_missing(text)) && listed.find(text).is_none();
+        (skips_missing && is_absent) || classes.as_ref().is_some_and(|all| all.is_unlisted(text))
     }
 }
 

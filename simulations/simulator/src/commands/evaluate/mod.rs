@@ -122,7 +122,7 @@ fn simulate(mut scenario: Scenario, folder: &Path, seed: u64) -> Result<Finished
     let data = scenario.data(out.path())?;
     if let rows @ 1.. = data.unlisted_labels() {
         eprintln!(
-            "warning: {rows} of the rows have neither of the model's two labels, and are left out"
+            "warning: {rows} of the rows are left out, because their label is missing or is neither of a binary model's two"
         );
     }
     let count = |agency: &String| {
