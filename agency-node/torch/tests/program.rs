@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tributary_job::family::{Cnn, ImageShape, ModelSpec};
-use tributary_training::remote::{Network, ProcessPool, Program, RemoteTrainer};
+use tributary_training::remote::{Network, ProcessPool, Program, RemoteTrainer, Runtime};
 use tributary_training::{Batch, Compute, Rows, Trainer};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tributary-trainer");
@@ -40,6 +40,12 @@ fn model(side: u32) -> (ModelSpec, usize) {
 fn images(count: usize, inputs: usize) -> (Vec<f32>, Vec<f32>) {
     let value = |i: usize| ((i as f32 * 0.618).fract() - 0.5) * 2.0;
     ((0..count * inputs).map(value).collect(), (0..count).map(|i| (i % 2) as f32).collect())
+}
+
+#[test]
+fn reports_its_runtime_without_arguments() {
+    let output = Command::new(PROGRAM).env(Runtime::VARIABLE, "cpu").output().unwrap();
+    assert!(serde_json::from_slice::<Runtime>(&output.stdout).is_ok(), "{output:?}");
 }
 
 #[test]

@@ -50,7 +50,8 @@ class RuntimeTest(unittest.TestCase):
             (module / name).parent.mkdir(parents=True, exist_ok=True)
             (module / name).write_text(text, encoding="utf-8")
         variables |= {"PYTHONPATH": f"{SOURCE}:{module}", "LIBRARY": str(self.library)}
-        command = [sys.executable, "-B", "-S", "-c", COMMAND, "runtime", "--device", device]
+        arguments = ["runtime", "--device", device] if device else []
+        command = [sys.executable, "-B", "-S", "-c", COMMAND, *arguments]
         *printed, answer = subprocess.check_output(command, env=variables, text=True).splitlines()
         return json.loads(answer), printed
 
@@ -68,6 +69,10 @@ class RuntimeTest(unittest.TestCase):
         answer, printed = self.ask("hip = '7'", PYTORCH_ALLOC_CONF="expandable_segments:False")
         self.assertEqual((answer["gpus"], printed), (0, ["None"]))
         self.assertIn("finds no GPU", answer["problem"])
+
+    def test_a_wrapper_may_drop_the_arguments(self) -> None:
+        for device, gpus in [("auto", 1), ("cpu", 0)]:
+            self.assertEqual(self.ask("hip = '7'", device="", ALLOTTED="0", TRIBUTARY_REPORT_RUNTIME=device)[0]["gpus"], gpus)
 
     def test_a_clusters_build_reports_its_libraries(self) -> None:
         self.assertIn(str(self.library), self.ask("", tag="linux", device="cpu")[0]["libraries"])

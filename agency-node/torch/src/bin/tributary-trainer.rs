@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use tributary_data::Assets;
 use tributary_torch::{configure, runtime, sandbox, trainer, version, warm_up, with_threads};
 use tributary_training::compute::Device;
-use tributary_training::remote::{Backend, Confinement, Network, serve};
+use tributary_training::remote::{Backend, Confinement, Network, Runtime, serve};
 use tributary_training::{Compute, Trainer, TrainerError};
 
 #[derive(Default)]
@@ -62,6 +62,9 @@ impl Backend for Torch {
 fn main() -> ExitCode {
     if let Some(argument) = std::env::args().nth(1) {
         return handle_argument(&argument);
+    }
+    if std::env::var_os(Runtime::VARIABLE).is_some() {
+        return handle_argument("runtime");
     }
     // Make this process the OOM killer's first choice.
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");

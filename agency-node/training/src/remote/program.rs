@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use crate::compute::{Compute, Device};
@@ -37,6 +37,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Startup time limit for the transformers trainer, which imports thousands of Python files, often from a network file
 /// system.
 const PYTHON_START_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Time after which a node asks a program again that has failed to report its runtime.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Time limit for a killed program to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -121,8 +124,11 @@ impl Program {
             return Ok(Runtime::default());
         }
         let path = self.find()?;
-        runtime::ask(&path, self.compute.device, self.start_timeout(), || {
-            command(&path, &self.compute, self.libtorch(&path).as_ref())
+        // A simulation keeps the device that it has announced.
+        let retry_delay = (!environment::is_inherited()).then_some(RETRY_DELAY);
+        let (program, executable) = (self.clone(), path.clone());
+        runtime::ask(&path, self.compute.device, self.start_timeout(), retry_delay, move || {
+            command(&executable, &program.compute, program.libtorch(&executable).as_ref())
         })
     }
 
@@ -141,8 +147,8 @@ impl Program {
         })
     }
 
-    fn confinement(&self) -> Confinement {
-        let uses_gpu = self.device() == Device::Cuda;
+    fn confinement(&self, device: Device) -> Confinement {
+        let uses_gpu = device == Device::Cuda;
         let mut confinement = Confinement::new(uses_gpu);
         confinement.is_simulation = environment::is_inherited();
         // On the CPU, the libtorch trainer has loaded all its libraries when it enters the sandbox.
@@ -198,6 +204,8 @@ impl TrainerStatus {
 #[derive(Debug)]
 pub struct ProcessPool {
     program: Program,
+    /// The device of the first start. Restarts keep it, because a job's trial covers only that device's batches.
+    device: OnceLock<Device>,
     first: Mutex<State>,
     /// The processes other than `first`.
     others: Vec<Mutex<State>>,
@@ -227,7 +235,13 @@ struct Connection {
 impl ProcessPool {
     /// Creates a pool of one process, which starts with the first call.
     pub fn new(program: Program) -> Self {
-        Self { program, first: Mutex::default(), others: Vec::new(), queue: Queue::default() }
+        Self {
+            program,
+            device: OnceLock::new(),
+            first: Mutex::default(),
+            others: Vec::new(),
+            queue: Queue::default(),
+        }
     }
 
     /// Allows up to `count` processes, to serve that many threads concurrently.
@@ -257,7 +271,7 @@ impl ProcessPool {
     /// # Errors
     /// The program cannot start. The message gives the remedy.
     pub fn ensure_running(&self) -> Result<TrainerStatus, String> {
-        Ok(self.lock_idle().connect(&self.program)?.info.clone())
+        Ok(self.lock_idle().connect(&self.program, self.device())?.info.clone())
     }
 
     /// Performs a call. `exchange` sends the request and reads the response; it receives the process's socket and an
@@ -277,7 +291,7 @@ impl ProcessPool {
             ));
         }
         let threads = super::thread_override();
-        let connection = state.connect(&self.program)?;
+        let connection = state.connect(&self.program, self.device())?;
         let error = match exchange(&mut connection.stream, threads) {
             Ok(answer) => {
                 state.successes = state.successes.saturating_add(1);
@@ -309,6 +323,10 @@ impl ProcessPool {
         state.connection.as_ref().and_then(|connection| connection.child.as_ref()).map(Child::id)
     }
 
+    fn device(&self) -> Device {
+        *self.device.get_or_init(|| self.program.device())
+    }
+
     /// Locks an idle process, or waits for the pool's first process (`self.first`) if all are busy.
     fn lock_idle(&self) -> MutexGuard<'_, State> {
         let all = std::iter::once(&self.first).chain(&self.others);
@@ -322,21 +340,21 @@ impl ProcessPool {
 }
 
 impl State {
-    fn connect(&mut self, program: &Program) -> Result<&mut Connection, String> {
+    fn connect(&mut self, program: &Program, device: Device) -> Result<&mut Connection, String> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
-            None => Connection::start(program)?,
+            None => Connection::start(program, device)?,
         };
         Ok(self.connection.insert(connection))
     }
 }
 
 impl Connection {
-    fn start(program: &Program) -> Result<Self, String> {
+    fn start(program: &Program, device: Device) -> Result<Self, String> {
         let path = program.find()?;
         let gpu = if let Library::Transformers { gpu } = program.library { gpu } else { 0 };
-        let compute = Compute { device: program.device(), ..program.compute };
-        let (libtorch, confinement) = (program.libtorch(&path), program.confinement());
+        let compute = Compute { device, ..program.compute };
+        let (libtorch, confinement) = (program.libtorch(&path), program.confinement(device));
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;

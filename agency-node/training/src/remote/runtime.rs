@@ -50,6 +50,10 @@ impl Runtime {
     pub const NO_GPU_SUPPORT: &str =
         "this libtorch has no GPU support: LIBTORCH can name another build";
 
+    /// The environment variable that repeats the command `runtime`, for a wrapper script that drops its arguments. Its value
+    /// is the device.
+    pub const VARIABLE: &str = "TRIBUTARY_REPORT_RUNTIME";
+
     /// Returns the line that a program prints.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
@@ -67,26 +71,49 @@ impl Runtime {
 }
 
 /// Returns the answer of the program at `path`, which `command` starts unless this process has asked it before. With
-/// [`Device::Cpu`], the program does not look for a GPU.
+/// [`Device::Cpu`], the program does not look for a GPU. With a `retry_delay`, a failure lasts only until a later attempt
+/// succeeds. Those attempts run in the background, so that a node's engine never waits for them.
 pub(super) fn ask(
     path: &Path,
     device: Device,
     timeout: Duration,
-    command: impl FnOnce() -> Command,
+    retry_delay: Option<Duration>,
+    command: impl Fn() -> Command + Send + 'static,
 ) -> Answer {
     let device = if device == Device::Cpu { "cpu" } else { "auto" };
+    let (question, path) = ((path.to_owned(), device), path.to_owned());
     let answer = {
         let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(answers.entry((path.to_owned(), device)).or_default())
+        Arc::clone(answers.entry(question.clone()).or_default())
     };
-    let run = || {
+    let run = move || {
         let mut command = command();
-        command.args(["runtime", "--device", device]);
+        command.args(["runtime", "--device", device]).env(Runtime::VARIABLE, device);
         let output = read_output(command, timeout).map_err(|error| error.to_string());
         let runtime = output.and_then(|output| parse_output(&output));
         runtime.map_err(|problem| format!("`{} runtime` failed: {problem}", path.display()))
     };
-    answer.get_or_init(run).clone()
+    let run_first = || {
+        let first = run();
+        if let Some(delay) = retry_delay.filter(|_| first.is_err()) {
+            std::thread::spawn(move || retry_until_answered(question, delay, run));
+        }
+        first
+    };
+    answer.get_or_init(run_first).clone()
+}
+
+/// Repeats a question at doubling intervals, and replaces its stored failure with the answer.
+fn retry_until_answered(question: Question, mut delay: Duration, run: impl Fn() -> Answer) {
+    let runtime = loop {
+        std::thread::sleep(delay);
+        if let Ok(runtime) = run() {
+            break runtime;
+        }
+        delay = delay.saturating_mul(2);
+    };
+    let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
+    answers.insert(question, Arc::new(OnceLock::from(Answer::Ok(runtime))));
 }
 
 /// Runs a command, and returns its standard output and standard error together.
@@ -126,8 +153,8 @@ fn parse_output(output: &str) -> Answer {
 mod tests {
     use super::*;
 
-    fn ask_script(name: &str, seconds: f64, script: &str) -> Answer {
-        ask(Path::new(name), Device::Auto, Duration::from_secs_f64(seconds), || {
+    fn ask_script(name: &str, seconds: f64, script: &'static str) -> Answer {
+        ask(Path::new(name), Device::Auto, Duration::from_secs_f64(seconds), None, move || {
             let mut command = Command::new("sh");
             command.args(["-c", script]);
             command
@@ -146,6 +173,33 @@ mod tests {
         let failed = ask_script("fails", 600.0, "echo first; echo reason >&2; exit 1");
         assert_eq!(failed.unwrap_err(), "`fails runtime` failed: reason");
         assert!(ask_script("hangs", 0.01, "exec sleep 600").unwrap_err().contains("in time"));
+    }
+
+    #[test]
+    fn a_later_answer_replaces_a_failure() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, delay) = (folder.path().join("answer"), Duration::from_millis(10));
+        let ask_file = || {
+            let source = file.clone();
+            ask(&file, Device::Auto, Duration::from_secs(600), Some(delay), move || {
+                let mut command = Command::new("sh");
+                command.args(["-c", r#"cat "$0""#]).arg(&source);
+                command
+            })
+        };
+        assert!(ask_file().is_err());
+        std::fs::write(&file, r#"{"version": "2.13", "gpus": 2}"#).unwrap();
+        let later = (0..60_000).find_map(|_| {
+            std::thread::sleep(delay);
+            ask_file().ok()
+        });
+        assert_eq!(later.unwrap().gpus, 2);
+    }
+
+    #[test]
+    fn the_environment_repeats_the_question() {
+        let script = r#"printf '{"version": "%s", "gpus": 0}' "$TRIBUTARY_REPORT_RUNTIME""#;
+        assert_eq!(ask_script("wrapper", 600.0, script).unwrap().version, "auto");
     }
 
     #[test]

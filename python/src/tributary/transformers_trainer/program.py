@@ -57,7 +57,9 @@ def main() -> int:
         "describe", help="print the sizes and linear layers of the model whose config.json is on standard input"
     )
     describe.add_argument("--labels", action="store_true", help="describe the model as used for classification")
-    args = parser.parse_args()
+    # A wrapper script may have dropped the arguments.
+    asked = os.environ.get("TRIBUTARY_REPORT_RUNTIME")
+    args = parser.parse_args(["runtime", "--device", asked] if asked else None)
     os.environ.update(ENVIRONMENT)
     if ALLOCATOR_VARIABLES.isdisjoint(os.environ):
         # Records of varying length would otherwise fragment a GPU's memory.
