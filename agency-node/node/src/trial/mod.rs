@@ -20,7 +20,7 @@ use tributary_training::{Batch, Batches, ClippedSum, MICROBATCH, Rows, Trainer, 
 
 use crate::engine::MakeTrainerError;
 use crate::policy::Policy;
-use synthetic::{LABEL, make_parameters, make_rows};
+use synthetic::{LABEL, make_centre, make_parameters, make_rows};
 
 /// The time for measuring a fast model on a sample, which unlike the trial's passes has gaps and no warm-up.
 const TIMING_SECONDS: f64 = 0.5;
@@ -121,7 +121,8 @@ impl WorstCase {
         if operation.local.is_some() {
             return train_locally(trainer, parameters, &Batch::new(rows, &labels)?);
         }
-        let batch = make_batch(&self.job, rows, &labels, &lengths)?;
+        let centre = make_centre(&self.job);
+        let batch = make_batch(&self.job, rows, &labels, &lengths)?.with_centre(centre.as_ref());
         // Consecutive draws leave no position empty.
         let draws = Vec::from_iter(0..count);
         let batch = if trainer.uses_positions() { batch.with_draws(&draws, 0)? } else { batch };
@@ -143,7 +144,8 @@ impl WorstCase {
         pass: PassShape,
     ) -> Result<usize, TrainerError> {
         let spec = self.job.spec();
-        let values = make_rows(spec, usize::from(pass.workers).max(2), pass.text);
+        let count = usize::from(pass.rows) * usize::from(pass.workers);
+        let values = make_rows(spec, count.max(2), pass.text);
         let rows = Rows::new(&values, spec.data.input_width())?;
         if let Some(scoring) = self.job.network_scoring() {
             let outputs = trainer.network_values(parameters, rows, NetworkValues::Outputs)?;

@@ -3,7 +3,7 @@
 use tributary_data::{PADDING, input_only_token};
 use tributary_job::family::graph::InputKind;
 use tributary_job::spec::{ModelSpec, TextSpec};
-use tributary_job::{Job, JobSpec};
+use tributary_job::{Centre, Job, JobSpec};
 
 /// A label that is valid as a class and as the time of an event.
 pub(super) const LABEL: f32 = 1.0;
@@ -13,6 +13,14 @@ pub(super) const LABEL: f32 = 1.0;
 pub(super) fn make_parameters(job: &Job) -> Vec<f32> {
     let initial = job.plan().full_layout().initial_parameters(1);
     initial.into_iter().enumerate().map(|(i, v)| v + 0.002 * (quasi_random(i) - 0.5)).collect()
+}
+
+/// Returns a centre if the job's rounds have one. Such a model is one linear layer with a bias.
+pub(super) fn make_centre(job: &Job) -> Option<Centre> {
+    job.plan().main().centring.map(|_| {
+        let inputs = job.plan().full_layout().total() / job.spec().data.output_width() - 1;
+        Centre { mean: vec![0.0; inputs], scale: 1.0 }
+    })
 }
 
 /// Returns `count` valid rows, because a trainer may skip an invalid one. `lengths` has the tokens of a text's prompt and all

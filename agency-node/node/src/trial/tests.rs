@@ -43,6 +43,7 @@ impl Trainer for Recorder {
         batch: &Batch<'_>,
         _: f64,
     ) -> Result<ClippedSum, TrainerError> {
+        self.calls.extend(batch.centre().map(|centre| ("centre", centre.mean.len())));
         self.record("train", batch.len()).map(|()| ClippedSum::zeros(0))
     }
 
@@ -60,12 +61,23 @@ fn a_trial_occupies_all_workers_and_names_the_remedy_for_any_failure() {
     let case = WorstCase::new(&Federation::new(JOB).job, 1000, &policy());
     let mut trainer = Recorder::default();
     case.impose(&mut trainer, Some(5)).unwrap();
-    assert_eq!(trainer.calls, [("evaluate", 3), ("train", 12), ("train", 5)]);
+    assert_eq!(trainer.calls, [("evaluate", 12), ("train", 12), ("train", 5)]);
     for failing in ["evaluate", "train"] {
         let error = case.impose(&mut Recorder { failing, calls: Vec::new() }, None).unwrap_err();
         let MakeTrainerError::Trial(text) = error else { panic!("{error}") };
         assert!(text.contains("out of memory. If") && text.contains("`microbatch`"), "{text}");
     }
+}
+
+#[test]
+fn a_trial_centres_if_the_rounds_do() {
+    let job = JOB
+        .replace("numeric", "vector")
+        .replace("min = 0.0, max = 10.0", "length = 7, norm = 4.0")
+        .replace("rounds = 3", "rounds = 4\ncentring_rounds = 1\noptimiser = \"sgd\"");
+    let mut trainer = Recorder::default();
+    WorstCase::new(&Federation::new(&job).job, 1000, &policy()).run(&mut trainer).unwrap();
+    assert_eq!(trainer.calls, [("evaluate", 12), ("centre", 7), ("train", 12)]);
 }
 
 #[test]

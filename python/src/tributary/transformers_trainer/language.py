@@ -189,7 +189,9 @@ class LanguageTask:
         def masked(own: torch.Tensor, wanted: torch.Tensor) -> torch.Tensor:
             return function(own, wanted.clamp(min=0)).masked_fill_((wanted == NO_TARGET)[:, None], 0)
 
-        read, written, targets = _with_targets(batch, outputs), _with_targets(batch, results), batch.targets(self.model.device.name)
+        read, written = _with_targets(batch, outputs), _with_targets(batch, results)
+        # A trial cannot choose an evaluation's positions, so a batch with gaps must take the memory of a full one.
+        targets = batch.targets(self.model.device.name, room=outputs.shape[0] * outputs.shape[1])
         if batch.is_packed and self._is_fused():
             for out, own in zip(written, masked(torch.cat(read), torch.cat(list(targets))).split([len(each) for each in targets])):
                 out.copy_(own)

@@ -81,10 +81,11 @@ class Batch(NamedTuple):
         lengths = [self.examples[place].lengths[0] if place in self.examples else 1 for place in range(self.shape.width)]
         return {"attention_mask": (torch.arange(self.shape.lengths[0]) < torch.tensor(lengths)[:, None]).long().to(device)}
 
-    def targets(self, device: str) -> Sequence[torch.Tensor]:
-        """The targets of each example, copied to the device at once."""
+    def targets(self, device: str, room: int = 0) -> Sequence[torch.Tensor]:
+        """The targets of each example, copied to the device at once. They take the memory of at least ``room`` targets."""
         targets = [example.targets for example in self.examples.values()]
-        return list(torch.cat(targets).to(device).split([len(own) for own in targets]))
+        targets.append(targets[0].new_zeros(max(0, room - sum(map(len, targets)))))
+        return list(torch.cat(targets).to(device).split([len(own) for own in targets]))[:-1]
 
 
 @dataclass(frozen=True)

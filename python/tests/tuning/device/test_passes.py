@@ -89,6 +89,14 @@ class Passes(unittest.TestCase):
                 peaks.append(METERS.peak)
             self.assertLessEqual(*peaks)
 
+    def test_an_evaluation_with_gaps_takes_the_memory_of_a_full_one(self) -> None:
+        batches, peaks = opened("llama", "cuda:0"), []
+        for count in (1, 40):
+            METERS.peak = 0
+            batches.scores([text(0, 17)[0]] * count)
+            peaks.append(METERS.peak)
+        self.assertEqual(*peaks)
+
     def test_decoder(self) -> None:
         self.check("llama")
 
