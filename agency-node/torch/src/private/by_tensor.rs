@@ -10,6 +10,9 @@ use super::ops::GradientForm;
 use super::sums::Sums;
 use super::{ParameterId, PerSampleError};
 
+/// The most values of units' gradients that are held at once, unless one gradient has more.
+const MAX_HELD_VALUES: usize = 1 << 26;
+
 /// One parameter's shape and its per-unit gradients in factored form, such as the two sides of an outer product. These
 /// factors are unrelated to clip factors.
 pub(super) struct ParameterFactors {
@@ -26,8 +29,11 @@ pub(super) fn add_to(
     mut weigh: impl FnMut(usize, f64) -> Option<f64>,
 ) -> Result<(), PerSampleError> {
     let units: Vec<usize> = (0..gaps.len()).filter(|unit| !gaps[*unit]).collect();
-    // Reading waits for the device, so half of a microbatch's gradients are held while their norms are read together.
-    for units in units.chunks(gaps.len().div_ceil(2).max(1)) {
+    let dimension: usize = parts.iter().map(|part| sums.slice_mut(part.id).len()).sum();
+    // Reading waits for the device, so up to half of a microbatch's gradients are held while their norms are read together.
+    let held = gaps.len().div_ceil(2).min(MAX_HELD_VALUES / dimension.max(1));
+    let mut total: Option<Tensor> = None;
+    for units in units.chunks(held.max(1)) {
         let (mut gradients, mut squares) = (Vec::new(), Vec::new());
         for unit in units {
             let own = parts.iter().map(|part| part.gradient(*unit as i64));
@@ -36,13 +42,19 @@ pub(super) fn add_to(
             gradients.push(gradient);
         }
         let squares = Vec::<f64>::try_from(&Tensor::f_stack(&squares, 0)?)?;
-        let mut total = gradients[0].f_to_kind(Kind::Double)?.f_zeros_like()?;
+        let mut sum = match total.take() {
+            Some(sum) => sum,
+            None => Tensor::f_zeros([dimension as i64], (Kind::Double, gradients[0].device()))?,
+        };
         for ((unit, gradient), squared_norm) in units.iter().zip(&gradients).zip(squares) {
             // Memory use must not depend on whether a gradient is finite, because a node's trial may have no finite one.
             let mut gradient = gradient.f_to_kind(Kind::Double)?;
             let Some(weight) = weigh(*unit, squared_norm) else { continue };
-            drop(total.f_add_(&gradient.f_mul_scalar_(weight)?)?);
+            drop(sum.f_add_(&gradient.f_mul_scalar_(weight)?)?);
         }
+        total = Some(sum);
+    }
+    if let Some(total) = total {
         let mut values = Vec::<f64>::try_from(&total)?.into_iter();
         for part in parts {
             sums.slice_mut(part.id).iter_mut().zip(&mut values).for_each(|(sum, v)| *sum += v);
