@@ -321,6 +321,8 @@ class Fitting(unittest.TestCase):
         right = (model.predict(frame) == frame["defaulted"]).mean()
         self.assertAlmostEqual(model.score(frame), right)
         self.assertAlmostEqual(model.score(frame.drop(columns="defaulted"), ~frame["defaulted"]), 1 - right)
+        for spellings in [{False: 0, True: 1}, {False: "FALSE", True: "yes"}]:
+            self.assertAlmostEqual(tributary.load_model(model).score(frame, frame["defaulted"].map(spellings)), right)
         with self.assertWarnsRegex(tributary.TributaryWarning, "count as wrong"):
             self.assertEqual(model.score(frame, ["paid"] * len(frame)), 0)
         with self.assertRaisesRegex(ValueError, "pass the true values as y"):

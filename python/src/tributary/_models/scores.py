@@ -16,6 +16,10 @@ from .tables import NUMBER, column_rules
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
+#: The spellings of false and true that the programs accept, in the form of ``_spelling``.
+BOOLEANS: dict[float | str, bool] = {0: False, "false": False, "f": False, "no": False, "n": False}
+BOOLEANS.update({1: True, "true": True, "t": True, "yes": True, "y": True})
+
 
 def labels(description: Mapping[str, Any]) -> list[str] | None:
     """A classifier's labels in the order of its outputs, or ``None`` for any other model."""
@@ -62,7 +66,7 @@ def score(files: ModelFiles, table: Any, y: Any, classes: NDArray[Any] | None, o
         return r_squared(truth, answers)
     best = answers.argmax(axis=1) if answers.ndim == 2 else (answers > 0.5).astype(int)
     if "positive" in label and "negative" not in label:
-        truth = [classes.item(int(_spelling(value) == _spelling(label["positive"]))) for value in truth]
+        truth = [classes.item(int(_find_label(value, [label["positive"]]) is not None)) for value in truth]
     return accuracy(truth, classes[best], classes)
 
 
@@ -104,10 +108,22 @@ def _spelling(label: Any) -> float | str:
     return float(text) if NUMBER.fullmatch(text) else text
 
 
+def _find_label(value: Any, known: Sequence[Any]) -> Any:
+    """The one label of which ``value`` is a spelling, or ``None``. Labels that are all booleans match any word for them."""
+    spelling = _spelling(value)
+    found = [label for label in known if _spelling(label) == spelling]
+    meanings = [BOOLEANS.get(_spelling(label)) for label in known]
+    if not found and meanings in ([True], [False, True], [True, False]):
+        found = [label for label, meaning in zip(known, meanings) if meaning == BOOLEANS.get(spelling)]
+    return found[0] if len(found) == 1 else None
+
+
 def accuracy(truth: Sequence[Any], predicted: NDArray[Any], classes: NDArray[Any]) -> float:
     """The share of correct labels. A model from a file has texts as labels, so ``1`` also matches ``"1"``."""
     known = classes.tolist()
     by_text = {cell_text(label): label for label in known}
+    others = {text: _find_label(text, known) for text in {cell_text(value).strip() for value in truth} - set(by_text)}
+    by_text.update({text: label for text, label in others.items() if label is not None})
     labels = [value if value in known else by_text.get(cell_text(value).strip(), value) for value in truth]
     unknown = sorted({cell_text(label) for label in labels if label not in known})
     if unknown:
