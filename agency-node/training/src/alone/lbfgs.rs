@@ -17,13 +17,11 @@ const MAX_TRIALS: i32 = 10;
 /// A step, the change of the gradient along it, and their inner product.
 type Secant = (Vec<f32>, Vec<f32>, f32);
 
-/// Moves `point` downhill until the value falls by less than the share `tolerance`. `function` returns a positive value and
-/// its gradient.
-pub(super) fn minimise(
-    function: &dyn Fn(&[f32]) -> (f64, Vec<f32>),
-    point: &mut Vec<f32>,
-    tolerance: f64,
-) {
+/// Returns a positive value and its gradient at a point.
+type Objective<'a> = dyn Fn(&[f32]) -> (f64, Vec<f32>) + 'a;
+
+/// Moves `point` downhill until the value falls by less than the share `tolerance`.
+pub(super) fn minimise(function: &Objective<'_>, point: &mut Vec<f32>, tolerance: f64) {
     let (mut value, mut gradient) = function(point);
     let (mut secants, mut earlier_values) = (VecDeque::new(), Vec::new());
     for _ in 0..MAX_STEPS {
