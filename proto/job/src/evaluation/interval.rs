@@ -132,6 +132,11 @@ impl EvaluationMetrics {
             let ties = counts.ties().unwrap_or_default();
             Interval::around(auc, margin(n * auc_variance(&counts, auc), noise) + ties, 1.0)
         });
+        let ranking = concordance(&counts, source.bins, sigma, weight).map(|found| {
+            let shift = found.grouping_error / 2.0;
+            let margin = deviations * found.deviation + shift.abs();
+            Interval { value: found.value, ..Interval::around(found.value + shift, margin, 1.0) }
+        });
         let calibration = counts.calibration_margin(sigma, weight, deviations);
         Some(Self {
             records: n,
@@ -141,7 +146,7 @@ impl EvaluationMetrics {
                 margin(loss * (LOSS_CAP - loss), counts.log_loss_noise(sigma)),
                 LOSS_CAP,
             ),
-            auc: auc.or_else(|| concordance(&counts, source, deviations)),
+            auc: auc.or(ranking),
             calibration_error: counts
                 .calibration_error()
                 .map(|error| Interval::around(error, calibration, 1.0)),
