@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_job::Job;
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, DatasetCard, NumberCard};
+use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::source::SignedSource;
 use tributary_job::spec::DataSpec;
-use tributary_value::matching::{canonical_key, fold};
 
 use crate::description::DescriptionError;
 
@@ -35,19 +34,8 @@ impl ReadingRules {
     /// Returns the rules of the agencies' `cards` for the columns that `data` reads.
     #[must_use]
     pub fn from_cards(data: &DataSpec, cards: &[Codebook]) -> Self {
-        let described: BTreeSet<String> =
-            cards.iter().flat_map(|card| card.columns.keys()).map(|name| fold(name)).collect();
-        let (mut rules, plain) = (Self::default(), ColumnCard::default());
-        for name in column_names(data).into_iter().filter(|name| described.contains(&fold(name))) {
-            let own =
-                cards.iter().map(|card| card.column(&name).map_or(&plain, |(_, column)| column));
-            let (shared, is_complete) = merge_column(&own.collect::<Vec<_>>());
-            if !is_complete {
-                rules.differing.push(name.clone());
-            }
-            rules.card.columns.extend(shared.map(|column| (name, column)));
-        }
-        rules
+        let (card, differing) = Codebook::common_rules(cards, column_names(data));
+        Self { card, differing, tables: None }
     }
 
     /// Returns the rules of the cards under which a job ran its first `rounds` rounds. `sources` are its source statements,
@@ -102,66 +90,6 @@ pub fn column_names(data: &DataSpec) -> BTreeSet<String> {
         names.extend(column.names().map(String::from));
     }
     names
-}
-
-/// Returns the rules that all descriptions of a column share, if there are any, and whether none has further rules.
-fn merge_column(cards: &[&ColumnCard]) -> (Option<ColumnCard>, bool) {
-    let (missing, has_all_markers) = intersect(cards, |card| {
-        card.missing.iter().map(|text| (canonical_key(text), text.clone())).collect()
-    });
-    let (codes, has_all_codes) = intersect(cards, |card| {
-        let pairs = card.category.iter().flat_map(|all| all.codes.iter().zip(&all.values));
-        pairs
-            .map(|(code, value)| {
-                ((code.clone(), canonical_key(value)), (code.clone(), value.clone()))
-            })
-            .collect()
-    });
-    let (coded, has_all_numbers) = intersect(cards, |card| {
-        let pairs = card.number.iter().flat_map(|number| &number.coded);
-        pairs
-            .map(|(text, number)| ((text.clone(), number.to_bits()), (text.clone(), *number)))
-            .collect()
-    });
-    let is_complete = has_all_markers && has_all_codes && has_all_numbers;
-    if missing.is_empty() && codes.is_empty() && coded.is_empty() {
-        return (None, is_complete);
-    }
-    let (codes, mut values): (Vec<String>, Vec<String>) = codes.into_iter().unzip();
-    if codes.is_empty() {
-        // A listed value is never read as another spelling of a marker.
-        (values, _) = intersect(cards, |card| {
-            let listed = card.category.iter().flat_map(|all| &all.values);
-            listed.map(|value| (value.clone(), value.clone())).collect()
-        });
-        values.retain(|value| {
-            missing.iter().any(|marker| canonical_key(marker) == canonical_key(value))
-        });
-    }
-    // The model has its own bounds. These only have to admit the coded numbers.
-    let max = coded.iter().map(|(_, number)| number.abs()).fold(1.0, f64::max);
-    let number =
-        NumberCard { coded: coded.into_iter().collect(), ..NumberCard::from_bounds(-max, max) };
-    let shared = ColumnCard {
-        missing,
-        category: (!values.is_empty()).then_some(CategoryCard { values, codes }),
-        number: (!number.coded.is_empty()).then_some(number),
-        array: cards.iter().find_map(|card| card.array.clone()),
-        ..ColumnCard::default()
-    };
-    (Some(shared), is_complete)
-}
-
-/// Returns the first card's `entries` whose keys all cards have, and whether no card has another key.
-fn intersect<K: Ord, T>(
-    cards: &[&ColumnCard],
-    entries: impl Fn(&ColumnCard) -> Vec<(K, T)>,
-) -> (Vec<T>, bool) {
-    let keys: Vec<BTreeSet<K>> =
-        cards.iter().map(|card| entries(card).into_iter().map(|(key, _)| key).collect()).collect();
-    let first = cards.iter().take(1).flat_map(|card| entries(card));
-    let shared = first.filter(|(key, _)| keys.iter().all(|own| own.contains(key)));
-    (shared.map(|(_, entry)| entry).collect(), keys.iter().all(|own| Some(own) == keys.first()))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod codebook;
 mod column;
 mod column_access;
 mod column_names;
+mod common_rules;
 mod fit;
 mod limits;
 mod peers;
