@@ -145,12 +145,9 @@ fn survival_job_needs_a_duration_and_increasing_intervals() {
     );
     assert_message("\"weeks\"", "\"age\"", "age is the duration column of the label");
     assert_message("family = \"cox\"", "family = \"cox\"\nhidden = [3]", "unknown field `hidden`");
-    let evaluation = "[evaluation]\nholdout = 0.2\n\n[training]";
-    assert_message(
-        "[training]",
-        evaluation,
-        "evaluation: counts correct and incorrect predictions",
-    );
+    let evaluation =
+        "[evaluation]\nevery = 1\nstopping = { metric = \"auc\", patience = 2 }\n\n[training]";
+    assert_message("[training]", evaluation, "evaluation.stopping.metric: a time-to-event model");
     let other = SURVIVAL
         .replace("intervals = [2, 4, 8, 12, 16, 20, 26, 39, 52]", "hidden = []")
         .replace("family = \"cox\"", "family = \"mlp\"");

@@ -215,6 +215,16 @@ fn a_card_on_a_trained_base_may_be_stricter_than_its_own_datasets() {
     }
 }
 
+/// Returns a model file with a description, from which a release derives its README.
+fn described_model() -> Vec<u8> {
+    let (folder, description) =
+        (tempfile::tempdir().unwrap(), crate::description::tests::example());
+    let (layout, metadata) = (description.layout(), description.to_metadata().unwrap());
+    let path = folder.path().join(MODEL);
+    crate::export::write_model(&path, &layout, &layout.initial_parameters(1), &metadata).unwrap();
+    std::fs::read(path).unwrap()
+}
+
 #[test]
 fn totals_of_stages_are_recomputed_if_the_lineage_names_the_agencies() {
     use tributary_job::spec::stage::{DatasetTotal, compose, totals_by_dataset};
@@ -239,7 +249,7 @@ fn totals_of_stages_are_recomputed_if_the_lineage_names_the_agencies() {
             let mut card = ModelCard::from_state(&second, &second.initial_state(), []).unwrap();
             card.stages = Some(card::Stages { jobs: jobs.clone(), datasets, holdout_seen: false });
             card.privacy.all_stages = card.stages.as_ref().map(|stages| stages.total().to_string());
-            let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
+            let model = vec![(MODEL.to_owned(), described_model())];
             let files = release_files(&lineage, &card, model, &FreshSigner::new(), RELEASED_AT);
             let report = check(&files.unwrap().into_iter().collect(), &verify);
             assert_eq!(report.has_recomputed_totals, names_agencies);
@@ -329,7 +339,7 @@ fn release_names_agencies_only_if_the_job_permits_it() {
         let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
         let lineage = Lineage::from_rounds(&job, 1, &rounds, &sources, &withdrawals, None).unwrap();
         let model_card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
-        let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
+        let model = vec![(MODEL.to_owned(), described_model())];
         let files =
             release_files(&lineage, &model_card, model, &FreshSigner::new(), RELEASED_AT).unwrap();
         let mut files: Files = files.into_iter().collect();
