@@ -97,7 +97,7 @@ async fn export_signed(
             "it has the shared parameters only; `--out FILE.safetensors` adds this agency's personalised tensors"
         );
     }
-    warn_of_mapping(storage, &release.job).await
+    warn_of_mapping(storage, &release.job, &out.join(MODEL)).await
 }
 
 /// Checks that `folder` holds nothing that the release's signature would not cover.
@@ -139,7 +139,7 @@ async fn export_model(
         held.status()
     );
     warn_of_personalised_tensors(&release.job);
-    warn_of_mapping(storage, &release.job).await
+    warn_of_mapping(storage, &release.job, out).await
 }
 
 /// Writes the state of the job's last round at this node to the file `out`. Once the job has ended, a state that is not
@@ -167,6 +167,7 @@ async fn export_state(
     let bytes = model.encode(&dir.config()?.agency, rules.as_ref()).map_err(anyhow::Error::msg)?;
     write_model(storage, &model.job, &bytes, out).await?;
     write_config(out, &model.job.spec().model, &model.job.spec().data)?;
+    warn_of_mapping(storage, &model.job, out).await?;
     let (out, identifier, rounds) = (out.display(), &held.identifier, model.state.completed);
     match &model.warning {
         Some(warning) => println!("warning: {out} is {warning} (job {identifier})"),
@@ -181,7 +182,7 @@ async fn export_state(
         );
     }
     warn_of_personalised_tensors(&model.job);
-    warn_of_mapping(storage, &model.job).await
+    Ok(())
 }
 
 async fn write_model(storage: &Storage, job: &Job, model: &[u8], out: &Path) -> anyhow::Result<()> {
@@ -197,15 +198,18 @@ async fn write_model(storage: &Storage, job: &Job, model: &[u8], out: &Path) -> 
     save(out, model, true).with_context(|| format!("writing {}", out.display()))
 }
 
-/// Warns that an exported model misreads this agency's own table, if jobs read that table through rules.
-async fn warn_of_mapping(storage: &Storage, job: &Job) -> anyhow::Result<()> {
+/// Warns that an exported model misreads this agency's own table, if jobs read that table through rules that the
+/// file `model` lacks.
+async fn warn_of_mapping(storage: &Storage, job: &Job, model: &Path) -> anyhow::Result<()> {
+    let rules = ReadingRules::from_metadata(&read_with_metadata(model)?.1.metadata)?;
+    let has_card_rules = rules.is_some_and(|rules| rules.differing.is_empty());
     let (spec, datasets) = (job.spec(), storage.datasets().await?);
     let dataset = datasets.iter().find(|dataset| dataset.name == spec.dataset);
     let is_translated = dataset.and_then(|dataset| dataset.records().ok()).is_some_and(|records| {
         let mapping = records.mapping();
         mapping.columns().next().is_some()
             || !mapping.missing().is_empty()
-            || !mapping.card_rules().is_empty()
+            || !(has_card_rules || mapping.card_rules().is_empty())
     });
     if is_translated && !spec.data.is_language_model() {
         eprintln!(
