@@ -12,6 +12,7 @@ use tributary_files::{create_folder, if_exists, save};
 use tributary_job::Job;
 use tributary_job::catalogue::DatasetCard;
 use tributary_model_files::bundle::{self, DOCUMENTS, Form};
+use tributary_model_files::export::read_metadata;
 use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, SIGNATURE};
 use tributary_model_files::reading::ReadingRules;
@@ -201,7 +202,7 @@ async fn write_model(storage: &Storage, job: &Job, model: &[u8], out: &Path) -> 
 /// Warns that an exported model misreads this agency's own table, if jobs read that table through rules that the
 /// file `model` lacks.
 async fn warn_of_mapping(storage: &Storage, job: &Job, model: &Path) -> anyhow::Result<()> {
-    let rules = ReadingRules::from_metadata(&read_with_metadata(model)?.1.metadata)?;
+    let rules = ReadingRules::from_metadata(&read_metadata(model)?)?;
     let has_card_rules = rules.is_some_and(|rules| rules.differing.is_empty());
     let (spec, datasets) = (job.spec(), storage.datasets().await?);
     let dataset = datasets.iter().find(|dataset| dataset.name == spec.dataset);
