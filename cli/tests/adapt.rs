@@ -124,7 +124,9 @@ fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
     agency.assert_refused("model verify adapted", "no evidence, signature or privacy guarantee");
 
     agency.succeed("new all.csv --base adapted --out next-job");
-    assert!(agency.read("next-job/job.toml").contains("answer = \"answer\""));
+    agency.succeed("model pin next-job/job.toml --out next-job/pinned.toml");
+    let pinned = agency.read("next-job/pinned.toml");
+    assert!(pinned.contains(" = \"answer\"") && pinned.contains("{question}"), "{pinned}");
 
     // No later job states a total, even if the shared model's card lies beside the adapted weights.
     agency.assert_refused("new all.csv --base merged --out merged-job", "is the merged model");
