@@ -124,9 +124,7 @@ fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
     agency.assert_refused("model verify adapted", "no evidence, signature or privacy guarantee");
 
     agency.succeed("new all.csv --base adapted --out next-job");
-    agency.succeed("model pin next-job/job.toml --out next-job/pinned.toml");
-    let pinned = agency.read("next-job/pinned.toml");
-    assert!(pinned.contains(" = \"answer\"") && pinned.contains("{question}"), "{pinned}");
+    assert!(agency.read("next-job/job.toml").contains("is that of the base"));
 
     // No later job states a total, even if the shared model's card lies beside the adapted weights.
     agency.assert_refused("new all.csv --base merged --out merged-job", "is the merged model");
@@ -136,6 +134,8 @@ fn adapted_model_learns_the_agencys_texts_and_claims_no_privacy() {
     )
     .unwrap();
     agency.tune("adapted", "later");
+    let model = agency.read("later/model.safetensors");
+    assert!(model.contains("{question}") && model.contains(r#"\"column\":\"answer\""#));
     for file in ["later/model.safetensors", "later/adapter_model.safetensors"] {
         assert!(agency.read(file).contains("as sensitive as they are"), "{file}");
         let permissions = fs::metadata(agency.0.path().join(file)).unwrap().permissions();
