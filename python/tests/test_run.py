@@ -255,10 +255,10 @@ class Simulations(unittest.TestCase):
         printed = subprocess.run([_program.find(), *words], check=True, capture_output=True, text=True).stdout
         summary = printed.partition("\nrounds  ")[0]
         self.assertTrue("\nprivacy  " in summary and told.getvalue().endswith(summary + "\n"), told.getvalue())
-        result, warning = summary.splitlines()[0].split(". ", 1)
+        result, _, rest = summary.splitlines()[0].removesuffix(".").partition(". ")
         report = (run.folder / "report.html").read_text(encoding="utf-8")
         self.assertIn(f"<h1>{result}.</h1>", report)
-        self.assertIn(warning, report)
+        self.assertIn(rest, report)
 
     def test_what_to_look_at_again_is_told(self):
         wide = [{**feature, "max": 4e6} for feature in SCENARIO["job"]["data"]["features"]]
