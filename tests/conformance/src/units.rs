@@ -237,7 +237,12 @@ pub(super) fn invalid_class_labels_contribute_exact_zeros(config: &SuiteConfig<'
             let mut records = case.random_records(3, 2.0, 60);
             let expected = case.clipped_sum(&records.select([0, 2]), 0.5);
             records.set_label(1, label);
-            assert!(case.clipped_sum(&records, 0.5) == expected, "label {label}");
+            let last = case.clipped_sum(&records.select([0, 2, 1]), 0.5);
+            assert!(last == expected, "label {label}");
+            // A record that takes a later one's position defers it to the next batch, which reorders the sum in f64.
+            let error = distance(&case.clipped_sum(&records, 0.5), &expected);
+            let tolerance = if config.single_path { 0.0 } else { 4.0 * f64::EPSILON };
+            assert!(error <= tolerance, "label {label} moves the sum by {error}");
         }
     }
 }
