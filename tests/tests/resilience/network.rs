@@ -51,7 +51,9 @@ fn interrupted_upload_resumes_at_the_next_chunk() {
         (1..5).contains(&chunk),
         "the upload must resume at an intermediate chunk, not at {chunk}"
     );
-    assert_eq!(relays[0].connections(), 2, "the node must reconnect exactly once");
+    // Sessions are counted, because a status request just after the cut opens a connection of its own.
+    let sessions = log.matches("agency connected agency=isle").count();
+    assert_eq!(sessions, 2, "the node must reconnect exactly once");
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds_without("isle"), [], "isle must not miss any round");
     assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt may fail");
