@@ -18,8 +18,8 @@ use crate::catalogue::wide_columns;
 use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
-use crate::jobs::{older_software, omitted_settings};
-use crate::models::{base, predecessor};
+use crate::jobs::{StoredJob, older_software, omitted_settings};
+use crate::models::{base, lineage, predecessor};
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
@@ -186,6 +186,7 @@ pub async fn preview(
              costs add up, and the plan covers only this job"
         ));
     }
+    notes.extend(check_inherited_terms(view, spec, from_job, base_job.as_ref(), &entries).await?);
     notes.extend(predecessor::warnings(store, from_job, base_job, spec).await?);
     let mut refusals = Vec::new();
     if let Some((id, version)) = from_job.zip(parent.map(|parent| parent.version())) {
@@ -266,6 +267,31 @@ pub async fn preview(
     notes.extend(disagreements.take(MAX_WARNINGS).map(|text| format!("warning: {text}")));
     notes.extend(time_note(spec, &entries));
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
+}
+
+/// Checks a job against the terms of the model that its weights come from: that of `from_job`, or else of `base_job`.
+async fn check_inherited_terms(
+    view: &View,
+    spec: &JobSpec,
+    from_job: Option<&str>,
+    base_job: Option<&StoredJob>,
+    entries: &[catalogue::Entry],
+) -> Result<Option<String>, OperationError> {
+    let continued = match from_job {
+        Some(id) => Some(find_by_id(view, id).await?),
+        None => None,
+    };
+    let Some(earlier) = continued.as_ref().or(base_job) else { return Ok(None) };
+    let study = match &spec.study {
+        Some(hash) => Some(studies::status(view, hash).await?.study),
+        None => None,
+    };
+    let own: Vec<_> = entries
+        .iter()
+        .filter(|entry| spec.agencies.iter().any(|agency| agency == entry.report.agency.as_str()))
+        .filter_map(|entry| Some(&entry.card.as_ref()?.terms))
+        .collect();
+    lineage::terms::check(view.store(), earlier, study.as_ref(), &own).await
 }
 
 /// Returns a warning if the job's noise is too large for the records that its agencies declare in `entries`. Returns

@@ -88,6 +88,11 @@ impl Terms {
         codes.filter_map(|(full_code, code_table)| look_up_code(full_code, code_table)).collect()
     }
 
+    /// Returns whether the terms permit research for any purpose, without conditions.
+    pub fn is_unrestricted(&self) -> bool {
+        self.modifiers.is_empty() && ["NRES", "GRU"].contains(&self.permission.as_str())
+    }
+
     /// Describes all terms in one line.
     pub fn describe(&self) -> String {
         self.uses().into_iter().map(|term| term.words).collect::<Vec<_>>().join("; ")

@@ -323,10 +323,8 @@ pub fn terms_restriction(terms: &CardTerms, dataset: &str) -> Option<String> {
         Ok(terms) => terms.as_ref()?,
         Err(problem) => return Some(problem.to_string()),
     };
-    let is_unrestricted =
-        terms.modifiers.is_empty() && ["NRES", "GRU"].contains(&terms.permission.as_str());
     let description = terms.describe();
-    (!is_unrestricted).then(|| {
+    (!terms.is_unrestricted()).then(|| {
         format!(
             "{dataset} may be used only on these terms: {description}. The researcher can name a study that fits them, or \
              a data steward can approve this job individually"

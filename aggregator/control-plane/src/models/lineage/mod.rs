@@ -9,6 +9,7 @@ mod participation;
 mod rounds;
 pub mod sources;
 pub mod table_versions;
+pub mod terms;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod text;

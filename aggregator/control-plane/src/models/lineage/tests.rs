@@ -335,3 +335,49 @@ async fn evidence_includes_verified_withdrawals_of_the_jobs_dataset() {
     let files = crate::models::export::evidence(&store, &job).await.unwrap();
     assert!(files.files().any(|(path, _)| path == WITHDRAWALS));
 }
+
+#[tokio::test]
+async fn terms_of_the_first_stage_bind_every_later_stage_and_head() {
+    use tributary_job::catalogue::{Study, Terms};
+
+    let (_dir, store) = store().await;
+    let encoder = add_job_with_rounds(&store, "encoder", None, &[&["north"]]).await;
+    // This card forbids commercial use.
+    let (card, _) = published_card(&key(0), "north", "toy");
+    let mut source = source_statement(&encoder, &card);
+    let signed = sources::parse_statement(&source).unwrap();
+    source.text =
+        canonical_json(&SignedSource { card: String::from_utf8(card).ok(), ..signed }).unwrap();
+    store.commit("encoder", &Commit { sources: vec![source], ..Commit::default() }).await.unwrap();
+    let spec =
+        JobSpec { base_stages: encoder.stages().unwrap(), ..JobSpec::from_toml(JOB).unwrap() };
+    let head =
+        add_submitted_job(&store, &spec.to_full_toml().unwrap(), "head", None, &[&["east"]]).await;
+    add_job_with_rounds(&store, "later", Some(("head", &head)), &[&["east"]]).await;
+
+    let academic: Study = serde_json::from_value(serde_json::json!({
+        "title": "Delays", "purpose": "Find causes.", "dataset": "open", "research": "general", "commercial": false,
+        "operations": ["training"], "epsilon": 1.0, "until": "2027-06-30",
+        "asked": {"by": "local", "on": "2026-12-21"},
+    })).unwrap();
+    let commercial = Study { commercial: true, ..academic.clone() };
+    let open = Terms { permission: "NRES".into(), modifiers: Vec::new() };
+    let stricter = Terms { permission: "HMB".into(), modifiers: vec!["NCU".into()] };
+    for id in ["encoder", "head", "later"] {
+        let job = store.job(id).await.unwrap().unwrap();
+        for (study, own, is_refused) in [
+            (Some(&commercial), &open, true),
+            (Some(&academic), &open, false),
+            (None, &open, true),
+            (None, &stricter, false),
+        ] {
+            match terms::check(&store, &job, study, &[own]).await {
+                Ok(warning) => assert!(!is_refused && warning.is_none(), "{id}"),
+                Err(error) => assert!(
+                    is_refused && error.to_string().contains("no commercial use"),
+                    "{id}: {error}"
+                ),
+            }
+        }
+    }
+}
