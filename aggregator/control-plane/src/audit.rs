@@ -325,6 +325,13 @@ pub enum AuditEvent {
         /// The head of the job log as `LENGTH:HASH`, if its evidence verified.
         head: Option<String>,
     },
+    /// The sums of a job's training rounds were removed.
+    JobPruned {
+        /// The job's identifier.
+        job: String,
+        /// The folder of its evidence; `None` if the sums were discarded.
+        folder: Option<String>,
+    },
     /// An archived job was brought back.
     JobUnarchived {
         /// The job's identifier.

@@ -203,6 +203,28 @@ fn archives_keep_lineage_and_a_restore_reports_dropped_audit_events() {
     };
     let before = lineages(aggregator);
 
+    // Pruning keeps the model and the evidence of a later stage. The archive then has the only copy of the sums.
+    let export_first = || {
+        run(aggregator, &format!("model export {first} --out @/first.safetensors")).ok();
+        fs::read(root.join("first.safetensors")).unwrap()
+    };
+    let first_model = export_first();
+    run(aggregator, &format!("job prune {first}")).refused(&["--out"]);
+    for (options, output) in
+        [("--plan", "1 job would"), ("--out @/archive", "1 job pruned"), ("--discard", "0 jobs")]
+    {
+        expect_words(
+            "prune",
+            &run(aggregator, &format!("job prune {first} {options}")).ok(),
+            &[output],
+        );
+    }
+    assert!(export_first() == first_model);
+    run(aggregator, &format!("job export {first} --out @/part")).refused(&["were pruned"]);
+    federation.evidence(&next);
+    assert_eq!(lineages(aggregator)[0], before[0]);
+    let before = lineages(aggregator);
+
     run(aggregator, &format!("job archive {first} --out @/archive"))
         .refused(&["starting point of", &next]);
     for (options, output) in

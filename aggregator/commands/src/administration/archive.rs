@@ -1,5 +1,5 @@
-//! `tributary job archive` and `unarchive`: move finished jobs from the database and object store into evidence
-//! folders, and back.
+//! `tributary job archive`, `unarchive` and `prune`: move finished jobs, or only their sums, from the database and object
+//! store into evidence folders, and back.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -10,6 +10,7 @@ use tributary_control_plane::audit::Actor;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::jobs::{StoredJob, job_names};
 use tributary_control_plane::models::archive;
+use tributary_control_plane::models::prune::PrunableSums;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
 use tributary_store::Store;
@@ -19,7 +20,7 @@ use super::format_count;
 use crate::target::TargetArgs;
 
 #[derive(Debug, clap::Args)]
-pub struct Archive {
+struct Selection {
     /// The jobs, each given by its identifier or a prefix of its hash.
     #[arg(
         value_name = "JOB",
@@ -27,9 +28,30 @@ pub struct Archive {
         conflicts_with = "older_than"
     )]
     jobs: Vec<String>,
-    /// Archive all finished jobs that were submitted at least this many days ago.
+    /// Select all finished jobs that were submitted at least this many days ago.
     #[arg(long, value_name = "DAYS")]
     older_than: Option<u32>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Prune {
+    #[command(flatten)]
+    selection: Selection,
+    /// The archive directory, which first receives each job's verified evidence.
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["discard", "plan"])]
+    out: Option<PathBuf>,
+    /// Keep no copy of the sums. Nobody can then replay the jobs, except from earlier exports or backups.
+    #[arg(long, conflicts_with = "out")]
+    discard: bool,
+    /// List the jobs and change nothing.
+    #[arg(plan_option())]
+    plan: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Archive {
+    #[command(flatten)]
+    selection: Selection,
     /// The archive directory. Each job is written to its own subdirectory.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -51,13 +73,87 @@ pub struct Unarchive {
     from: Option<PathBuf>,
 }
 
+impl Selection {
+    /// Returns the selected jobs, newest first, so that each job is archived before the job whose model it continues.
+    async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
+        let mut requested_ids = BTreeSet::new();
+        for name in &self.jobs {
+            requested_ids
+                .insert(job_names::resolve_job(&View::unrestricted(store), name).await?.id.clone());
+        }
+        let cutoff_time =
+            self.older_than.map(|days| unix_now() - i64::from(days) * SECONDS_PER_DAY);
+        let mut jobs = store.list_jobs().await?;
+        jobs.retain(|job| {
+            requested_ids.contains(&job.id) || cutoff_time.is_some_and(|at| job.submitted_at <= at)
+        });
+        Ok(jobs.into_iter().map(|job| job.id).collect())
+    }
+}
+
+impl Prune {
+    pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
+        let (store, actor) = open_store(target).await?;
+        let (mut pruned, mut failed) = (0, 0);
+        for id in self.selection.select(&store).await? {
+            let job = job_names::find_by_id(&View::unrestricted(&store), &id).await?;
+            if self.selection.older_than.is_some() && archive::check_archivable(&job).is_err() {
+                continue;
+            }
+            match self.prune_one(&store, &job, &actor).await {
+                Ok(0) => {}
+                Ok(bytes) => {
+                    println!("{id}  {}", format_bytes(bytes));
+                    pruned += 1;
+                }
+                Err(error) => {
+                    eprintln!("cannot prune job {id}: {error:#}");
+                    failed += 1;
+                }
+            }
+        }
+        if self.plan {
+            println!("{} would be pruned; nothing was changed", format_count(pruned, "job"));
+        } else {
+            compact(&store).await;
+            println!("{} pruned; the models stay available", format_count(pruned, "job"));
+        }
+        store.close().await;
+        ensure!(failed == 0, "{} could not be pruned", format_count(failed, "job"));
+        Ok(())
+    }
+
+    /// Returns the size of the job's prunable sums in bytes.
+    async fn prune_one(
+        &self,
+        store: &Store,
+        job: &StoredJob,
+        actor: &Actor,
+    ) -> anyhow::Result<u64> {
+        let sums = PrunableSums::find(store, job).await?;
+        if !self.plan && sums.bytes > 0 {
+            sums.remove(store, job, self.out.as_deref(), actor).await?;
+        }
+        Ok(sums.bytes)
+    }
+}
+
+/// Shrinks the database. A failure loses nothing, because new jobs reuse the space.
+async fn compact(store: &Store) {
+    if let Err(error) = store.compact().await {
+        eprintln!(
+            "warning: the database file keeps its size until the next `tributary job prune`: {error}"
+        );
+    }
+}
+
 impl Archive {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         let (store, actor) = open_store(target).await?;
         let (mut archived, mut failed) = (BTreeSet::new(), 0);
-        for id in self.select(&store).await? {
+        for id in self.selection.select(&store).await? {
             let job = job_names::find_by_id(&View::unrestricted(&store), &id).await?;
-            if self.older_than.is_some() && archive::check_archivable(&job).is_err() {
+            if self.selection.older_than.is_some() && archive::check_archivable(&job).is_err() {
                 continue;
             }
             let mut successors = store.successors(&id).await?;
@@ -69,7 +165,7 @@ impl Archive {
                      first"
                 );
                 // Skipping the job counts as a failure only if the user named it explicitly.
-                failed += usize::from(self.older_than.is_none());
+                failed += usize::from(self.selection.older_than.is_none());
                 continue;
             }
             match self.archive_one(&store, &job, &actor).await {
@@ -79,6 +175,9 @@ impl Archive {
                     failed += 1;
                 }
             }
+        }
+        if !self.plan && !archived.is_empty() {
+            compact(&store).await;
         }
         store.close().await;
         if self.plan {
@@ -98,22 +197,6 @@ impl Archive {
         }
         ensure!(failed == 0, "{} could not be archived", format_count(failed, "job"));
         Ok(())
-    }
-
-    /// Returns the selected jobs, newest first, so that each job is archived before the job whose model it continues.
-    async fn select(&self, store: &Store) -> anyhow::Result<Vec<String>> {
-        let mut requested_ids = BTreeSet::new();
-        for name in &self.jobs {
-            requested_ids
-                .insert(job_names::resolve_job(&View::unrestricted(store), name).await?.id.clone());
-        }
-        let cutoff_time =
-            self.older_than.map(|days| unix_now() - i64::from(days) * SECONDS_PER_DAY);
-        let mut jobs = store.list_jobs().await?;
-        jobs.retain(|job| {
-            requested_ids.contains(&job.id) || cutoff_time.is_some_and(|at| job.submitted_at <= at)
-        });
-        Ok(jobs.into_iter().map(|job| job.id).collect())
     }
 
     async fn archive_one(

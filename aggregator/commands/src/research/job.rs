@@ -127,6 +127,10 @@ pub enum JobCommand {
     Archive(archive::Archive),
     /// Bring an archived job back from its evidence.
     Unarchive(archive::Unarchive),
+    /// Free the space that the training sums of finished jobs take. Their models stay usable.
+    ///
+    /// Run this command on the aggregator's machine; the service may keep running.
+    Prune(archive::Prune),
     /// Write a job's manifest, job log and published sums into a folder, for
     /// `tributary model verify` and `tributary job finish`.
     Export {
@@ -208,6 +212,7 @@ impl JobCommand {
             Self::First(job_arg) => job_arg.arrange(target, JobAction::First).await,
             Self::Retire(job_arg) => job_arg.arrange(target, JobAction::Retire).await,
             Self::Archive(archive) => archive.run(target).await,
+            Self::Prune(prune) => prune.run(target).await,
             Self::Unarchive(unarchive) => unarchive.run(target).await,
             Self::Export { job, out } => {
                 target.open().await?.fetch_evidence(&job).await?.save_evidence(&out).await?;

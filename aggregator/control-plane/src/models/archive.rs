@@ -101,6 +101,22 @@ pub async fn archive(
     Ok(ArchivedJob { folder, defect })
 }
 
+/// Writes a job's verified evidence into a subfolder of `out`, durably, and returns that subfolder.
+pub(super) async fn save_evidence(
+    store: &Store,
+    job: &StoredJob,
+    out: &Path,
+) -> anyhow::Result<PathBuf> {
+    let folder = std::path::absolute(out.join(&job.id))?;
+    tributary_files::create_folder(&folder)?;
+    check_archived_job_log(store, job, &folder).await?;
+    place_evidence(store, job, &folder, false).await?.map_err(anyhow::Error::msg)?;
+    sync_tree(&folder)
+        .and_then(|()| tributary_files::sync_folder(out))
+        .with_context(|| format!("writing {}", folder.display()))?;
+    Ok(folder)
+}
+
 /// Checks the conditions for archiving that depend only on the job's database row.
 ///
 /// # Errors
@@ -197,7 +213,7 @@ async fn place_evidence(
     folder: &Path,
     allow_incomplete: bool,
 ) -> anyhow::Result<Result<Head, String>> {
-    let remedy = "`--allow-incomplete` archives the remaining evidence";
+    let remedy = "`job archive --allow-incomplete` archives the remaining evidence";
     let staging = StagingFolder::create_beside(&folder.join("evidence"))?;
     let staged = staging.path();
     if let Err(error) = write_evidence(store, job, staged, allow_incomplete).await {
@@ -205,6 +221,15 @@ async fn place_evidence(
             Some(StoreError::BadObject { .. }) => anyhow::anyhow!("{error}; {remedy}"),
             _ => error,
         });
+    }
+    for round in store.pruned_rounds(&job.id).await? {
+        let path = export::sum_path(round);
+        tributary_files::create_folder(&staged.join("sums"))?;
+        let copied = tributary_files::if_exists(fs::copy(folder.join(&path), staged.join(&path)));
+        ensure!(
+            copied.with_context(|| format!("copying {path}"))?.is_some() || allow_incomplete,
+            "its sums were pruned: give --out the folder that `tributary job prune` wrote; {remedy}"
+        );
     }
     let outcome = split_defect(verify(store, job, staged).await)?;
     if let Err(defect) = &outcome {
@@ -255,7 +280,10 @@ async fn write_evidence(
     folder: &Path,
     skips_lost: bool,
 ) -> anyhow::Result<()> {
-    let mut files = export::evidence(store, job).await?;
+    let mut files = export::remaining_evidence(store, job).await?;
+    for round in store.pruned_rounds(&job.id).await? {
+        files.remove(&export::sum_path(round));
+    }
     if skips_lost {
         for id in [Some(&job.id), job.from_job.as_ref()].into_iter().flatten() {
             store.verify_objects(Some(id)).await?;

@@ -6,6 +6,7 @@ pub mod export;
 pub mod fairness;
 pub mod lineage;
 pub mod predecessor;
+pub mod prune;
 pub mod published_sums;
 pub mod signed_release;
 pub mod transfer;

@@ -2,7 +2,8 @@
 //! database to find the changes.
 //!
 //! Logs are append-only and hash-chained, so an equal last line proves an equal prefix. A round's published sum is
-//! written once, together with its job log entry. In table and field names, `record` is a job log and `own_record` is
+//! written once, together with its job log entry, and changes only when it is pruned.
+//! In table and field names, `record` is a job log and `own_record` is
 //! the audit log.
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tables::{Filter, Table};
 use super::walk::hash_value;
+use crate::jobs::prune::IS_PRUNED_SQL;
 use crate::model::StoreError;
 use crate::objects::object_name;
 use crate::schema::MIGRATIONS;
@@ -46,6 +48,9 @@ pub(super) struct JobIndex {
     row: String,
     pub(super) record: LogHead,
     pub(super) rounds: u64,
+    /// The number of rounds whose sums are pruned.
+    #[serde(default)]
+    pruned: u64,
     /// A digest of the round certificate of the job's model.
     model: String,
     /// The hexadecimal hashes of the job's objects that were lost from the object store, and so could not be backed up.
@@ -101,7 +106,8 @@ impl BackupIndex {
             "SELECT id, {JOB_LENGTHS_SQL},
                  (SELECT line FROM record WHERE record.job = job.id ORDER BY sequence DESC LIMIT 1),
                  (SELECT certificate FROM state WHERE state.job = job.id),
-                 (SELECT max(sequence) FROM source WHERE source.job = job.id)
+                 (SELECT max(sequence) FROM source WHERE source.job = job.id),
+                 (SELECT count(*) FROM published_sum WHERE published_sum.job = job.id AND {IS_PRUNED_SQL})
              FROM job WHERE rowid BETWEEN $1 AND $2 ORDER BY rowid"
         );
         let mut last_key = Vec::new();
@@ -123,6 +129,7 @@ impl BackupIndex {
                     row: digest(hash.finish().as_ref()),
                     record: LogHead(details.try_get(1)?, line),
                     rounds: details.try_get(2)?,
+                    pruned: details.try_get(6)?,
                     model: certificate.as_deref().map(digest).unwrap_or_default(),
                     lost: Vec::new(),
                 };
@@ -158,6 +165,7 @@ impl BackupIndex {
                     continue;
                 }
                 if base_job.rounds <= job.rounds
+                    && base_job.pruned == job.pruned
                     && base_job.record.is_prefix_of_log(Some(id), tx).await?
                 {
                     let has_model = base_job.model != job.model;

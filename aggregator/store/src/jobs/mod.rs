@@ -7,6 +7,7 @@ pub mod origins;
 pub(crate) mod outages;
 pub(crate) mod owners;
 mod process_settings;
+pub(crate) mod prune;
 pub mod queue;
 pub mod topics;
 mod waiting;

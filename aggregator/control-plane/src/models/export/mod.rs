@@ -26,8 +26,19 @@ use crate::unix_now;
 /// `start/` (the model state of the job that this one continues).
 ///
 /// # Errors
-/// If the job has no manifest yet or is archived, or from the store.
+/// If the job has no manifest yet or is archived or pruned, or from the store.
 pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
+    ensure!(
+        store.pruned_rounds(&job.id).await?.is_empty(),
+        "the sums of job {} were pruned: ask an operator for the evidence that `tributary job prune` wrote, or export \
+         the model with `tributary model export`",
+        job.id
+    );
+    remaining_evidence(store, job).await
+}
+
+/// Collects the [`evidence`], with an empty file for each pruned sum.
+pub(super) async fn remaining_evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     check_not_archived(job)?;
     let mut files = FileSender::new(store.clone());
     files.add(MANIFEST, manifest_text(job)?.to_owned());
