@@ -36,6 +36,18 @@ fn own_losses_train_as_in_pytorch() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn exports_are_checked_against_the_unmodified_module() {
+    run(&["scientific/test_export_check.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
+fn library_models_run_as_shipped() {
+    run(&["scientific/test_library_models.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn simulations_report_what_networks_learned() {
     run(&["scientific/test_export_runs.py"]);
 }

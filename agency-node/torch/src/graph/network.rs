@@ -339,7 +339,7 @@ impl Network for Interpreter {
     /// indicators (`[B, intervals]` each), or regression targets `[B, targets per row]`.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         if let Some(loss) = &self.graph.loss {
-            let losses = self.evaluate_one(tape, inputs, Mode::Training, loss.value as usize)?;
+            let losses = self.evaluate_one(tape, inputs, Mode::Training, loss.minimised())?;
             return Ok(losses.f_squeeze_dim(1)?);
         }
         if self.graph.target.is_some() {

@@ -64,6 +64,23 @@ fn random_steps_are_active_and_repeatable_in_evaluation() {
     }
 }
 
+#[test]
+fn training_minimises_its_own_value_and_evaluation_reports_the_other() {
+    let model: Graph = serde_json::from_value(json!({
+        "inputs": [{ "shape": [1, 3] }],
+        "steps": [{ "op": "linear", "x": 0, "weight": "w" }, { "op": "map", "x": 1, "f": "neg" }],
+        "tensors": [{ "name": "w", "shape": [1, 3], "initial": { "fill": 0.0 } }],
+        "loss": { "value": 1, "training": 2, "prediction": 1, "min": 0.0, "max": 8.0 },
+    }))
+    .unwrap();
+    let mut trainer = GraphTrainer::new(&model, 3, 0, &Assets::none()).unwrap();
+    let (parameters, row) = ([1.0; 3], [0.5, -1.0, 2.0]);
+    let (gradient, _) = clipped_sum_of_rows(&mut trainer, &parameters, &row, &[0.0], 10.0);
+    assert!(distance(&gradient, &[-0.5, 1.0, -2.0]) < 1e-4);
+    let losses = trainer.window_losses(&parameters, Rows::new(&row, 3).unwrap()).unwrap();
+    assert!((losses[0].nats - 1.5).abs() < 1e-6);
+}
+
 /// Returns a trainer whose loss is the function `f` of a linear layer's output.
 fn trainer_of_function(f: &str, microbatch: u32) -> GraphTrainer {
     let model: Graph = serde_json::from_value(json!({

@@ -56,7 +56,13 @@ impl Graph {
     /// Describes the network's layers and functions, in order of first appearance.
     pub(super) fn describe_network(&self) -> String {
         let (mut counted, mut functions) = (Vec::<(&str, &str, usize)>::new(), Vec::new());
-        for step in &self.steps {
+        // A network with separate steps for training has most layers twice.
+        let training = self.loss.as_ref().and_then(|loss| loss.training);
+        let listed = training.map(|value| self.needed_for(&[value as usize]));
+        for (value, step) in (self.inputs.len()..).zip(&self.steps) {
+            if listed.as_ref().is_some_and(|listed| listed.get(value) == Some(&false)) {
+                continue;
+            }
             match describe_step(step) {
                 StepDescription::Counted(singular, plural) => {
                     match counted.iter_mut().find(|(known, ..)| *known == singular) {

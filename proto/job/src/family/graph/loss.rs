@@ -29,6 +29,10 @@ const MAX_BOUND: f64 = 1e30;
 pub struct Loss {
     /// The record's loss, a value with one element.
     pub value: Value,
+    /// The loss that training minimises in place of `value`, for a network that computes something else in training, as
+    /// with stochastic depth. It needs manifest version 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub training: Option<Value>,
     /// The model's output, which must not depend on a target.
     pub prediction: Value,
     /// Lower bound of a record's loss. Evaluation rounds clamp the loss to its bounds; training does not.
@@ -55,6 +59,11 @@ pub struct LossMetric {
 }
 
 impl Loss {
+    /// Returns the index of the value that training minimises.
+    pub fn minimised(&self) -> usize {
+        self.training.unwrap_or(self.value) as usize
+    }
+
     /// Returns the indices of the loss and then of each metric.
     pub fn scores(&self) -> Vec<usize> {
         let metrics = self.metrics.iter().map(|metric| metric.value);
@@ -106,7 +115,9 @@ impl Graph {
     /// Returns the indices of all values that a trainer reads: the prediction, and any loss and metrics.
     pub(super) fn output_values(&self) -> Vec<usize> {
         let scores = self.loss.iter().flat_map(Loss::scores);
-        [self.prediction_value()].into_iter().chain(scores).collect()
+        let training =
+            self.loss.iter().filter_map(|loss| loss.training).map(|value| value as usize);
+        [self.prediction_value()].into_iter().chain(scores).chain(training).collect()
     }
 
     /// Returns, for each value, whether it is one of `outputs` or is needed to compute them.
@@ -151,7 +162,7 @@ impl Graph {
         let is_ordered = self.inputs.is_sorted_by_key(|input| input.target)
             && self.inputs.first().is_some_and(|input| !input.target);
         require(is_ordered, "model.inputs", "list at least one input, and then the targets")?;
-        for value in loss.scores() {
+        for value in loss.scores().into_iter().chain([loss.minimised()]) {
             let has_one_element =
                 shapes.get(value).and_then(|shape| element_count(shape)) == Some(1);
             let problem =
@@ -166,7 +177,7 @@ impl Graph {
             "model.loss.prediction",
             "depends on a target, which only the loss and the metrics may read",
         )?;
-        let needed = self.needed_for(&[loss.value as usize]).into_iter().skip(self.inputs.len());
+        let needed = self.needed_for(&[loss.minimised()]).into_iter().skip(self.inputs.len());
         let steps = self.steps.iter().zip(needed).filter(|(_, needed)| *needed);
         let used: BTreeSet<&str> = steps.flat_map(|(step, _)| Step::tensors(step)).collect();
         match self.tensors.iter().find(|tensor| !used.contains(tensor.name.as_str())) {
@@ -294,6 +305,9 @@ weight_decay = 0.1
         check(JOB).unwrap();
         for (from, to, expected) in [
             ("prediction = 2", "prediction = 3", "depends on a target"),
+            ("value = 4,", "value = 4, training = 9,", "there is no value 9"),
+            ("value = 4,", "value = 4, training = 3,", "must have one element"),
+            ("value = 4,", "value = 4, training = 1,", "so it cannot be trained"),
             ("prediction = 2", "prediction = 9", "there is no value 9"),
             (
                 "f = \"variance\", dims = [1]",

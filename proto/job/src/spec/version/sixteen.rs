@@ -71,6 +71,15 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot find layers by their names in a base model's weight files",
     },
     Feature {
+        is_used_by: |spec| {
+            let network = spec.model.family().custom_network();
+            network.and_then(|network| network.loss.as_ref()?.training).is_some()
+        },
+        field: "model.loss.training",
+        name: "a network with separate steps for training",
+        outdated_message: "the installed version cannot train a network that computes something else in evaluation",
+    },
+    Feature {
         is_used_by: |spec| spec.data.score_unlisted,
         field: "data.score_unlisted",
         name: "an evaluation of rows with unlisted labels",
