@@ -17,6 +17,7 @@ pub mod provenance;
 pub mod reading;
 pub mod readme;
 pub mod release;
+pub mod release_list;
 pub mod xgboost;
 
 pub use card::ModelCard;

@@ -141,6 +141,13 @@ pub enum Event {
         /// SHA-256 of the model file, hex.
         model: String,
     },
+    /// The list of releases says that a model was recalled, is affected by a withdrawal, or has another version number.
+    ModelChanged {
+        /// The job's hash, hex.
+        job: String,
+        /// The model's name, version and state, as a sentence.
+        notice: String,
+    },
     /// What the aggregator sent as a job's release failed verification, and was not stored.
     ModelRejected {
         /// The job's hash, hex.

@@ -9,6 +9,7 @@ pub(crate) mod owners;
 mod process_settings;
 pub(crate) mod prune;
 pub mod queue;
+mod release_list;
 pub mod topics;
 mod waiting;
 

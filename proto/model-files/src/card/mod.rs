@@ -50,6 +50,9 @@ pub const JSON: &str = "model-card.json";
 /// Name of the human-readable card file.
 pub const MARKDOWN: &str = "model-card.md";
 
+/// The metrics that can stand for a model's quality, in order of preference.
+const HEADLINES: [&str; 5] = ["auc", "r_squared", "explained_deviance", "perplexity", "accuracy"];
+
 /// A model card.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -236,6 +239,23 @@ pub struct Origin {
 }
 
 impl ModelCard {
+    /// Returns the model's main metric with its 95 % interval.
+    #[must_use]
+    pub fn describe_quality(&self) -> String {
+        let Some(quality) = &self.quality else { return "not measured".to_owned() };
+        let named = |name: &&str| quality.figures.iter().find(|figure| figure.name == *name);
+        let Some(figure) = HEADLINES.iter().find_map(named).or(quality.figures.first()) else {
+            return "not measured".to_owned();
+        };
+        let (name, interval) =
+            (figure.name.replace("auc", "AUC").replace('_', " "), figure.interval);
+        let earlier = if quality.of_released { "" } else { ", of an earlier round" };
+        format!(
+            "{name} {:.3} ({:.3} to {:.3}){earlier}",
+            interval.value, interval.low, interval.high
+        )
+    }
+
     /// Builds the card from a job's state and its published sums, given as (round, packed lanes) in round order.
     ///
     /// # Errors

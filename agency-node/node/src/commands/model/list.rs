@@ -8,9 +8,6 @@ use super::held::{self, HeldJob};
 use crate::commands::ListingArgs;
 use crate::commands::support::io::print_json;
 
-/// The metrics that can stand for a model's quality, in order of preference.
-const HEADLINES: [&str; 5] = ["auc", "r_squared", "explained_deviance", "perplexity", "accuracy"];
-
 pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Result<()> {
     let dir = dir.open()?;
     let jobs = held::all(&dir, &dir.storage_unchecked().await?).await?;
@@ -39,7 +36,7 @@ pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Res
             held.identifier.clone(),
             held.hash.chars().take(12).collect(),
             held.dataset.clone(),
-            card.as_ref().map(describe_quality).unwrap_or_default(),
+            card.as_ref().map(ModelCard::describe_quality).unwrap_or_default(),
             card.as_ref().map(describe_privacy).unwrap_or_default(),
             describe_holding(held),
         ]);
@@ -51,18 +48,6 @@ pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Res
 /// Says what the agency holds of a job.
 pub(crate) fn describe_holding(held: &HeldJob) -> String {
     if held.has_release() { held.status() } else { format!("no release: {}", held.status()) }
-}
-
-/// Returns a model's main metric with its 95 % interval.
-pub(crate) fn describe_quality(card: &ModelCard) -> String {
-    let Some(quality) = &card.quality else { return "not measured".to_owned() };
-    let named = |name: &&str| quality.figures.iter().find(|figure| figure.name == *name);
-    let Some(figure) = HEADLINES.iter().find_map(named).or(quality.figures.first()) else {
-        return "not measured".to_owned();
-    };
-    let (name, interval) = (figure.name.replace("auc", "AUC").replace('_', " "), figure.interval);
-    let earlier = if quality.of_released { "" } else { ", of an earlier round" };
-    format!("{name} {:.3} ({:.3} to {:.3}){earlier}", interval.value, interval.low, interval.high)
 }
 
 /// Returns a model's privacy cost, over all its stages.

@@ -12,7 +12,7 @@ use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
 use crate::commands::model::held::{self, HeldJob};
-use crate::commands::model::list::{describe_holding, describe_privacy, describe_quality};
+use crate::commands::model::list::{describe_holding, describe_privacy};
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::state::audit::{self, Event};
@@ -46,7 +46,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<Strin
             (facts(&[
                 ("this agency holds", held.status()),
                 ("predicts", card.model.label.clone()),
-                ("quality", describe_quality(&card)),
+                ("quality", card.describe_quality()),
                 ("privacy", describe_privacy(&card)),
             ]))
             p { a.button href={ "/models/" (held.hash) "/release" } { "Download the signed release" } }
@@ -96,7 +96,7 @@ fn row(dir: &DataDir, held: &HeldJob) -> Vec<Markup> {
     vec![
         html! { a href={ "/models/" (held.hash) } { (held.identifier) } },
         html! { (held.dataset) },
-        html! { (card.as_ref().map(describe_quality).unwrap_or_default()) },
+        html! { (card.as_ref().map(|card| card.describe_quality()).unwrap_or_default()) },
         html! { (card.as_ref().map(describe_privacy).unwrap_or_default()) },
         message(&describe_holding(held)),
     ]

@@ -1,0 +1,315 @@
+//! The signed list of releases, which gives each model of a federation its name, version and state.
+//!
+//! A list only grows: no release leaves it, and no recall or withdrawal is undone. A stale list is therefore recognised by
+//! its content. Readers ignore fields that they do not know. This module does not decide who may receive a model.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use tributary_job::spec::is_printable;
+use tributary_secagg::{Digest, Identity, VerifyingKey};
+
+/// The file beside an exported model that has its entry, if the model was not current at the time of the export.
+pub const STATE_FILE: &str = "release-state.json";
+
+/// The end of an address that names a model's current version.
+pub const CURRENT: &str = "@current";
+
+/// Minimum length of a hash prefix that names a release.
+const MIN_HASH_DIGITS: usize = 8;
+
+/// One version of a model.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// The job's name, preceded by `PROJECT/` if the job belongs to a project.
+    pub name: String,
+    /// The version, counted from 1 for each name.
+    pub version: u32,
+    /// The job's identifier.
+    pub job: String,
+    /// The job's hash, hex.
+    pub hash: String,
+    /// The job's dataset.
+    pub dataset: String,
+    /// The day on which the job ended, `YYYY-MM-DD`.
+    pub date: String,
+    /// When the version was assigned, in Unix seconds.
+    pub listed_at: i64,
+    /// The main metric with its interval, for display.
+    pub quality: String,
+    /// Whether the job reached its planned end.
+    pub finished: bool,
+    /// The hashes of the jobs that the model's weights come from.
+    pub builds_on: BTreeSet<String>,
+    /// The current version, if it is a later one.
+    pub superseded_by: Option<u32>,
+    /// The days on which datasets in the model were withdrawn.
+    pub withdrawn: BTreeSet<String>,
+    /// The recall of this model, or of one that it builds on.
+    pub recall: Option<Recall>,
+}
+
+/// The central team's decision that a model must no longer be used.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recall {
+    /// The identifier of the job whose model the central team named.
+    pub job: String,
+    /// The day of the recall, `YYYY-MM-DD`.
+    pub date: String,
+    /// The central team's reason.
+    pub reason: String,
+}
+
+/// The releases to which one agency is entitled.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseList {
+    /// The agency.
+    pub agency: String,
+    /// The releases, oldest first.
+    pub releases: Vec<Release>,
+}
+
+/// Why a signed list cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ListError {
+    /// It is not the JSON of a list.
+    #[error("the list of releases is malformed")]
+    Json(#[from] serde_json::Error),
+    /// Its signature or its addressee is wrong.
+    #[error("the aggregator has not signed this list of releases for this agency")]
+    Signature,
+    /// An entry is unsafe to print or to use as a folder's name.
+    #[error("the list of releases has an invalid hash or an unprintable text")]
+    Entry,
+}
+
+/// A list's JSON with the aggregator's signature, hex.
+#[derive(Serialize, Deserialize)]
+struct Envelope {
+    list: String,
+    signature: String,
+}
+
+impl Release {
+    /// Returns `NAME@VERSION`.
+    #[must_use]
+    pub fn address(&self) -> String {
+        format!("{}@{}", self.name, self.version)
+    }
+
+    /// Whether `argument` is this release's address, its job's identifier or a prefix of its hash.
+    #[must_use]
+    pub fn is_named(&self, argument: &str) -> bool {
+        let is_current = self.can_be_current() && self.superseded_by.is_none();
+        argument == self.address()
+            || argument == self.job
+            || (is_current && argument.strip_suffix(CURRENT) == Some(self.name.as_str()))
+            || (argument.len() >= MIN_HASH_DIGITS && self.hash.starts_with(argument))
+    }
+
+    /// Whether this release supersedes the earlier versions.
+    #[must_use]
+    pub fn can_be_current(&self) -> bool {
+        self.finished && self.recall.is_none()
+    }
+
+    /// Whether the model is recalled or affected by a withdrawal.
+    #[must_use]
+    pub fn needs_attention(&self) -> bool {
+        self.recall.is_some() || !self.withdrawn.is_empty()
+    }
+
+    /// Returns the most serious state that applies, as one word for scripts.
+    #[must_use]
+    pub fn state(&self) -> &'static str {
+        let states = [
+            (self.recall.is_some(), "recalled"),
+            (!self.withdrawn.is_empty(), "affected-by-withdrawal"),
+            (self.superseded_by.is_some(), "superseded"),
+            (!self.finished, "unfinished"),
+        ];
+        states.into_iter().find(|(applies, _)| *applies).map_or("current", |(_, state)| state)
+    }
+
+    /// Describes the state with its cause.
+    #[must_use]
+    pub fn describe_state(&self) -> String {
+        if let Some(Recall { job, date, reason }) = &self.recall {
+            let source = if *job == self.job {
+                String::new()
+            } else {
+                format!(", because it builds on job {job}")
+            };
+            return format!("recalled since {date}{source} ({reason})");
+        }
+        let standing = match self.superseded_by {
+            Some(version) => format!("superseded by version {version}"),
+            None if self.finished => "current".to_owned(),
+            None => "unfinished".to_owned(),
+        };
+        match self.withdrawn.last() {
+            Some(date) => format!("{standing}, and affected by a withdrawal of data on {date}"),
+            None => standing,
+        }
+    }
+
+    /// Returns the line that a command prints on standard error when it uses the model.
+    #[must_use]
+    pub fn notice(&self) -> String {
+        format!("{}: {self}", if self.needs_attention() { "warning" } else { "note" })
+    }
+
+    /// Returns the entry as the commands print it, with its address and state.
+    #[must_use]
+    pub fn to_report(&self) -> serde_json::Value {
+        let mut report = serde_json::json!(self);
+        report["model"] = self.address().into();
+        report["state"] = self.state().into();
+        report
+    }
+
+    /// Writes [`STATE_FILE`] beside the exported file `model`, or removes it if there is nothing to warn of.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn save_beside(&self, model: &Path) -> std::io::Result<()> {
+        let path = model.with_file_name(STATE_FILE);
+        if self.needs_attention() || self.superseded_by.is_some() {
+            return std::fs::write(path, self.to_report().to_string());
+        }
+        if Self::read_beside(model, &self.hash).is_some() {
+            std::fs::remove_file(path)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the [`STATE_FILE`] beside `model`, if it is about the job with this hash.
+    #[must_use]
+    pub fn read_beside(model: &Path, hash: &str) -> Option<Self> {
+        let text = std::fs::read(model.with_file_name(STATE_FILE)).ok()?;
+        let release: Self = serde_json::from_slice(&text).ok()?;
+        (release.hash == hash && release.is_valid()).then_some(release)
+    }
+
+    /// Whether the hash is well formed, and all that is displayed is printable.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        let texts = [&self.to_string(), &self.job, &self.dataset, &self.date, &self.quality];
+        hex::decode(&self.hash).is_ok_and(|hash| hash.len() == 32 && hex::encode(hash) == self.hash)
+            && texts.iter().all(|text| text.chars().all(is_printable))
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the model {} is {}", self.address(), self.describe_state())?;
+        if self.needs_attention() {
+            f.write_str("; exported copies cannot be taken back, so tell everyone who has one")?;
+        }
+        Ok(())
+    }
+}
+
+impl ReleaseList {
+    /// Returns the signed form, which is sent and stored.
+    ///
+    /// # Errors
+    /// If the list cannot be serialised.
+    pub fn sign(&self, aggregator: &Identity) -> Result<Vec<u8>, ListError> {
+        let list = serde_json::to_string(self)?;
+        let signature = hex::encode(aggregator.sign(&hash_list(&list).0));
+        Ok(serde_json::to_vec(&Envelope { list, signature })?)
+    }
+
+    /// Reads a list that `aggregator` has signed for `agency`.
+    ///
+    /// # Errors
+    /// If it is any other text.
+    pub fn from_signed(
+        signed: &[u8],
+        aggregator: VerifyingKey,
+        agency: &str,
+    ) -> Result<Self, ListError> {
+        let Envelope { list, signature } = serde_json::from_slice(signed)?;
+        let signature = hex::decode(signature).unwrap_or_default();
+        aggregator.verify(&hash_list(&list).0, &signature).map_err(|_| ListError::Signature)?;
+        let list: Self = serde_json::from_str(&list)?;
+        if list.agency != agency {
+            return Err(ListError::Signature);
+        }
+        if list.releases.iter().all(Release::is_valid) { Ok(list) } else { Err(ListError::Entry) }
+    }
+
+    /// Returns the release of the job with this hash.
+    #[must_use]
+    pub fn find(&self, hash: &str) -> Option<&Release> {
+        self.releases.iter().find(|release| release.hash == hash)
+    }
+
+    /// Whether this list has every release, recall and withdrawal of `earlier`, and lowers no version.
+    #[must_use]
+    pub fn covers(&self, earlier: &Self) -> bool {
+        earlier.releases.iter().all(|old| {
+            self.find(&old.hash).is_some_and(|new| {
+                new.name == old.name
+                    && new.version >= old.version
+                    && new.withdrawn.is_superset(&old.withdrawn)
+                    && (new.recall.is_some() || old.recall.is_none())
+            })
+        })
+    }
+}
+
+fn hash_list(list: &str) -> Digest {
+    tributary_secagg::hash("tributary/release-list/v1", &[list.as_bytes()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(change: fn(&mut Release)) -> ReleaseList {
+        let recall =
+            Recall { job: "toy-1".into(), date: "2027-01-02".into(), reason: "bad".into() };
+        let mut release = Release {
+            name: "toy".into(),
+            version: 2,
+            hash: "ab".repeat(32),
+            withdrawn: ["2027-01-01".to_owned()].into(),
+            recall: Some(recall),
+            ..Release::default()
+        };
+        change(&mut release);
+        ReleaseList { agency: "nih".into(), releases: vec![release] }
+    }
+
+    #[test]
+    fn a_list_needs_the_right_signer_and_agency_and_valid_entries() {
+        let [key, other] = [1, 2].map(|seed| Identity::from_seed(&[seed; 32]).unwrap());
+        let read = |list: ReleaseList, signer: &Identity, agency: &str| {
+            ReleaseList::from_signed(&list.sign(signer).unwrap(), key.verifying_key(), agency)
+        };
+        assert_eq!(read(list(|_| ()), &key, "nih").unwrap(), list(|_| ()));
+        for (signer, agency) in [(&other, "nih"), (&key, "va")] {
+            assert!(matches!(read(list(|_| ()), signer, agency), Err(ListError::Signature)));
+        }
+        for invalid in [list(|one| one.hash = "..".into()), list(|one| one.name.push('\n'))] {
+            assert!(matches!(read(invalid, &key, "nih"), Err(ListError::Entry)));
+        }
+    }
+
+    #[test]
+    fn a_stale_list_does_not_cover_a_newer_one() {
+        let newer = list(|_| ());
+        for stale in [
+            ReleaseList::default(),
+            list(|one| one.recall = None),
+            list(|one| one.withdrawn.clear()),
+            list(|one| one.version = 1),
+        ] {
+            assert!(newer.covers(&stale) && !stale.covers(&newer), "{stale:?}");
+        }
+    }
+}
