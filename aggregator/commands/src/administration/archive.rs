@@ -103,7 +103,7 @@ impl Prune {
             match self.prune_one(&store, &job, &actor).await {
                 Ok(0) => {}
                 Ok(bytes) => {
-                    println!("{id}  {}", format_bytes(bytes));
+                    println!("{id}  {:.1} MB", bytes as f64 / 1e6);
                     pruned += 1;
                 }
                 Err(error) => {
