@@ -98,6 +98,7 @@ mod tests {
             mode: "none".into(),
             guarantee: None,
             plan_epsilon: None,
+            periods: Vec::new(),
             holdout: Some(Holdout { fraction, selection: selection.into() }),
         };
         let after = |job: &JobSpec, first| {

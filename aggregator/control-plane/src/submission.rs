@@ -8,6 +8,7 @@ use tributary_coordinator::Capacity;
 use tributary_dp::Unit;
 use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::plan::TuningTime;
+use tributary_job::spec::stage::Stage;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
 use tributary_store::Store;
@@ -164,9 +165,8 @@ pub async fn preview(
         default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
     }
     default_notes.extend(key_note);
-    // Older software cannot read the epsilon of a plan. The sum of the stages is an upper bound too.
     if tributary_job::Version::minimum_for(&resolved_spec).predates_release_0_7() {
-        resolved_spec.base_stages.iter_mut().for_each(|stage| stage.plan_epsilon = None);
+        resolved_spec.base_stages.iter_mut().for_each(Stage::omit_version_16);
     }
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;

@@ -4,7 +4,7 @@
 //!
 //! This crate uses no sockets, clocks, files or databases. Its modules are layered, and each uses only those before it:
 //!
-//! 1. `validation`, `operation`, `version`: errors, the kinds of round, and what each manifest version computes.
+//! 1. `validation`, `operation`, `period`, `version`: errors, kinds of round, periods, and what each manifest version computes.
 //! 2. `data`, then `family` and `query`: the `[data]` section, the model families, and queries.
 //! 3. `spec`, then `manifest`: the whole job file with its defaults and checks, and its signed form.
 //! 4. `model`, then `evaluation`, `calibration` and `fairness`: the shared state, and the computations on sums.
@@ -24,6 +24,7 @@ pub mod json;
 pub mod manifest;
 pub mod model;
 mod operation;
+pub mod period;
 pub mod plan;
 pub mod query;
 mod round_kinds;

@@ -12,12 +12,16 @@ use tributary_secagg::{Digest, Identity, NodeIndex, VerifyingKey};
 
 use crate::Job;
 use crate::extensions::Extensions;
+use crate::period::{self, Period};
 
 /// Format version.
 const VERSION: u32 = 1;
 
 /// The extensions of source statements that this software knows.
-const KNOWN_EXTENSIONS: &[&str] = &[];
+const KNOWN_EXTENSIONS: &[&str] = &[PERIODS];
+
+/// The extension that lists the periods which the agency reads and charges.
+const PERIODS: &str = "periods";
 
 /// An agency's statement of which dataset it uses in a job and how it approved the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,6 +219,20 @@ impl SourceStatement {
     /// The format version that this build writes.
     pub const VERSION: u32 = VERSION;
 
+    /// States the periods that the agency reads and charges, unless there are none.
+    #[must_use]
+    pub fn with_periods(mut self, periods: &[Period]) -> Self {
+        // A list of texts can always be written as JSON.
+        let _ = self.extensions.put(PERIODS, period::merge(periods));
+        self
+    }
+
+    /// Returns the stated periods, with neighbouring ones joined. Without any, the agency may read every record.
+    #[must_use]
+    pub fn periods(&self) -> Vec<Period> {
+        self.extensions.clone().take(PERIODS).ok().flatten().unwrap_or_default()
+    }
+
     /// Returns the dataset version without a [`Withheld::marker`].
     #[must_use]
     pub fn table_version(&self) -> &str {
@@ -299,6 +317,10 @@ impl SignedSource {
         }
         if statement.dataset != job.spec().dataset {
             return Err(refuse("names a dataset other than the job's"));
+        }
+        let named = period::merge(&job.spec().periods);
+        if !named.is_empty() && statement.periods() != named {
+            return Err(refuse("names periods other than the job's"));
         }
         if statement.study.as_ref().is_some_and(|study| !may_name_study(job, study)) {
             return Err(refuse("names a study other than the job's"));

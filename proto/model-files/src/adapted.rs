@@ -355,6 +355,7 @@ pub(crate) fn stage(hash: &str, data: &DataSpec) -> Stage {
         job_hash: hash.to_owned(),
         continues: true,
         plan_epsilon: None,
+        periods: Vec::new(),
         dataset: String::new(),
         content: Content::from_data(data),
         agencies: Vec::new(),

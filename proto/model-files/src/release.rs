@@ -138,6 +138,7 @@ fn stages_on_card(
         job_hash: card.job_hash,
         continues: card.training.from_job.is_some(),
         plan_epsilon: None,
+        periods: Vec::new(),
         dataset: String::new(),
         content: data.map_or(Content::Records, Content::from_data),
         agencies: Vec::new(),

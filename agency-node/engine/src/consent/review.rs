@@ -79,6 +79,8 @@ pub fn review_reasons(
         agencies,
         // Must be the study's dataset or one that the policy lists.
         dataset: _,
+        // Only periods that a steward has opened can be named, and each has its own budget.
+        periods: _,
         // The dataset card or the study limits the columns, and noise hides each record. A job needs review if it
         // trains without noise, or if its feature bounds were read from a data table.
         data: _,

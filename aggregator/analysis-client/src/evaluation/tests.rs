@@ -48,6 +48,7 @@ fn second_stage(datasets: [&str; 2], holdout_seen: bool) -> Candidate {
         job_hash: job.into(),
         continues: job == "second",
         plan_epsilon: None,
+        periods: Vec::new(),
         dataset: dataset.into(),
         content: Content::Answers,
         agencies: Vec::new(),

@@ -11,6 +11,7 @@ use tributary_value::calendar::Moment;
 use super::codebook::collect_column_mistakes;
 use super::{CardError, Codebook, ColumnCard, Terms};
 use crate::extensions::{Extensions, extension_fields, plain_form};
+use crate::period::Period;
 use crate::serde_defaults::is_default;
 use crate::spec::{ErrorCollector, check_line, check_name};
 use tributary_settings::SettingsError;
@@ -69,6 +70,9 @@ pub struct DatasetCard {
     /// because the identifiers or the node's secret may have changed in between.
     #[serde(skip)]
     pub key_confirmation: String,
+    /// The dataset's open periods, which the node takes from its budget ledger. Empty if the dataset is undivided.
+    #[serde(skip)]
+    pub periods: Vec<Period>,
     /// Column descriptions, keyed by the column names that jobs use. The dataset may have further columns that are not
     /// listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -116,7 +120,7 @@ pub struct RegistrationFacts {
 }
 
 extension_fields!(
-    DatasetCard { "key" => key, "key_confirmation" => key_confirmation },
+    DatasetCard { "key" => key, "key_confirmation" => key_confirmation, "periods" => periods },
     "characters" => characters in columns
 );
 

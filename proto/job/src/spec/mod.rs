@@ -32,6 +32,7 @@ use tributary_secagg::{Digest, MAX_ROSTER};
 use self::card::CardSpec;
 use self::evaluation::{EvaluationKind, EvaluationSpec};
 use self::fairness::{FairnessSpec, RepairSpec};
+use crate::period::{MAX_PERIODS, Period};
 use crate::query::QuerySpec;
 use crate::serde_defaults::is_default;
 
@@ -98,6 +99,11 @@ pub struct JobSpec {
     pub agencies: Vec<String>,
     /// Name under which every agency has registered its dataset.
     pub dataset: String,
+    /// The periods of the dataset that the job reads and is charged to, such as `["2026", "2027-Q1"]` or `["..2025"]`. By
+    /// default, these are all open periods. Needs manifest version 16.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub periods: Vec<Period>,
     /// For a pretrained language model: how often each training record is read on average, or `"auto"`. With this setting,
     /// the rank, alpha, rounds, sampling rate, clip norm and optimiser that the job omits come from the tuning recipe, and each
     /// explicit one overrides only itself. Without it, a job makes one pass. Drafts have `"auto"`.
@@ -215,6 +221,13 @@ impl JobSpec {
         !self.data.groups.is_empty() || self.fairness.is_some() || self.repair.is_some()
     }
 
+    fn validate_periods(&self) -> Result<(), SpecError> {
+        let problem = "has too many entries: join neighbouring periods, as in \"2020..2026\"";
+        require(self.periods.len() <= MAX_PERIODS, "periods", problem)?;
+        let problem = "mode \"silo\" protects a whole agency, which lies in no single period: remove this setting";
+        require(self.periods.is_empty() || self.unit() != Unit::Silo, "periods", problem)
+    }
+
     fn validate_persons(&self) -> Result<(), SpecError> {
         let refuse = |problem| Err(SpecError::new("data.person_column", problem));
         match (self.privacy.mode, &self.data.person_column) {
@@ -318,6 +331,7 @@ impl JobSpec {
         let mut errors = ErrorCollector::default();
         errors.check(check_name("name", &self.name));
         errors.check(check_name("dataset", &self.dataset));
+        errors.check(self.validate_periods());
         errors.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
         errors.check(check_agencies(&self.agencies, max_agencies));
         errors.check(match &self.query {

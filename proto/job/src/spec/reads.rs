@@ -107,6 +107,7 @@ impl JobSpec {
             description: _,
             agencies: _,
             dataset: _,
+            periods: _,
             training: _,
             privacy: _,
             card: _,

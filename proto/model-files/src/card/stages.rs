@@ -183,6 +183,7 @@ mod tests {
             job_hash: hash.clone(),
             continues,
             plan_epsilon: None,
+            periods: Vec::new(),
             dataset: "notes".into(),
             content: Content::Documents,
             agencies: Vec::new(),

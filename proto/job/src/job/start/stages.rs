@@ -96,6 +96,7 @@ impl Job {
             continues: start.is_some(),
             plan_epsilon: None,
             dataset: spec.dataset.clone(),
+            periods: spec.periods.clone(),
             content: if spec.only_evaluates() {
                 Content::Nothing
             } else {
@@ -132,9 +133,8 @@ impl Start {
         if let Some(last) = stages.last_mut() {
             last.plan_epsilon = predecessor.epsilon_shared_with(new)?;
         }
-        // Older software cannot read the epsilon of a plan. The sum of the stages is an upper bound too.
         if Version::shared_with(new.version).predates_release_0_7() {
-            stages.iter_mut().for_each(|stage| stage.plan_epsilon = None);
+            stages.iter_mut().for_each(Stage::omit_version_16);
         }
         Ok(self.with_stages(stages))
     }

@@ -15,6 +15,7 @@ use super::{
     PrivacyMode, PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
 use crate::Wording;
+use crate::period::{self, Period};
 use crate::query::QuerySpec;
 use crate::serde_defaults::is_default;
 
@@ -49,10 +50,11 @@ impl JobSpec {
             query.analysis_shape(agencies)?;
         }
         let spec = Self {
-            name: name(&query, dataset, agencies, (None, None))?,
+            name: name(&query, dataset, agencies, (None, None), &[])?,
             description: description(&query, agencies, Wording::Legacy),
             agencies: agencies.to_vec(),
             dataset: dataset.to_owned(),
+            periods: Vec::new(),
             data: DataSpec::default(),
             model: ModelSpec::default(),
             training: TrainingSpec::default(),
@@ -100,6 +102,15 @@ impl JobSpec {
         self.renamed()
     }
 
+    /// Names the job's periods. A query gets a name that depends on them, so its stored answer is not reused for others.
+    ///
+    /// # Errors
+    /// As [`JobSpec::validate`].
+    pub fn in_periods(mut self, periods: &[Period]) -> Result<Self, SpecError> {
+        self.periods = period::merge(periods);
+        self.renamed()
+    }
+
     fn renamed(mut self) -> Result<Self, SpecError> {
         if let Some(query) = &self.query {
             self.name = self.name_for(query)?;
@@ -109,7 +120,13 @@ impl JobSpec {
     }
 
     fn name_for(&self, query: &QuerySpec) -> Result<String, SpecError> {
-        name(query, &self.dataset, &self.agencies, (self.study.as_ref(), self.project.as_ref()))
+        name(
+            query,
+            &self.dataset,
+            &self.agencies,
+            (self.study.as_ref(), self.project.as_ref()),
+            &self.periods,
+        )
     }
 
     /// Whether the job's name has the form of a query's name, but is not the name derived from this job. Such a name is
@@ -234,15 +251,19 @@ impl PrivacySpec {
     }
 }
 
-/// Derives a query job's name from the query, dataset, agencies, study and project.
+/// Derives a query job's name from the query, dataset, agencies, study, project and periods.
 fn name(
     query: &QuerySpec,
     dataset: &str,
     agencies: &[String],
     study_and_project: (Option<&String>, Option<&String>),
+    periods: &[Period],
 ) -> Result<String, SpecError> {
     let query = &query.clone().without_display();
     let canonical = match study_and_project {
+        (study, project) if !periods.is_empty() => {
+            canonical_json(&(query, dataset, agencies, study, project, periods))
+        }
         (study, Some(project)) => canonical_json(&(query, dataset, agencies, study, project)),
         (Some(study), None) => canonical_json(&(query, dataset, agencies, study)),
         (None, None) => canonical_json(&(query, dataset, agencies)),

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{DataSpec, JobSpec, SpecError, check_line, require};
+use crate::period::{self, MAX_PERIODS, Period};
 
 pub use continuation::Continuation;
 pub use totals::{Composed, DatasetTotal, compose, compose_all, totals_by_dataset};
@@ -33,6 +34,9 @@ pub struct Stage {
     pub continues: bool,
     /// The dataset's name. Empty if a simulation took the stage from a model card that does not state it.
     pub dataset: String,
+    /// The periods that the job's manifest names. A stage without any counts for every period.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub periods: Vec<Period>,
     /// What the job trained on.
     pub content: Content,
     /// The job's agencies. Empty on a model card, which may not name them.
@@ -149,8 +153,15 @@ impl Stage {
         });
         self.content != Content::Nothing
             && self.may_have_read(&later.dataset)
+            && period::may_share_records(&self.periods, &later.periods)
             && later.agencies.iter().any(|agency| self.may_include(agency))
             && !also_held_out
+    }
+
+    /// Removes what releases before 0.7.0 cannot read. The stages then add up, which is an upper bound too.
+    pub fn omit_version_16(&mut self) {
+        self.plan_epsilon = None;
+        self.periods.clear();
     }
 
     /// Whether this is the stage's dataset, or its dataset is unknown.
@@ -185,6 +196,7 @@ impl Stage {
         for text in [&self.job, &self.job_hash, &self.dataset, &self.mode].into_iter().chain(unit) {
             check_line("stages", text, 256)?;
         }
+        require(self.periods.len() <= MAX_PERIODS, "stages", "a stage has too many periods")?;
         let is_valid =
             self.guarantee.as_ref().is_none_or(|Guarantee { epsilon, delta, .. }| {
                 epsilon.is_finite() && *epsilon >= 0.0 && (0.0..1.0).contains(delta)

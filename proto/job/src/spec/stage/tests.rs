@@ -1,6 +1,7 @@
 //! Tests that the totals count exactly the stages that read an agency's dataset, and claim nothing where no sum is valid.
 
 use super::*;
+use crate::period::tests::periods;
 
 /// Returns a stage that protects records. Each letter of `agencies` is an agency.
 fn stage(dataset: &str, agencies: &str, epsilon: f64) -> Stage {
@@ -11,6 +12,7 @@ fn stage(dataset: &str, agencies: &str, epsilon: f64) -> Stage {
         job_hash: "ab".repeat(32),
         continues: false,
         plan_epsilon: None,
+        periods: Vec::new(),
         dataset: dataset.into(),
         content: Content::Documents,
         agencies: agencies.chars().map(String::from).collect(),
@@ -79,4 +81,30 @@ fn impossible_costs_and_control_characters_are_refused() {
     for invalid in [stage("a", "", -1.0), stage("a", "", f64::NAN), stage("a\nb", "", 1.0)] {
         assert!(invalid.validate().is_err(), "{invalid:?}");
     }
+}
+
+#[test]
+fn a_total_is_the_largest_of_any_period() {
+    let on = |dataset, named, epsilon| Stage {
+        periods: periods(named),
+        ..stage(dataset, "abc", epsilon)
+    };
+    let total = |stages: &[Stage]| {
+        compose_all(stages).guarantee().map(|sum| (sum.epsilon, sum.delta)).unwrap()
+    };
+    let after_two_years =
+        |last| total(&[on("notes", "..2025", 4.0), on("notes", "2026", 2.0), last]);
+    assert_eq!(after_two_years(on("notes", "2027", 1.0)), (4.0, 0.125));
+    assert_eq!(after_two_years(on("notes", "2026-Q2 2028", 3.0)), (5.0, 0.25));
+    assert_eq!(after_two_years(on("notes", "2025-12..2026", 1.0)), (5.0, 0.25));
+    // Epsilon and delta are largest in different periods.
+    assert_eq!(after_two_years(on("notes", "2026-03", 1.0)), (4.0, 0.25));
+    for incomparable in [on("notes", "", 1.0), on("chats", "2027", 1.0), on("", "2027", 1.0)] {
+        assert_eq!(after_two_years(incomparable), (5.0, 0.25));
+    }
+    let interrupted = Stage { plan_epsilon: Some(3.0), ..on("notes", "2026", 2.0) };
+    let mut stages = [on("notes", "2025", 1.0), interrupted, on("notes", "2026", 2.0)];
+    assert_eq!(total(&stages), (3.0, 0.125));
+    stages.iter_mut().for_each(Stage::omit_version_16);
+    assert_eq!(total(&stages), (5.0, 0.375));
 }

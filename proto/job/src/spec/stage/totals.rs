@@ -3,6 +3,9 @@
 //! Epsilons and deltas are added (basic composition; Dwork and Roth 2014, theorem 3.16). A tighter total at the best
 //! Renyi order would not be valid, because a later stage is planned after the results of the earlier ones are known.
 //! Consecutive stages that share one plan, which was fixed before the first of them, count once with its epsilon.
+//!
+//! A privacy unit lies in exactly one period of an agency's dataset, so the total is the largest sum of any period (Lécuyer
+//! et al. 2019). Two datasets may give the same record different dates, so their totals add up whatever their periods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,6 +13,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Guarantee, Stage};
+use crate::period::{self, Period};
 
 /// What a model's stages together guarantee for the records of one dataset, at the agencies that took part in the same
 /// stages.
@@ -30,7 +34,7 @@ pub struct DatasetTotal {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Composed {
-    /// The sum of the stages' guarantees.
+    /// The sum of the stages' guarantees, in the period in which it is largest.
     Guarantee(Guarantee),
     /// A stage trained without differential privacy.
     Unprotected,
@@ -107,7 +111,7 @@ impl fmt::Display for Guarantee {
     }
 }
 
-/// Returns a model's total: the guarantee for a record that every stage read, which holds for all other records too.
+/// Returns a model's total: the guarantee for a record that is in every stage's dataset, which holds for all others too.
 #[must_use]
 pub fn compose_all(stages: &[Stage]) -> Composed {
     compose(stages, &(1..).take(stages.len()).collect::<Vec<_>>())
@@ -129,15 +133,40 @@ pub fn compose(stages: &[Stage], numbers: &[u32]) -> Composed {
     {
         return Composed::MixedUnits;
     }
-    let (mut epsilon, mut delta, mut plan_so_far) = (0.0, 0.0, None);
+    let (mut epsilons, mut deltas, mut plan_so_far) = (Vec::new(), Vec::new(), None);
     for ((number, stage), own) in chosen.zip(all) {
         let has_next = number < stages.len() as u32 && numbers.contains(&(number + 1));
         if has_next && stage.plan_epsilon.is_some() {
             plan_so_far = stage.plan_epsilon;
         } else {
-            epsilon += plan_so_far.take().unwrap_or(own.epsilon);
-            delta += own.delta;
+            // The stages of one plan have the same dataset and periods.
+            epsilons.push((stage, plan_so_far.take().unwrap_or(own.epsilon)));
+            deltas.push((stage, own.delta));
         }
     }
+    let (epsilon, delta) = (largest_sum(&epsilons), largest_sum(&deltas));
     Composed::Guarantee(Guarantee { epsilon, delta, ..(*first).clone() })
+}
+
+/// Returns the largest sum of the stages' costs that one privacy unit can bear.
+fn largest_sum(costs: &[(&Stage, f64)]) -> f64 {
+    let mut total = 0.0;
+    let mut divided: BTreeMap<&str, Vec<(&[Period], f64)>> = BTreeMap::new();
+    for &(stage, cost) in costs {
+        if stage.periods.is_empty() || stage.dataset.is_empty() {
+            total += cost;
+        } else {
+            divided.entry(&stage.dataset).or_default().push((stage.periods.as_slice(), cost));
+        }
+    }
+    for costs in divided.values() {
+        let sum_in = |month: Period| -> f64 {
+            let charged =
+                costs.iter().filter(|(periods, _)| period::may_share_records(periods, &[month]));
+            charged.map(|(_, cost)| cost).sum()
+        };
+        let months = period::deciding_months(costs.iter().flat_map(|(periods, _)| *periods));
+        total += months.into_iter().map(sum_in).fold(0.0, f64::max);
+    }
+    total
 }

@@ -6,6 +6,12 @@ use super::feature::Feature;
 /// Every feature that version 16 introduced.
 pub(super) static ALL: &[Feature] = &[
     Feature {
+        is_used_by: |spec| !spec.periods.is_empty(),
+        field: "periods",
+        name: "periods of a dataset",
+        outdated_message: "the installed version cannot divide a dataset into periods",
+    },
+    Feature {
         is_used_by: |spec| spec.data.key_column.is_some(),
         field: "data.key_column",
         name: "a key that identifies records",
