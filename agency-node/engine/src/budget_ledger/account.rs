@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use time::OffsetDateTime;
 use tributary_dp::account::{AccountingMethod, Spent, UNPRICED, round_up};
 use tributary_job::Operation;
 
@@ -18,7 +19,7 @@ use super::plans::PlanBalance;
 use super::reservation::Reservation;
 use super::unit::ProtectedUnit;
 
-/// The privacy budget of one dataset, or of several that share it.
+/// The privacy budget of one dataset or of several that share it, or one period of such a budget.
 #[derive(Debug, Clone)]
 pub struct BudgetAccount {
     /// The budget limit and the Renyi order.
@@ -32,6 +33,8 @@ pub struct BudgetAccount {
     pub unprotected: BTreeSet<String>,
     /// Whether the account is treated as fully spent because ledger entries were lost.
     pub written_off: bool,
+    /// The times at which it was written off.
+    pub(super) write_offs: Vec<Option<OffsetDateTime>>,
     /// Total charges of closed jobs.
     pub(super) settled: Spent,
     /// The delta that closed jobs consumed in addition to the delta of their noise mechanism.
@@ -58,6 +61,7 @@ impl BudgetAccount {
             closed: BTreeSet::new(),
             unprotected: BTreeSet::new(),
             written_off: false,
+            write_offs: Vec::new(),
             settled: Spent::default(),
             settled_delta: DeltaCost::default(),
             history: Vec::new(),
@@ -360,7 +364,8 @@ impl BudgetAccount {
     }
 
     /// Treats the entire remaining budget as charged.
-    pub(super) fn write_off(&mut self) {
+    pub(super) fn write_off(&mut self, at: Option<OffsetDateTime>) {
+        self.write_offs.push(at);
         self.written_off = true;
         self.plans.clear();
         self.settled = self.committed().max(self.full_budget());
@@ -376,7 +381,7 @@ impl BudgetAccount {
         Spent { rdp: self.limit.rdp.max(f64::MIN_POSITIVE), gaussian: UNPRICED }
     }
 
-    fn check_job_is_new(&self, job: &str) -> Result<(), BudgetError> {
+    pub(super) fn check_job_is_new(&self, job: &str) -> Result<(), BudgetError> {
         if self.closed.contains(job) {
             return Err(BudgetError::Ended(job.to_owned()));
         }

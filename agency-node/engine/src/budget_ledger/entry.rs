@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tributary_data::periods::DateRule;
 use tributary_job::Operation;
+use tributary_job::period::Period;
 use tributary_ledger::Head;
 
 use super::grant::{DeltaCost, Grant};
@@ -40,7 +42,7 @@ pub enum BudgetEntry {
     /// Spending from another ledger of this agency is added to this ledger. The other ledger is that of a concurrently
     /// running copy of the node directory, or of an earlier enrolment.
     Absorbed {
-        /// The dataset.
+        /// The account.
         dataset: String,
         /// Renyi divergence at the account's order.
         rdp: f64,
@@ -75,6 +77,29 @@ pub enum BudgetEntry {
         /// The merged account's limit, Renyi order and privacy unit.
         limit: BudgetLimit,
     },
+    /// The agency states that a dataset's people and records are in no dataset with another budget.
+    Separate {
+        /// The dataset.
+        dataset: String,
+        /// Who made the statement.
+        by: String,
+    },
+    /// A data steward declares the date of first entry, which never changes. Later jobs read only open periods.
+    DateDeclared {
+        /// The dataset.
+        dataset: String,
+        /// How a row's date is found.
+        rule: DateRule,
+        /// Who made the declaration.
+        by: String,
+    },
+    /// A period of a budget gets an account.
+    PeriodOpened {
+        /// A dataset of the budget.
+        dataset: String,
+        /// The period.
+        period: Period,
+    },
     /// Budget is reserved for a job.
     Granted {
         /// The dataset.
@@ -93,6 +118,9 @@ pub enum BudgetEntry {
         /// automatic approval. Releases before 0.6.0 did not record this, so all their jobs count.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         by_steward: bool,
+        /// The periods to which this entry and the job's later ones apply. Empty if the job reads rows of any date.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        periods: Vec<Period>,
     },
     /// An open job continues under another study. Its whole cost counts towards both the earlier study and this one.
     Reassigned {
@@ -123,6 +151,9 @@ pub enum BudgetEntry {
         dataset: String,
         /// The job's hash, hex.
         job: String,
+        /// The periods to which this entry and the job's later ones apply. Empty if the job reads rows of any date.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        periods: Vec<Period>,
     },
     /// An attempt is charged. The entry is durable before the first byte of the attempt's masked vector is sent.
     Charged {
@@ -221,6 +252,9 @@ impl BudgetEntry {
             Self::Absorbed { .. } => "budget-absorbed",
             Self::Shared { .. } => "budget-shared",
             Self::Joined { .. } => "budget-joined",
+            Self::Separate { .. } => "budget-separate",
+            Self::DateDeclared { .. } => "budget-date-declared",
+            Self::PeriodOpened { .. } => "budget-period-opened",
             Self::Granted { .. } => "budget-granted",
             Self::Reassigned { .. } => "budget-reassigned",
             Self::Reserved { .. } => "budget-reserved",

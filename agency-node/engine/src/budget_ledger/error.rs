@@ -1,6 +1,8 @@
 //! Errors of the budget ledger, with messages for the agency's own log.
 //!
-//! These messages are never sent to the aggregator, because the remaining budget is confidential to the agency.
+//! Messages with amounts are never sent to the aggregator, because the remaining budget is confidential to the agency.
+
+use tributary_job::period::{Period, list};
 
 use super::advice::BudgetAdvice;
 use super::limits::{BudgetStatus, format_share};
@@ -142,6 +144,9 @@ pub enum BudgetError {
         "this node has charged later rounds of the plan of job {0:.12}: continue the job that ran them"
     )]
     PlanAdvanced(String),
+    /// A rule about periods is violated.
+    #[error(transparent)]
+    Period(#[from] PeriodError),
     /// Two accounts cannot be merged.
     #[error(transparent)]
     Merge(#[from] MergeError),
@@ -226,7 +231,72 @@ pub enum MergeError {
          budgets cannot be merged. Retire one of the datasets (`tributary node dataset retire`)"
     )]
     DifferentUnits(ProtectedUnit, ProtectedUnit),
+    /// The account that would be removed has periods.
+    #[error(
+        "the budget of {0} has periods, so it cannot be merged into another: name the two datasets in the opposite order. \
+         If both have periods, retire one (`tributary node dataset retire`)"
+    )]
+    HasPeriods(String),
     /// The limits in a `Joined` ledger entry, which records a merge, are less strict than those of one of the accounts.
     #[error("the merged budget's limits are weaker than those of one of the original budgets")]
     LooserTerms,
+}
+
+/// A violated rule about periods. No message has an amount or depends on a row.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PeriodError {
+    /// A job names periods of a dataset without a date.
+    #[error("this agency's dataset has no periods: leave out --periods, or this agency")]
+    Undivided,
+    /// A job's periods do not consist of these open ones.
+    #[error("a job can use only whole periods that the agency has opened, which are: {}", list_or_none(.0))]
+    NotOpen(Vec<Period>),
+    /// A continuation names other periods than these.
+    #[error("a continuation keeps the periods of its plan, which are {}", list(.0))]
+    OtherThanPlanned(Vec<Period>),
+    /// A period is opened before the declaration.
+    #[error(
+        "declare the date of first entry before you open a period (`tributary node dataset period --help`)"
+    )]
+    NoDate,
+    /// A job has relied on the declaration.
+    #[error(
+        "jobs have used the declared date, so it cannot change: records would move to another period's budget"
+    )]
+    DateFixed,
+    /// The first period overlaps the second, which is open.
+    #[error(
+        "{0} overlaps the open period {1}, and a record must have only one budget: choose other months"
+    )]
+    Overlap(Period, Period),
+    /// The period lies in the future.
+    #[error(
+        "{0} has not begun, so no record can have been entered in it: open it on its first day or later"
+    )]
+    NotBegun(Period),
+    /// This job reads rows of any date.
+    #[error(
+        "job {0:.12} reads rows of any date: wait until it ends, or end it here (`tributary node job abandon`)"
+    )]
+    JobOpen(String),
+    /// The privacy unit spans all periods.
+    #[error(
+        "this budget protects the agency's data as a whole (unit silo), so it cannot have periods"
+    )]
+    Silo,
+    /// The declaration dates records although the budget protects persons, or the reverse.
+    #[error(
+        "the date was declared for another privacy unit: the agency must declare it again (`tributary node dataset period`)"
+    )]
+    OtherUnit,
+    /// The ledger that is being absorbed has charged this dataset's period.
+    #[error(
+        "the other ledger has charged the period {1} of {0}: declare the same date and open the same periods here first \
+         (`tributary node dataset period`)"
+    )]
+    OnlyInOtherLedger(String, Period),
+}
+
+fn list_or_none(periods: &[Period]) -> String {
+    if periods.is_empty() { "none".to_owned() } else { list(periods) }
 }

@@ -23,9 +23,10 @@ impl BudgetLedger {
     ) -> Result<(), BudgetError> {
         let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
         let grant = cost.grant(&account.limit).ok_or(BudgetError::BadCost)?;
-        match account.check_grant(dataset, job, &grant) {
-            Ok(_) | Err(BudgetError::AlreadyReserved(_)) => Ok(()),
-            Err(error) => Err(self.with_advice(dataset, cost, error)),
+        let periods = self.select_periods(dataset, job, &cost.periods, cost.continues.as_ref())?;
+        match self.check_grant(dataset, (job, &periods), &grant) {
+            Ok(()) | Err(BudgetError::AlreadyReserved(_)) => Ok(()),
+            Err(error) => Err(self.with_advice(dataset, job, cost, error)),
         }
     }
 
@@ -33,10 +34,11 @@ impl BudgetLedger {
     pub(super) fn with_advice(
         &self,
         dataset: &str,
+        job: &str,
         cost: &JobCost,
         error: BudgetError,
     ) -> BudgetError {
-        match (error, self.account(dataset)) {
+        match (error, self.charged_accounts(dataset, job, cost).ok().and_then(most_used)) {
             (BudgetError::Exhausted(mut exhausted), Some(account)) => {
                 exhausted.advice = Some(BudgetAdvice::find(cost, |variant| {
                     account.fraction_of_remaining(variant)
@@ -48,7 +50,7 @@ impl BudgetLedger {
     }
 
     /// Returns an account's spending in the 365 days up to `now`, including open reservations, with and without one
-    /// more job. Returns `None` if there is no account or the cost is invalid.
+    /// more job. Of several accounts, the one with the most counts. Returns `None` if there is none or the cost is invalid.
     pub fn yearly_spending(
         &self,
         dataset: &str,
@@ -56,19 +58,42 @@ impl BudgetLedger {
         cost: Option<&JobCost>,
         now: Option<OffsetDateTime>,
     ) -> Option<YearlySpending> {
-        let account = self.account(dataset)?;
-        let committed = account.committed_in_last_year(now);
-        // An open job's reservation is already included in `committed`.
-        let additional = match cost.filter(|_| !account.open.contains_key(job)) {
-            Some(cost) => cost.grant(&account.limit)?.reserved(),
+        let accounts = match cost {
+            Some(cost) => self.charged_accounts(dataset, job, cost).ok()?,
+            None => self.default_accounts(dataset),
+        };
+        let limit = self.account(dataset)?.limit;
+        // An open job's reservation is already included in the account's spending.
+        let additional = match cost.filter(|_| !self.has_reservation(dataset, job)) {
+            Some(cost) => cost.grant(&limit)?.reserved(),
             None => Spent::default(),
         };
+        let largest_with = |additional: Spent| {
+            let totals =
+                accounts.iter().map(|account| account.committed_in_last_year(now).plus(additional));
+            totals.map(|total| limit.epsilon_at(&total)).reduce(f64::max)
+        };
         Some(YearlySpending {
-            committed: account.limit.epsilon_at(&committed),
-            committed_with_job: account.limit.epsilon_at(&committed.plus(additional)),
-            min_epsilon: account.limit.terms().min_epsilon(),
-            delta: account.limit.delta,
+            committed: largest_with(Spent::default())?,
+            committed_with_job: largest_with(additional)?,
+            min_epsilon: limit.terms().min_epsilon(),
+            delta: limit.delta,
         })
+    }
+
+    /// Returns the largest `epsilon` among the accounts of a job.
+    pub(super) fn largest_epsilon(
+        &self,
+        dataset: &str,
+        job: &str,
+        cost: &JobCost,
+        epsilon: impl Fn(&BudgetAccount) -> Option<f64>,
+    ) -> Option<f64> {
+        self.charged_accounts(dataset, job, cost)
+            .ok()?
+            .into_iter()
+            .filter_map(epsilon)
+            .reduce(f64::max)
     }
 
     /// Returns the epsilon of a new job and of the jobs that no data steward approved in the 365 days up to `now`, or
@@ -80,27 +105,29 @@ impl BudgetLedger {
         cost: &JobCost,
         now: Option<OffsetDateTime>,
     ) -> Option<f64> {
-        let account = self.account(dataset)?;
-        let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
-        let additional = cost.grant(&account.limit).filter(|_| is_new)?.reserved();
-        Some(account.limit.epsilon_at(&account.unattended_in_last_year(now).plus(additional)))
+        self.check_job_is_new(dataset, job).ok()?;
+        let additional = cost.grant(&self.account(dataset)?.limit)?.reserved();
+        self.largest_epsilon(dataset, job, cost, |account| {
+            Some(account.limit.epsilon_at(&account.unattended_in_last_year(now).plus(additional)))
+        })
     }
 
     /// Returns whether a job has an open reservation, which it gets when the node accepts it.
     pub fn has_reservation(&self, dataset: &str, job: &str) -> bool {
-        self.account(dataset).is_some_and(|account| account.open.contains_key(job))
+        self.accounts_for(dataset, &[]).iter().any(|account| account.open.contains_key(job))
     }
 
     /// Returns the epsilon that an account would have committed (charged or reserved) in total with one more job. A job
     /// that already has an open reservation is not counted again. Returns `None` if there is no account or the cost is
     /// invalid.
     pub fn epsilon_after_job(&self, dataset: &str, job: &str, cost: &JobCost) -> Option<f64> {
-        let account = self.account(dataset)?;
-        if account.open.contains_key(job) {
-            Some(account.limit.epsilon_at(&account.committed()))
-        } else {
-            account.epsilon_with(cost)
-        }
+        self.largest_epsilon(dataset, job, cost, |account| {
+            if account.open.contains_key(job) {
+                Some(account.limit.epsilon_at(&account.committed()))
+            } else {
+                account.epsilon_with(cost)
+            }
+        })
     }
 
     /// Returns the fraction of a dataset's total budget that a job would use at its maximum cost, or `None` if there is
@@ -112,7 +139,7 @@ impl BudgetLedger {
     /// Returns the Renyi cost of a job's latest charge and the account's spent epsilon. The epsilon is `None` if the
     /// privacy loss is unbounded.
     pub fn latest_cost_and_epsilon(&self, dataset: &str, job: &str) -> Option<(f64, Option<f64>)> {
-        let account = self.account(dataset)?;
+        let account = most_used(self.accounts_for(dataset, self.periods_of_job(job)))?;
         let status = account.status();
         let rdp = account.newest_charge(job)?;
         Some((rdp, (!status.unprotected).then_some(status.spent)))
@@ -179,6 +206,16 @@ impl BudgetAccount {
             self.limit.terms().share_of_remaining(spent, &grant.reserved())
         })
     }
+}
+
+/// Returns the account of which the least is left. One whose privacy loss has no bound comes first.
+pub fn most_used(accounts: Vec<&BudgetAccount>) -> Option<&BudgetAccount> {
+    let used = |account: &BudgetAccount| {
+        let share =
+            account.limit.terms().share_of_remaining(&Spent::default(), &account.committed());
+        (!account.unprotected.is_empty(), share)
+    };
+    accounts.into_iter().reduce(|most, next| if used(next) > used(most) { next } else { most })
 }
 
 /// Returns the largest `n <= max` that satisfies the monotonic predicate `fits`, or 0 if `fits(1)` is false.

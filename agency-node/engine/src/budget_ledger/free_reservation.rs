@@ -36,9 +36,9 @@ impl BudgetLedger {
         timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
-        let open = self.accounts.iter().find(|(_, account)| account.open.contains_key(job));
-        let (dataset, _) = open.ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
-        let (dataset, job) = (dataset.clone(), job.to_owned());
+        let (dataset, _) =
+            self.reservation(job).ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
+        let (dataset, job) = (dataset.to_owned(), job.to_owned());
         self.write(BudgetEntry::Released { dataset, job }, timestamp, identity)
     }
 

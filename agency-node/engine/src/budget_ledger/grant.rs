@@ -13,6 +13,7 @@ use tributary_dp::{
     ReleaseParameters, ReleaseSeries, SampledNoise,
 };
 use tributary_job::Operation;
+use tributary_job::period::Period;
 use tributary_secagg::MAX_COMPLETE_GRAPH;
 
 use super::limits::BudgetLimit;
@@ -76,6 +77,8 @@ pub struct JobCost {
     pub stated_guarantee: Option<StatedGuarantee>,
     /// The job whose plan this job completes.
     pub continues: Option<ContinuedJob>,
+    /// The periods that the job names. Without any, it uses all open ones.
+    pub periods: Vec<Period>,
 }
 
 /// An (epsilon, delta) guarantee.
@@ -196,6 +199,7 @@ impl JobCost {
             delta: DeltaCost { additive: add_margin(additive), distance: add_margin(distance) },
             stated_guarantee: Some(stated),
             continues: None,
+            periods: Vec::new(),
         })
     }
 

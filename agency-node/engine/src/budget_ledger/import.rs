@@ -4,11 +4,24 @@
 use std::collections::BTreeSet;
 
 use tributary_dp::account::{Spent, UNPRICED};
+use tributary_job::period::Period;
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
 use super::account::BudgetAccount;
-use super::{BudgetEntry, BudgetError, BudgetLedger, DeltaCost, StudyCost, unknown_dataset};
+use super::periods::{budget_of, period_account_name};
+use super::{
+    BudgetEntry, BudgetError, BudgetLedger, DeltaCost, PeriodError, StudyCost, unknown_dataset,
+};
+
+/// An account of the other ledger.
+struct Counterpart {
+    account: BudgetAccount,
+    /// Its state at the end of the entries that are already counted here.
+    counted: Option<BudgetAccount>,
+    /// The accounts of this ledger that may cover the same records. An error matters only if there is new spending.
+    targets: Result<Vec<String>, BudgetError>,
+}
 
 impl BudgetLedger {
     /// Adds the spending of another ledger of this agency that is not yet counted here: everything after the common
@@ -61,8 +74,12 @@ impl BudgetLedger {
             Self::replay(other_entries.get(..counted_entries).unwrap_or_default())?
                 .with_merges_from(&other_ledger);
         let mut entries = Vec::new();
-        for (dataset, account) in &other_ledger.accounts {
-            let prefix_account = counted_prefix.accounts.get(dataset);
+        let budgets = other_ledger.accounts.iter().filter(|(name, _)| budget_of(name) == *name);
+        let counterparts = budgets.flat_map(|(name, account)| {
+            self.counterparts((name, account), &other_ledger, &counted_prefix)
+        });
+        for Counterpart { account, counted, targets } in counterparts {
+            let prefix_account = counted.as_ref();
             let (counted_spending, counted_delta) =
                 prefix_account.map(already_counted_spending).unwrap_or_default();
             let (additional, delta_terms) =
@@ -95,8 +112,9 @@ impl BudgetLedger {
                 let spent = study_spending.entry(key.clone()).or_default();
                 *spent = spent.plus(account.credited);
             }
-            for name in self.corresponding_accounts(dataset, &other_ledger)? {
-                let local_account = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
+            for name in targets? {
+                let local_account =
+                    self.accounts.get(&name).ok_or_else(|| unknown_dataset(&name))?;
                 // Renyi divergence grows with the order, so a cost at a lower order does not bound the cost at this
                 // account's order.
                 if account.limit.order < local_account.limit.order
@@ -137,7 +155,83 @@ impl BudgetLedger {
         entries.into_iter().map(|entry| self.write(entry, timestamp, identity)).collect()
     }
 
-    /// Returns this ledger's accounts for `dataset` and for every dataset that shares its account in the other ledger,
+    /// Pairs the accounts of one budget of the other ledger with those of this ledger.
+    fn counterparts(
+        &self,
+        (budget, undivided): (&str, &BudgetAccount),
+        other: &Self,
+        prefix: &Self,
+    ) -> Vec<Counterpart> {
+        let counted = prefix.accounts.get(budget);
+        let inherited = |period| counted.map(|account| account.inherited_by(period));
+        let locals = self.corresponding_accounts(budget, other).map(Vec::from_iter);
+        let mut found = vec![Counterpart {
+            account: undivided.clone(),
+            counted: counted.cloned(),
+            targets: locals.clone(),
+        }];
+        for (period, account) in other.period_accounts(budget) {
+            let counted = prefix
+                .accounts
+                .get(&period_account_name(budget, period))
+                .cloned()
+                .or_else(|| inherited(period));
+            let targets = locals.clone().and_then(|locals| {
+                let targets =
+                    locals.iter().map(|local| self.period_targets(local, period, (other, budget)));
+                Ok(targets.collect::<Result<Vec<_>, BudgetError>>()?.concat())
+            });
+            found.push(Counterpart { account: account.clone(), counted, targets });
+        }
+        // The other ledger's jobs on rows of any date also count against the periods that only this ledger has.
+        for local in locals.unwrap_or_default() {
+            let has_same_dates = self.has_same_dates(&local, (other, budget));
+            for period in self.periods(&local) {
+                if !(has_same_dates && other.periods(budget).contains(&period)) {
+                    let mut account = undivided.inherited_by(period);
+                    account.open.clone_from(&undivided.open);
+                    let unprotected = undivided
+                        .unprotected
+                        .iter()
+                        .filter(|job| undivided.open.contains_key(*job));
+                    account.unprotected.extend(unprotected.cloned());
+                    let targets = Ok(vec![period_account_name(&local, period)]);
+                    found.push(Counterpart { account, counted: inherited(period), targets });
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns the accounts of the budget `local` that may cover the records of a period of the other ledger's budget.
+    fn period_targets(
+        &self,
+        local: &str,
+        period: Period,
+        other: (&Self, &str),
+    ) -> Result<Vec<String>, BudgetError> {
+        let (open, has_same_dates) = (self.periods(local), self.has_same_dates(local, other));
+        if has_same_dates && open.contains(&period) {
+            return Ok(vec![period_account_name(local, period)]);
+        }
+        // Charging every account cannot be undone, so it is the last resort.
+        let can_be_opened =
+            open.is_empty() || (has_same_dates && !open.iter().any(|own| own.overlaps(period)));
+        if can_be_opened && self.account_name(other.1) == Some(local) {
+            return Err(PeriodError::OnlyInOtherLedger(local.to_owned(), period).into());
+        }
+        Ok(self.account_names(local, &[]))
+    }
+
+    /// Returns whether the budget `local` and the other ledger's budget date at least one dataset, and none differently.
+    fn has_same_dates(&self, local: &str, (other, budget): (&Self, &str)) -> bool {
+        let mut common = self.dated_datasets(local);
+        common.retain(|dataset| other.dated_datasets(budget).contains(dataset));
+        !common.is_empty()
+            && common.iter().all(|dataset| self.date_rule(dataset) == other.date_rule(dataset))
+    }
+
+    /// Returns this ledger's budgets for `dataset` and for every dataset that shares its account in the other ledger,
     /// because those datasets may contain the same people.
     fn corresponding_accounts(
         &self,

@@ -10,6 +10,7 @@ use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
 use super::account::BudgetAccount;
+use super::periods::period_account_name;
 use super::{BudgetEntry, BudgetError, BudgetLedger, BudgetLimit, MergeError, unknown_dataset};
 
 impl BudgetLedger {
@@ -48,8 +49,21 @@ impl BudgetLedger {
                 MergeError::AlreadyShared(dataset.to_owned(), target_dataset.to_owned()).into()
             );
         }
-        for (name, account) in [(dataset, source), (target_dataset, target)] {
-            if let Some(job) = account.open.keys().next() {
+        if !self.periods(dataset).is_empty() {
+            return Err(MergeError::HasPeriods(dataset.to_owned()).into());
+        }
+        // All periods have the same terms, which must stay valid if any of them has charges.
+        let target = self
+            .accounts_for(target_dataset, &[])
+            .into_iter()
+            .find(|account| account.has_spent())
+            .unwrap_or(target);
+        for name in [dataset, target_dataset] {
+            if let Some(job) = self
+                .accounts_for(name, &[])
+                .into_iter()
+                .find_map(|account| account.open.keys().next())
+            {
                 let (dataset, job) = (name.to_owned(), job.clone());
                 return Err(MergeError::JobOpen { dataset, job }.into());
             }
@@ -74,7 +88,9 @@ impl BudgetLedger {
         }
         let account = |name: &str| self.account_name(name).unwrap_or(name).to_owned();
         let (from, into) = (account(dataset), account(target_dataset));
-        if let Some(merged) = self.move_account(&from, &into) {
+        self.move_account(&from, &into);
+        for name in self.account_names(&into, &[]) {
+            let merged = self.account_mut(&name)?;
             merged.limit = *limit;
             // Terms that leave nothing to spend exhaust the account even if it has no charges.
             if merged.written_off || limit.terms().min_epsilon() >= limit.epsilon {
@@ -92,34 +108,48 @@ impl BudgetLedger {
         self
     }
 
-    /// Removes the account `from`, and moves its spending, jobs and datasets to the account `into`. Returns `None` if
-    /// `from` does not exist.
-    fn move_account(&mut self, from: &str, into: &str) -> Option<&mut BudgetAccount> {
-        let account = self.accounts.remove(from)?;
+    /// Removes the account `from`, and moves its spending, jobs and datasets to the account `into`, whose periods inherit
+    /// the charges.
+    fn move_account(&mut self, from: &str, into: &str) {
+        let Some(account) = self.accounts.remove(from) else { return };
         for name in self.shared.values_mut().filter(|name| name.as_str() == from) {
             into.clone_into(name);
         }
         self.shared.insert(from.to_owned(), into.to_owned());
-        let empty = || BudgetAccount::new(account.limit);
-        let merged = self.accounts.entry(into.to_owned()).or_insert_with(empty);
-        merged.settled = merged.settled.plus(account.settled);
-        merged.settled_delta = merged.settled_delta.plus(&account.settled_delta);
-        merged.written_off |= account.written_off;
-        merged.open.extend(account.open);
-        merged.closed.extend(account.closed);
-        merged.plans.extend(account.plans);
-        merged.credited = merged.credited.plus(account.credited);
-        merged.unprotected.extend(account.unprotected);
-        merged.by_steward.extend(account.by_steward);
-        merged.history.extend(account.history);
+        let limit = account.limit;
+        let inherited = |period| (period_account_name(into, period), account.inherited_by(period));
+        let mut additions: Vec<_> = self.periods(into).into_iter().map(inherited).collect();
+        additions.push((into.to_owned(), account));
+        for (name, addition) in additions {
+            self.accounts
+                .entry(name)
+                .or_insert_with(|| BudgetAccount::new(limit))
+                .take_over(addition);
+        }
+    }
+}
+
+impl BudgetAccount {
+    /// Adds the spending and jobs of another account.
+    fn take_over(&mut self, account: Self) {
+        self.settled = self.settled.plus(account.settled);
+        self.settled_delta = self.settled_delta.plus(&account.settled_delta);
+        self.written_off |= account.written_off;
+        self.write_offs.extend(account.write_offs);
+        self.open.extend(account.open);
+        self.closed.extend(account.closed);
+        self.plans.extend(account.plans);
+        self.credited = self.credited.plus(account.credited);
+        self.unprotected.extend(account.unprotected);
+        self.by_steward.extend(account.by_steward);
+        self.history.extend(account.history);
         for (job, gaussian_cost) in account.gaussian_by_job {
-            let sum = merged.gaussian_by_job.entry(job).or_default();
+            let sum = self.gaussian_by_job.entry(job).or_default();
             *sum = round_up(*sum + gaussian_cost);
         }
         for (study, spent) in account.studies {
-            merged.settle_study(&study, spent);
+            self.settle_study(&study, spent);
         }
-        Some(merged)
     }
 }
 

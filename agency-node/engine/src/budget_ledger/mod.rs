@@ -13,6 +13,9 @@
 //! Several jobs may be open (accepted and not yet ended), and their releases may interleave. Each job reserves its
 //! maximum cost, and both accounting methods act as filters on each release, whichever job it belongs to.
 //!
+//! A budget with periods has one account for each. A job holds the same reservation in all its accounts, and each of
+//! its entries applies to all of them.
+//!
 //! This module must not use files or databases. It produces the entries of a hash chain and is rebuilt from them.
 
 mod account;
@@ -25,8 +28,10 @@ mod free_reservation;
 mod grant;
 mod history;
 mod import;
+mod inheritance;
 mod limits;
 mod merging;
+mod periods;
 mod plans;
 mod reservation;
 mod shares;
@@ -34,22 +39,25 @@ mod study;
 mod unit;
 mod year;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_data::periods::DateRule;
 use tributary_dp::RdpCurve;
 use tributary_dp::account::{Spent, UNPRICED};
 use tributary_job::Operation;
+use tributary_job::period::Period;
 use tributary_ledger::{Chain, Entry, Head};
 use tributary_secagg::Identity;
 
 pub use account::BudgetAccount;
 pub use advice::BudgetAdvice;
 pub use entry::{BudgetEntry, ChargeEntry, StudyCost};
-pub use error::{BudgetError, BudgetShortfall, MergeError};
-pub use forecast::largest_fitting;
+pub use error::{BudgetError, BudgetShortfall, MergeError, PeriodError};
+pub use forecast::{largest_fitting, most_used};
 pub use grant::{DeltaCost, Grant, GrantLine, JobCost, PlanKind, PlannedReleases, StatedGuarantee};
 pub use history::{DailyBalance, JobSpending};
 pub use limits::{BudgetLimit, BudgetStatus, format_share};
+pub use periods::budget_of;
 pub use plans::ContinuedJob;
 pub use reservation::{ChargedAttempt, Reservation};
 pub use study::project_key;
@@ -66,6 +74,16 @@ pub struct BudgetLedger {
     shared: BTreeMap<String, String>,
     /// The heads of other ledgers at the time that their spending was absorbed into this one.
     absorbed: Vec<Head>,
+    /// The datasets whose people and records the agency has stated to be new.
+    separate: BTreeSet<String>,
+    /// The declared dates of first entry, by dataset.
+    date_rules: BTreeMap<String, DateRule>,
+    /// The datasets on whose declared date a job has relied.
+    fixed_dates: BTreeSet<String>,
+    /// The open periods, by budget.
+    periods: BTreeMap<String, BTreeSet<Period>>,
+    /// The periods of each job that has any.
+    job_periods: BTreeMap<String, Vec<Period>>,
 }
 
 impl BudgetLedger {
@@ -85,6 +103,11 @@ impl BudgetLedger {
             accounts: BTreeMap::new(),
             shared: BTreeMap::new(),
             absorbed: Vec::new(),
+            separate: BTreeSet::new(),
+            date_rules: BTreeMap::new(),
+            fixed_dates: BTreeSet::new(),
+            periods: BTreeMap::new(),
+            job_periods: BTreeMap::new(),
         }
     }
 
@@ -138,7 +161,7 @@ impl BudgetLedger {
         self.chain.head()
     }
 
-    /// Returns the accounts, keyed by the dataset for which each was opened.
+    /// Returns the accounts, keyed by the dataset for which each was opened, or by `DATASET/PERIOD`.
     pub fn accounts(&self) -> &BTreeMap<String, BudgetAccount> {
         &self.accounts
     }
@@ -148,22 +171,38 @@ impl BudgetLedger {
         &self.shared
     }
 
-    /// Returns the name of the account to which a dataset is charged.
+    /// Returns the name of a dataset's budget. The account of a period is not a dataset, so nothing can share it.
     pub fn account_name<'a>(&'a self, dataset: &'a str) -> Option<&'a str> {
         match self.shared.get(dataset) {
             Some(account) => Some(account),
-            None => self.accounts.contains_key(dataset).then_some(dataset),
+            None => self
+                .accounts
+                .contains_key(dataset)
+                .then_some(dataset)
+                .filter(|name| budget_of(name) == *name),
         }
     }
 
-    /// Returns the account to which a dataset is charged.
+    /// Returns a dataset's undivided account, whose terms also hold for each of its periods.
     pub fn account(&self, dataset: &str) -> Option<&BudgetAccount> {
         self.accounts.get(self.account_name(dataset)?)
     }
 
-    /// Returns the spent and remaining epsilon of a dataset's account.
+    /// Returns the spent and remaining epsilon of a dataset's account, or of its most used period.
     pub fn status(&self, dataset: &str) -> Option<BudgetStatus> {
-        Some(self.account(dataset)?.status())
+        most_used(self.default_accounts(dataset)).map(BudgetAccount::status)
+    }
+
+    /// Returns the reservations of the open jobs, by job hash.
+    pub fn open_jobs(&self) -> BTreeMap<&String, &Reservation> {
+        self.accounts.values().flat_map(|account| &account.open).collect()
+    }
+
+    /// Returns an open job's reservation, with the name of its budget.
+    fn reservation(&self, job: &str) -> Option<(&str, &Reservation)> {
+        self.accounts
+            .iter()
+            .find_map(|(name, account)| Some((budget_of(name), account.open.get(job)?)))
     }
 
     /// Returns whether a job has ended at this node. A closed job is never reopened.
@@ -181,21 +220,19 @@ impl BudgetLedger {
 
     /// Returns the highest number among the charged attempts of a job's round.
     pub fn last_charged_attempt(&self, job: &str, round: u32) -> Option<u16> {
-        let reservation = self.accounts.values().find_map(|account| account.open.get(job))?;
+        let (_, reservation) = self.reservation(job)?;
         let mut attempts = reservation.attempts.range((round, 0)..=(round, u16::MAX));
         attempts.next_back().map(|((_, attempt), _)| *attempt)
     }
 
     /// Returns the number of attempts of a job's round that have been charged, including those that cost nothing.
     pub fn round_charge_count(&self, job: &str, round: u32) -> usize {
-        let open = self.accounts.values().filter_map(|account| account.open.get(job));
-        open.map(|reservation| reservation.round_attempts(round).count()).sum()
+        self.reservation(job).map_or(0, |(_, open)| open.round_attempts(round).count())
     }
 
     /// Returns the kinds of an open job's charged attempts, each with the [`ChargeEntry::table`] that it read.
     pub fn tables_read(&self, job: &str) -> Vec<(Operation, &str)> {
-        let open = self.accounts.values().filter_map(|account| account.open.get(job));
-        let tables = open.flat_map(|reservation| &reservation.tables);
+        let tables = self.reservation(job).into_iter().flat_map(|(_, open)| &open.tables);
         tables.map(|(kind, table)| (*kind, table.as_str())).collect()
     }
 
@@ -273,6 +310,26 @@ impl BudgetLedger {
         self.write(BudgetEntry::Shared { dataset, with: account_owner }, timestamp, identity)
     }
 
+    /// Records the agency's statement that a dataset's people and records are in no dataset with another budget.
+    ///
+    /// # Errors
+    /// If the dataset has no budget.
+    pub fn state_separate(
+        &mut self,
+        dataset: &str,
+        by: &str,
+        timestamp: &str,
+        identity: &Identity,
+    ) -> Result<Entry, BudgetError> {
+        let (dataset, by) = (dataset.to_owned(), by.to_owned());
+        self.write(BudgetEntry::Separate { dataset, by }, timestamp, identity)
+    }
+
+    /// Returns whether the statement of [`Self::state_separate`] was made for a dataset.
+    pub fn is_stated_separate(&self, dataset: &str) -> bool {
+        self.separate.contains(dataset)
+    }
+
     /// Reserves a job's maximum cost. Returns `None` if the job already has an open reservation, which stays in force.
     /// Every kind of noisy release needs a reservation before it can be charged.
     ///
@@ -297,12 +354,13 @@ impl BudgetLedger {
     pub fn accept_unprotected(
         &mut self,
         dataset: &str,
-        job: &str,
+        (job, periods): (&str, &[Period]),
         timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
         let (dataset, job) = (dataset.to_owned(), job.to_owned());
-        self.open_job(BudgetEntry::Unprotected { dataset, job }, timestamp, identity)
+        let periods = periods.to_vec();
+        self.open_job(BudgetEntry::Unprotected { dataset, job, periods }, timestamp, identity)
     }
 
     /// Charges one attempt. The returned ledger entry must be durable before the first byte of the masked vector is
@@ -325,7 +383,8 @@ impl BudgetLedger {
             Some(curve) => Some(curve.at(account.limit.order).ok_or(BudgetError::BadCost)?),
             None => None,
         };
-        let reservation = account.open.get(&charge.job);
+        let accounts = self.accounts_for(dataset, self.periods_of_job(&charge.job));
+        let reservation = accounts.first().and_then(|account| account.open.get(&charge.job));
         let reservation =
             reservation.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?;
         let rdp = if reservation.is_free(&charge) {
@@ -333,7 +392,7 @@ impl BudgetLedger {
         } else {
             reservation.price(&charge.job, charge.kind, release_rdp)?
         };
-        account.check_charge(dataset, &charge, rdp)?;
+        accounts.iter().try_for_each(|account| account.check_charge(dataset, &charge, rdp))?;
         let dataset = dataset.to_owned();
         self.write(BudgetEntry::Charged { dataset, rdp, charge }, timestamp, identity)
     }
@@ -350,9 +409,7 @@ impl BudgetLedger {
         timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
-        let open =
-            self.accounts.iter().find_map(|(name, account)| Some((name, account.open.get(job)?)));
-        let found = open.and_then(|(name, reservation)| {
+        let found = self.reservation(job).and_then(|(name, reservation)| {
             Some((name, reservation.attempts.get(&(round, attempt))?))
         });
         let Some((dataset, charged_attempt)) =
@@ -361,7 +418,7 @@ impl BudgetLedger {
             return Ok(None);
         };
         let (dataset, payload, job) =
-            (dataset.clone(), charged_attempt.payload.clone(), job.to_owned());
+            (dataset.to_owned(), charged_attempt.payload.clone(), job.to_owned());
         let sent = BudgetEntry::Sent { dataset, job, round, attempt, payload };
         self.write(sent, timestamp, identity).map(Some)
     }
@@ -376,9 +433,8 @@ impl BudgetLedger {
         timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
-        let open = self.accounts.iter().find(|(_, account)| account.open.contains_key(job));
-        let Some((dataset, _)) = open else { return Ok(None) };
-        let (dataset, job) = (dataset.clone(), job.to_owned());
+        let Some((dataset, _)) = self.reservation(job) else { return Ok(None) };
+        let (dataset, job) = (dataset.to_owned(), job.to_owned());
         self.write(BudgetEntry::Closed { dataset, job }, timestamp, identity).map(Some)
     }
 
@@ -391,9 +447,9 @@ impl BudgetLedger {
         timestamp: &str,
         identity: &Identity,
     ) -> Result<Vec<Entry>, BudgetError> {
-        let entries = self.accounts.iter().flat_map(|(dataset, account)| {
-            let jobs = account.open.keys().cloned();
-            jobs.map(|job| BudgetEntry::Forfeited { dataset: dataset.clone(), job })
+        let entries = self.open_jobs().into_keys().filter_map(|job| {
+            let (dataset, _) = self.reservation(job)?;
+            Some(BudgetEntry::Forfeited { dataset: dataset.to_owned(), job: job.clone() })
         });
         let entries: Vec<BudgetEntry> = entries.collect();
         entries.into_iter().map(|entry| self.write(entry, timestamp, identity)).collect()
@@ -453,10 +509,13 @@ impl BudgetLedger {
                 self.accounts.insert(dataset.clone(), BudgetAccount::new(*limit));
             }
             BudgetEntry::Tightened { dataset, epsilon } => {
-                self.account_mut(dataset)?.tighten(*epsilon)?;
+                self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+                for name in self.account_names(dataset, &[]) {
+                    self.account_mut(&name)?.tighten(*epsilon)?;
+                }
             }
             BudgetEntry::UnitChanged { dataset, unit } => {
-                self.account_mut(dataset)?.change_unit(dataset, *unit)?;
+                self.apply_unit_change(dataset, *unit)?;
             }
             BudgetEntry::Absorbed {
                 dataset,
@@ -484,6 +543,9 @@ impl BudgetLedger {
                 for (study, spent) in studies {
                     account.settle_study(&study, spent);
                 }
+                if budget_of(dataset) != dataset {
+                    self.fixed_dates.extend(self.dated_datasets(budget_of(dataset)));
+                }
                 self.absorbed.push(until.clone());
             }
             BudgetEntry::Shared { dataset, with: account_owner } => {
@@ -497,14 +559,28 @@ impl BudgetLedger {
             BudgetEntry::Joined { dataset, with: account_owner, limit } => {
                 self.apply_merge(dataset, account_owner, limit)?
             }
-            BudgetEntry::Granted { dataset, job, grant, study, project, by_steward } => {
+            BudgetEntry::Separate { dataset, .. } => {
+                self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+                self.separate.insert(dataset.clone());
+            }
+            BudgetEntry::DateDeclared { dataset, rule, .. } => {
+                self.apply_declaration(dataset, rule)?
+            }
+            BudgetEntry::PeriodOpened { dataset, period } => {
+                self.apply_opening(dataset, *period, timestamp)?
+            }
+            BudgetEntry::Granted { dataset, job, grant, study, project, by_steward, periods } => {
                 let scope_keys = study.iter().cloned().chain(project.as_deref().map(project_key));
-                let account = self.account_mut(dataset)?;
-                account.grant(dataset, (job, scope_keys.collect()), grant)?;
-                account.set_by_steward(job, *by_steward);
+                self.check_grant(dataset, (job, periods), grant)?;
+                self.fix_periods(dataset, (job, periods), grant.continues.as_ref())?;
+                self.update_job(dataset, job, |account| {
+                    account.grant(dataset, (job, scope_keys.clone().collect()), grant)?;
+                    account.set_by_steward(job, *by_steward);
+                    Ok(())
+                })?;
             }
             BudgetEntry::Reassigned { dataset, job, study } => {
-                self.account_mut(dataset)?.reassign(job, study)?;
+                self.update_job(dataset, job, |account| account.reassign(job, study))?;
             }
             BudgetEntry::Reserved { dataset, job, rdp, statistics, training } => {
                 let attempt_counts =
@@ -519,27 +595,86 @@ impl BudgetLedger {
                     attempt_counts,
                 )?;
             }
-            BudgetEntry::Unprotected { dataset, job } => {
-                self.account_mut(dataset)?.open_unprotected(job)?;
+            BudgetEntry::Unprotected { dataset, job, periods } => {
+                self.fix_periods(dataset, (job, periods), None)?;
+                self.update_job(dataset, job, |account| account.open_unprotected(job))?;
             }
             BudgetEntry::Charged { dataset, rdp, charge } => {
-                self.account_mut(dataset)?.charge(charge, validate_cost(*rdp)?, timestamp)?;
+                let rdp = validate_cost(*rdp)?;
+                self.update_job(dataset, &charge.job, |account| {
+                    account.charge(charge, rdp, timestamp)
+                })?;
             }
             BudgetEntry::Sent { dataset, job, round, attempt, payload } => {
-                self.account_mut(dataset)?.mark_sent(job, (*round, *attempt), payload)?;
+                self.update_job(dataset, job, |account| {
+                    account.mark_sent(job, (*round, *attempt), payload)
+                })?;
             }
-            BudgetEntry::Closed { dataset, job } => self.account_mut(dataset)?.close(job)?,
+            BudgetEntry::Closed { dataset, job } => {
+                self.update_job(dataset, job, |account| account.close(job))?
+            }
             BudgetEntry::Forfeited { dataset, job } => {
-                self.account_mut(dataset)?.forfeit(job, timestamp)?
+                self.update_job(dataset, job, |account| account.forfeit(job, timestamp))?;
             }
             BudgetEntry::Released { dataset, job } => {
-                self.account_mut(dataset)?.free_reservation(job)?
+                self.update_job(dataset, job, |account| account.free_reservation(job))?;
             }
             BudgetEntry::WrittenOff { .. } => {
-                self.accounts.values_mut().for_each(BudgetAccount::write_off);
+                let at = year::parse_time(timestamp);
+                self.accounts.values_mut().for_each(|account| account.write_off(at));
             }
         }
         Ok(())
+    }
+
+    /// Checks that a grant fits every account of these periods.
+    fn check_grant(
+        &self,
+        dataset: &str,
+        (job, periods): (&str, &[Period]),
+        grant: &Grant,
+    ) -> Result<(), BudgetError> {
+        self.check_job_is_new(dataset, job)?;
+        for name in self.account_names(dataset, periods) {
+            let account = self.accounts.get(&name).ok_or_else(|| unknown_dataset(&name))?;
+            let label = if budget_of(&name) == name { dataset } else { &name };
+            account.check_grant(label, job, grant)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a job is neither open nor ended in any account of a dataset's budget.
+    fn check_job_is_new(&self, dataset: &str, job: &str) -> Result<(), BudgetError> {
+        self.accounts_for(dataset, &[]).iter().try_for_each(|account| account.check_job_is_new(job))
+    }
+
+    /// Validates and records the periods of a new job.
+    fn fix_periods(
+        &mut self,
+        dataset: &str,
+        (job, periods): (&str, &[Period]),
+        continued: Option<&ContinuedJob>,
+    ) -> Result<(), BudgetError> {
+        self.check_job_is_new(dataset, job)?;
+        if self.select_periods(dataset, job, periods, continued)? != periods {
+            return Err(PeriodError::NotOpen(self.periods(dataset)).into());
+        }
+        if !periods.is_empty() {
+            self.job_periods.insert(job.to_owned(), periods.to_vec());
+            self.fixed_dates.insert(dataset.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Updates each account of a job. They hold the same reservation, so an update fails in the first account or in none.
+    fn update_job(
+        &mut self,
+        dataset: &str,
+        job: &str,
+        update: impl Fn(&mut BudgetAccount) -> Result<(), BudgetError>,
+    ) -> Result<(), BudgetError> {
+        let names = self.account_names(dataset, self.periods_of_job(job));
+        names.iter().try_for_each(|name| update(self.account_mut(name)?))
     }
 
     fn check_unregistered(&self, dataset: &str) -> Result<(), BudgetError> {
@@ -550,7 +685,7 @@ impl BudgetLedger {
     }
 
     fn account_mut(&mut self, dataset: &str) -> Result<&mut BudgetAccount, BudgetError> {
-        let name = self.account_name(dataset).ok_or_else(|| unknown_dataset(dataset))?.to_owned();
+        let name = self.account_name(dataset).unwrap_or(dataset).to_owned();
         self.accounts.get_mut(&name).ok_or_else(|| unknown_dataset(dataset))
     }
 }

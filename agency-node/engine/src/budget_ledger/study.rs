@@ -2,7 +2,8 @@
 //! the other accounting parameters of the dataset's account.
 //!
 //! A study (a data access request) states its own epsilon limit. This module identifies a study by its hash, and
-//! accounts for a project in the same way under its [key](project_key).
+//! accounts for a project in the same way under its [key](project_key). With periods, the bound is that of the period in
+//! which the study has committed most.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,18 +52,20 @@ impl BudgetLedger {
     ) -> Result<Option<Entry>, BudgetError> {
         let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
         let grant = cost.grant(&account.limit).ok_or(BudgetError::BadCost)?;
-        let (job, study) = (job.to_owned(), study.map(str::to_owned));
+        let periods = self.select_periods(dataset, job, &cost.periods, cost.continues.as_ref())?;
+        let study = study.map(str::to_owned);
         let project = project.map(str::to_owned);
         let entry = BudgetEntry::Granted {
             dataset: dataset.to_owned(),
-            job,
+            job: job.to_owned(),
             grant,
+            periods,
             study,
             project,
             by_steward,
         };
         let opened = self.open_job(entry, timestamp, identity);
-        opened.map_err(|error| self.with_advice(dataset, cost, error))
+        opened.map_err(|error| self.with_advice(dataset, job, cost, error))
     }
 
     /// Lets an open job continue under another study. The caller has checked the study's epsilon limit.
@@ -83,16 +86,16 @@ impl BudgetLedger {
     /// Returns the hash of the study under which a job runs: the latest to which it was reassigned, or the one that it names.
     pub fn study_of<'a>(&'a self, job: &str, spec: &'a JobSpec) -> Option<&'a str> {
         let (named, project) = (spec.study.as_ref()?, spec.project.as_deref().map(project_key));
-        let open = self.account(&spec.dataset).and_then(|account| account.open.get(job));
-        let latest = open.and_then(|open| open.scope_keys.last());
+        let latest = self.reservation(job).and_then(|(_, open)| open.scope_keys.last());
         Some(latest.filter(|key| Some(*key) != project.as_ref()).unwrap_or(named))
     }
 
     /// Returns the epsilon that a study's jobs have spent or reserved on a dataset, or `None` if the dataset has no
     /// account.
     pub fn committed_by_study(&self, dataset: &str, study: &str) -> Option<f64> {
-        let account = self.account(dataset)?;
-        Some(account.limit.epsilon_at(&account.committed_by(study)))
+        let epsilon =
+            |account: &BudgetAccount| account.limit.epsilon_at(&account.committed_by(study));
+        self.accounts_for(dataset, &[]).into_iter().map(epsilon).reduce(f64::max)
     }
 
     /// Returns a study's committed epsilon including a job, or `None` if the job already counts towards the study
@@ -104,19 +107,20 @@ impl BudgetLedger {
         job: &str,
         cost: &JobCost,
     ) -> Option<f64> {
-        let account = self.account(dataset)?;
-        let additional = match account.open.get(job) {
-            Some(open) if open.scope_keys.iter().any(|key| key == study) => return None,
-            Some(open) => open.reserved(),
-            None if account.closed.contains(job) => return None,
-            None => {
-                let grant = cost.grant(&account.limit)?;
-                account
-                    .reservation_for(&grant)
-                    .map_or(grant.reserved(), |new| new.reserved_for(study))
-            }
-        };
-        Some(account.limit.epsilon_at(&account.committed_by(study).plus(additional)))
+        self.largest_epsilon(dataset, job, cost, |account| {
+            let additional = match account.open.get(job) {
+                Some(open) if open.scope_keys.iter().any(|key| key == study) => return None,
+                Some(open) => open.reserved(),
+                None if account.closed.contains(job) => return None,
+                None => {
+                    let grant = cost.grant(&account.limit)?;
+                    account
+                        .reservation_for(&grant)
+                        .map_or(grant.reserved(), |new| new.reserved_for(study))
+                }
+            };
+            Some(account.limit.epsilon_at(&account.committed_by(study).plus(additional)))
+        })
     }
 }
 

@@ -38,9 +38,14 @@ pub(super) struct Charge {
     pub(super) rdp: f64,
 }
 
+/// Parses the timestamp of a ledger entry.
+pub(super) fn parse_time(timestamp: &str) -> Option<OffsetDateTime> {
+    OffsetDateTime::parse(timestamp, &Rfc3339).ok()
+}
+
 impl Charge {
     pub(super) fn new(at: &str, job: &str, rdp: f64) -> Self {
-        Self { at: OffsetDateTime::parse(at, &Rfc3339).ok(), job: job.to_owned(), rdp }
+        Self { at: parse_time(at), job: job.to_owned(), rdp }
     }
 }
 

@@ -3,6 +3,7 @@
 //! The input is read when the job is accepted, and again when `permission/reload.rs` finds that due. No value in any
 //! record affects whether reading succeeds.
 
+use tributary_data::periods::PeriodFilter;
 use tributary_data::{DataError, Dataset};
 use tributary_dp::Release;
 use tributary_job::Job;
@@ -92,7 +93,7 @@ impl JobInput {
     /// read. `trainer` is the job's trainer if its creation has already started.
     pub(super) fn read(
         setup: &EngineSetup,
-        source: &DatasetSource,
+        (source, periods): (&DatasetSource, Option<&PeriodFilter>),
         (job, trainer): (&Job, Option<TrainerHandle>),
         hidden_columns: &[String],
     ) -> Result<(Self, String), Deferral> {
@@ -104,13 +105,14 @@ impl JobInput {
                 } else {
                     (setup.randomness)().map_err(|error| error.to_string())?
                 };
-                (source.read_analysis)(query, hidden_columns, &mut rng)
+                (source.read_analysis)(query, hidden_columns, &mut rng, periods)
             })?;
             let agency = spec.agencies.iter().position(|name| *name == setup.agency);
             return Ok((Self::Rows(table.at_agency(agency.unwrap_or_default())), version));
         }
         if let Some(query) = &spec.query {
-            let (sums, version) = compute_query_sums(setup, source, (job, query), hidden_columns)?;
+            let (sums, version) =
+                compute_query_sums(setup, (source, periods), (job, query), hidden_columns)?;
             return Ok((Self::Sums(sums), version));
         }
         let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, job)).wait();
@@ -137,7 +139,7 @@ impl JobInput {
         if let Some(origin) = spec.model.base_sha256().and_then(&setup.base_origin) {
             check_base_stages(job, &origin)?;
         }
-        let (data, version) = load(setup, source, job)?;
+        let (data, version) = load(setup, (source, periods), job)?;
         // The error's text stays local, because a tensor library's message may reveal details of this machine.
         let trainer = trainer.map_err(|error| {
             tracing::error!("no trainer for this model: {error}");
@@ -150,7 +152,7 @@ impl JobInput {
     pub(super) fn reload(
         &mut self,
         setup: &EngineSetup,
-        source: &DatasetSource,
+        (source, periods): (&DatasetSource, Option<&PeriodFilter>),
         job: &Job,
         hidden_columns: &[String],
     ) -> Result<String, Deferral> {
@@ -158,11 +160,12 @@ impl JobInput {
         match (self, &job.spec().query) {
             // The trainer is kept, because it is independent of the records.
             (Self::Records { data, cache, .. }, None) => {
-                (**data, version) = load(setup, source, job)?;
+                (**data, version) = load(setup, (source, periods), job)?;
                 *cache = CacheFill::default();
             }
             (input, _) => {
-                (*input, version) = Self::read(setup, source, (job, None), hidden_columns)?
+                (*input, version) =
+                    Self::read(setup, (source, periods), (job, None), hidden_columns)?
             }
         }
         Ok(version)
@@ -190,18 +193,18 @@ fn check_base_stages(job: &Job, origin: &str) -> Result<(), Refusal> {
 /// Loads the records according to the job's data specification.
 fn load(
     setup: &EngineSetup,
-    source: &DatasetSource,
+    (source, periods): (&DatasetSource, Option<&PeriodFilter>),
     job: &Job,
 ) -> Result<(Dataset, String), DatasetProblem> {
     let spec = job.data_spec();
-    read_consistently(source, || (source.load)(&spec))
+    read_consistently(source, || (source.load)(&spec, periods))
         .inspect(|(data, _)| (setup.on_table_loaded)(job, data))
 }
 
 /// Computes a query's sums over the whole table.
 fn compute_query_sums(
     setup: &EngineSetup,
-    source: &DatasetSource,
+    (source, periods): (&DatasetSource, Option<&PeriodFilter>),
     (job, query): (&Job, &QuerySpec),
     hidden_columns: &[String],
 ) -> Result<(Zeroizing<Vec<i64>>, String), DatasetProblem> {
@@ -210,7 +213,7 @@ fn compute_query_sums(
         let grid = release.and_then(Release::grid);
         let grid = grid.ok_or_else(|| "the query's release has no quantisation grid".to_owned())?;
         let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
-        (source.compute_sums)(query, hidden_columns, grid, &mut rng).map(Zeroizing::new)
+        (source.compute_sums)(query, hidden_columns, grid, &mut rng, periods).map(Zeroizing::new)
     })
 }
 

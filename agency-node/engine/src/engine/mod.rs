@@ -34,6 +34,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tributary_data::Dataset;
+use tributary_data::periods::PeriodFilter;
 use tributary_dp::{DpError, SecretRng};
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_job::spec::DataSpec;
@@ -97,12 +98,13 @@ pub struct EngineSetup {
 pub type BaseOrigin = Box<dyn Fn(&str) -> Option<String> + Send>;
 
 /// Loads a dataset's rows according to a job's data specification.
-pub type DatasetLoader = Box<dyn Fn(&DataSpec) -> Result<Dataset, DatasetProblem> + Send>;
+pub type DatasetLoader =
+    Box<dyn Fn(&DataSpec, Option<&PeriodFilter>) -> Result<Dataset, DatasetProblem> + Send>;
 
 /// Examines a job's records for the agency's own staff. It returns nothing, so its findings cannot affect the engine.
 pub type TableObserver = Box<dyn Fn(&Job, &Dataset) + Send>;
 
-/// A registered dataset.
+/// A registered dataset. A reader that is given a [`PeriodFilter`] must use no row outside its periods.
 pub struct DatasetSource {
     /// The declared, public record count.
     pub declared_records: u64,
@@ -127,7 +129,14 @@ pub struct DatasetSource {
 /// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The `&[String]` argument lists the
 /// hidden columns, which are treated as if the table lacked them.
 pub type QuerySumComputer = Box<
-    dyn Fn(&QuerySpec, &[String], Grid, &mut SecretRng) -> Result<Vec<i64>, DatasetProblem> + Send,
+    dyn Fn(
+            &QuerySpec,
+            &[String],
+            Grid,
+            &mut SecretRng,
+            Option<&PeriodFilter>,
+        ) -> Result<Vec<i64>, DatasetProblem>
+        + Send,
 >;
 
 /// Reads the rows of an analysis. The `&[String]` argument lists the hidden columns, which must not be read.
@@ -136,6 +145,7 @@ pub type AnalysisReader = Box<
             &QuerySpec,
             &[String],
             &mut SecretRng,
+            Option<&PeriodFilter>,
         ) -> Result<tributary_job::analyses::Table, DatasetProblem>
         + Send,
 >;
@@ -515,7 +525,8 @@ impl Engine {
     fn restore_job(&mut self, stored: &StoredJob) -> Result<(), error::RestoreError> {
         let planned = Job::from_canonical(&stored.manifest)?;
         self.free_memory_for(&planned);
-        let mut job = ActiveJob::restore(&self.setup, planned, stored)?;
+        let periods = self.period_filter(&planned).map_err(error::RestoreError::Unavailable)?;
+        let mut job = ActiveJob::restore(&self.setup, (planned, periods), stored)?;
         job.prepare_noise(&self.setup.randomness);
         self.postponed_queries.extend(self.jobs.add(job));
         self.recheck_policy();

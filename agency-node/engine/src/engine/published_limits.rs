@@ -87,8 +87,13 @@ impl Engine {
     fn dataset_budget(&self, dataset: &str, now: &Now) -> Option<Budget> {
         let (policy, account) = (&self.setup.policy, self.ledger.account(dataset)?);
         let remaining = policy.publish_budget.then(|| {
-            let (share, unreserved_share) =
-                account.remaining_shares(policy.max_epsilon_per_year, now.time());
+            // A job can name the period of which most is left, but on a dataset without a date it needs every account.
+            let choose = if self.ledger.date_rule(dataset).is_some() { f64::max } else { f64::min };
+            let accounts = self.ledger.default_accounts(dataset).into_iter();
+            let (share, unreserved_share) = accounts
+                .map(|account| account.remaining_shares(policy.max_epsilon_per_year, now.time()))
+                .reduce(|first, second| (choose(first.0, second.0), choose(first.1, second.1)))
+                .unwrap_or_default();
             let account_name = self.ledger.account_name(dataset);
             let is_shared =
                 self.ledger.shared().values().any(|shared| Some(shared.as_str()) == account_name);

@@ -20,7 +20,7 @@ pub fn survives_restore(spec: &JobSpec) -> bool {
 impl Engine {
     /// Returns the hashes of the jobs that have a reservation, but are not in progress at this node.
     pub(super) fn restored_jobs(&self) -> impl Iterator<Item = [u8; 32]> {
-        let open = self.ledger.accounts().values().flat_map(|account| account.open.keys());
+        let open = self.ledger.open_jobs().into_keys();
         let open = open.filter_map(|job| <[u8; 32]>::from_hex(job).ok());
         open.filter(|job| !self.is_in_progress(job))
     }

@@ -192,7 +192,9 @@ impl VirtualNode {
             is_database: false,
             split_origin: Box::new(String::new),
             declared_records: node_setup.declared_records,
-            load: Box::new(move |spec| Dataset::load_csv(&table, spec, &files).map_err(Into::into)),
+            load: Box::new(move |spec, _| {
+                Dataset::load_csv(&table, spec, &files).map_err(Into::into)
+            }),
             compute_sums: query_sum_computer(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),
             version: Box::new(|| Ok("simulated".to_owned())),
@@ -232,7 +234,7 @@ impl VirtualNode {
 /// Returns the callback that computes a query's sums over a table. A simulated agency has no dataset card, and so hides
 /// no columns.
 fn query_sum_computer(table: PathBuf) -> QuerySumComputer {
-    Box::new(move |spec, _, grid, rng| {
+    Box::new(move |spec, _, grid, rng, _| {
         let rows = source::open(&table, ReadOptions::from_path(&table));
         let counted = rows.and_then(|mut rows| query::compute_sums(rows.as_mut(), spec, grid, rng));
         counted.map(|counted| counted.sums).map_err(Into::into)
@@ -241,7 +243,7 @@ fn query_sum_computer(table: PathBuf) -> QuerySumComputer {
 
 /// Returns the callback that reads an analysis's input rows from a table.
 fn analysis_reader(table: PathBuf) -> AnalysisReader {
-    Box::new(move |spec, _, rng| {
+    Box::new(move |spec, _, rng, _| {
         let mut rows = source::open(&table, ReadOptions::from_path(&table))?;
         Ok(query::read_analysis_table(rows.as_mut(), spec, rng)?.0)
     })

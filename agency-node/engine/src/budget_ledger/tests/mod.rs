@@ -138,7 +138,7 @@ fn an_open_reservation_counts_and_a_closed_job_stays_closed() {
     assert!(ledger.is_closed("a") && !ledger.is_closed("b"));
     for repeated in [
         ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity),
-        ledger.accept_unprotected("d", "a", AT, &identity),
+        ledger.accept_unprotected("d", ("a", &[]), AT, &identity),
     ] {
         assert_eq!(repeated.unwrap_err(), BudgetError::Ended("a".into()));
     }
@@ -149,8 +149,8 @@ fn noise_free_job_marks_account_unprotected_and_uploads_once_per_round() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     assert!(!ledger.status("d").unwrap().unprotected);
-    entries.extend(ledger.accept_unprotected("d", "a", AT, &identity).unwrap());
-    assert!(ledger.accept_unprotected("d", "a", AT, &identity).unwrap().is_none());
+    entries.extend(ledger.accept_unprotected("d", ("a", &[]), AT, &identity).unwrap());
+    assert!(ledger.accept_unprotected("d", ("a", &[]), AT, &identity).unwrap().is_none());
     assert_eq!(entries.last().unwrap().kind, "budget-unprotected");
     // A job without differential privacy must not make a noisy release, which would go uncharged.
     let noisy_charge = ledger.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);

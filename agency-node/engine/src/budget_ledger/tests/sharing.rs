@@ -30,7 +30,7 @@ fn datasets_that_share_a_budget_add_up_in_one_account() {
     assert_eq!(replayed.status("copy"), ledger.status("d"));
     assert!(replayed.is_closed("b"));
     // Accepting a job without differential privacy on `copy` also marks `d`, which shares the account, as unprotected.
-    ledger.accept_unprotected("copy", "e", AT, &identity).unwrap();
+    ledger.accept_unprotected("copy", ("e", &[]), AT, &identity).unwrap();
     assert!(ledger.status("d").unwrap().unprotected);
 }
 

@@ -39,7 +39,7 @@ fn the_unit_is_fixed_by_a_charge_an_exact_job_a_write_off_or_imported_spending()
     charged_entries.extend(charged.close("one", AT, &identity).unwrap());
 
     let (mut exact, _) = new_ledger(&identity);
-    exact.accept_unprotected("d", "exact", AT, &identity).unwrap();
+    exact.accept_unprotected("d", ("exact", &[]), AT, &identity).unwrap();
     exact.close("exact", AT, &identity).unwrap();
 
     let (mut written_off, _) = new_ledger(&identity);

@@ -10,6 +10,7 @@ mod study;
 use serde::Serialize;
 use tributary_dp::{Adversary, Wording};
 use tributary_job::catalogue::UnpublishedColumns;
+use tributary_job::period::Period;
 use tributary_job::spec::printable;
 use tributary_job::{Job, OperationPlan};
 
@@ -17,7 +18,7 @@ use super::columns::{CardLookup, unshown_columns};
 use super::error::VersionError;
 use super::pins::{PinStatus, fingerprint_of, pin_status};
 use super::{ApprovalSummary, Consent, Decision};
-use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, ProtectedUnit};
+use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, ProtectedUnit, most_used};
 use crate::contribution;
 use crate::policy::{Policy, resources};
 
@@ -183,6 +184,9 @@ pub struct PrivacySummary {
 /// The effect of a job on the privacy budget.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BudgetImpact {
+    /// The periods that the job reads and is charged for. The other fields describe the most used one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub periods: Vec<Period>,
     /// The committed epsilon: what all jobs have spent so far, together with what they have reserved.
     pub committed: f64,
     /// Epsilon committed over all jobs, including this one.
@@ -382,8 +386,12 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
         spare_attempts,
     )
     .ok()?;
-    let cost = JobCost { continues: ContinuedJob::from_job(job), ..cost };
-    let account = inputs.ledger.account(&spec.dataset)?;
+    let cost =
+        JobCost { continues: ContinuedJob::from_job(job), periods: spec.periods.clone(), ..cost };
+    let accounts = inputs.ledger.charged_accounts(&spec.dataset, &hash, &cost).ok()?;
+    let last_year =
+        accounts.iter().map(|account| account.share_of_last_year(inputs.now)).fold(0.0, f64::max);
+    let account = most_used(accounts)?;
     let status = account.status();
     let year = inputs.ledger.yearly_spending(&spec.dataset, &hash, Some(&cost), inputs.now)?;
     let shares = BudgetShares {
@@ -391,10 +399,16 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
         charged: account.job_spending(&hash).share,
         is_reserved: account.open.contains_key(&hash),
         left: status.share_left,
-        last_year: account.share_of_last_year(inputs.now),
+        last_year,
         year_limit: account.limit.share_of_epsilon(inputs.policy.max_epsilon_per_year).min(1.0),
     };
     Some(BudgetImpact {
+        periods: inputs
+            .ledger
+            .period_filter(job)
+            .ok()?
+            .map(|filter| filter.periods)
+            .unwrap_or_default(),
         shares,
         committed: status.committed,
         would_be: inputs.ledger.epsilon_after_job(&spec.dataset, &hash, &cost)?,

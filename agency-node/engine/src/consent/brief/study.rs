@@ -6,7 +6,7 @@
 use serde::Serialize;
 use tributary_job::catalogue::{Study, Terms, TermsMatch, UnpublishedColumns, UseTerm, fit};
 
-use crate::budget_ledger::{BudgetLedger, project_key};
+use crate::budget_ledger::{BudgetLedger, most_used, project_key};
 use crate::consent::columns::CardLookup;
 use crate::consent::{ApprovalSummary, Decision};
 
@@ -89,14 +89,17 @@ impl StudyBrief {
         (approvals, required_approvals): (Vec<ApprovalSummary>, u32),
     ) -> Self {
         let key = study.charter_project().map_or_else(|| hash.to_owned(), project_key);
-        let budget = ledger.account(&study.dataset).map(|account| {
+        let accounts = ledger.default_accounts(&study.dataset);
+        let share_taken =
+            accounts.iter().map(|account| account.share_of_study(&key)).fold(0.0, f64::max);
+        let budget = most_used(accounts).map(|account| {
             let status = account.status();
             StudyBudget {
                 taken: ledger.committed_by_study(&study.dataset, &key).unwrap_or(0.0),
                 left: status.left,
                 limit: status.limit,
                 share_allowed: account.limit.share_of_epsilon(study.epsilon).min(1.0),
-                share_taken: account.share_of_study(&key),
+                share_taken,
                 share_left: status.share_left,
             }
         });

@@ -1,5 +1,6 @@
 //! Admission control, which decides whether the node accepts, defers or refuses a job that the aggregator offers.
 
+mod budget;
 mod capacity;
 pub(crate) mod deferral;
 mod held_jobs;

@@ -10,11 +10,12 @@ use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Predecessor, Slot, Versio
 use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
+use super::budget::budget_refusal;
 use super::deferral::Deferral;
 use super::precedence::Precedence;
 use super::read_retry::ReadRetry;
 use crate::audit::Event;
-use crate::budget_ledger::{BudgetError, JobCost, format_share};
+use crate::budget_ledger::{BudgetError, JobCost};
 use crate::consent::pins::{self, NewPin};
 use crate::consent::{ApprovalBasis, PeerRow};
 use crate::engine::job::start;
@@ -422,40 +423,6 @@ impl Engine {
         }
     }
 
-    /// Checks that the job fits both the dataset's lifetime privacy budget and the policy's yearly limit.
-    fn check_budget(&self, now: &Now, job: &Job, cost: Option<&JobCost>) -> Result<(), Deferral> {
-        let (dataset, job) = (&job.spec().dataset, job.hash().to_string());
-        if let Some(cost) = cost {
-            self.ledger.check_reservation(dataset, &job, cost).map_err(budget_refusal)?;
-        }
-        let yearly_limit = self.setup.policy.max_epsilon_per_year;
-        let yearly = self.ledger.yearly_spending(dataset, &job, cost, now.time());
-        match yearly.filter(|yearly| cost.is_some() && yearly.committed_with_job > yearly_limit) {
-            Some(yearly) if yearly.min_epsilon >= yearly_limit => Err(budget_spent(format!(
-                "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and in this budget's accounting \
-                 even the smallest release counts as {:.3}: raise max_epsilon_per_year above that value",
-                yearly.min_epsilon
-            ))),
-            Some(_) => {
-                let shares = self.ledger.account(dataset).zip(cost).map(|(account, cost)| {
-                    let allowed = account.limit.share_of_epsilon(yearly_limit);
-                    [
-                        allowed,
-                        account.share_of_last_year(now.time()),
-                        account.fraction_of_limit(cost),
-                    ]
-                });
-                let [allowed, used, needed] = shares.unwrap_or_default().map(format_share);
-                Err(budget_spent(format!(
-                    "dataset {dataset}: the policy allows {yearly_limit} a year (max_epsilon_per_year), which is {allowed} \
-                     of the budget; {used} is spent or reserved in the last 365 days, and the job needs {needed}. The \
-                     job fits again when older charges are a year old"
-                )))
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Returns a deferral if the current time is outside the permitted hours.
     pub(crate) fn outside_hours(&self, now: &Now) -> Option<Deferral> {
         let windows = &self.setup.policy.hours;
@@ -543,7 +510,8 @@ impl Engine {
         let hidden_columns = self.hidden_columns(job.spec())?;
         let is_unreviewed = admitted.grounds.is_unreviewed();
         let trainer = self.take_trainer(&job);
-        let mut active = ActiveJob::prepare(&self.setup, job, trainer, &hidden_columns)?;
+        let periods = self.period_filter(&job)?;
+        let mut active = ActiveJob::prepare(&self.setup, (job, periods), trainer, &hidden_columns)?;
         active.expect_start(origin);
         active.rank = precedence.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()
@@ -617,7 +585,15 @@ impl Engine {
                 let cost = (cost, grounds.is_by_steward());
                 self.ledger.reserve_approved(dataset, job, cost, &now.0, identity)
             }
-            None => self.ledger.accept_unprotected(dataset, &job_hash, &now.0, identity),
+            None => {
+                let periods = active.periods.as_ref().map(|filter| filter.periods.as_slice());
+                self.ledger.accept_unprotected(
+                    dataset,
+                    (&job_hash, periods.unwrap_or_default()),
+                    &now.0,
+                    identity,
+                )
+            }
         }
     }
 
@@ -673,29 +649,4 @@ impl Engine {
             || self.postponed_queries.iter().any(|query| query.hash() == *hash)
             || self.unresumable_jobs.iter().any(|stuck| stuck.job == *hash)
     }
-}
-
-/// Converts a budget error to a refusal, keeping the amount of spent budget out of the public text.
-fn budget_refusal(error: BudgetError) -> Deferral {
-    let local = error.to_string();
-    match error {
-        // The kinds of privacy unit of the job and of the dataset's privacy budget (such as record or person) do not
-        // depend on past spending, so the refusal may name them.
-        BudgetError::UnitMismatch { registered, job, .. } => {
-            let text = format!(
-                "the job's privacy unit is the {job}, but the dataset's is the {registered}"
-            );
-            Deferral { local, ..Refusal::new(RefusalCode::PolicyMode, text).into() }
-        }
-        // These state which jobs and rounds the node has taken part in, but no amount.
-        BudgetError::PlanInUse(_) => Refusal::new(RefusalCode::Busy, local).into(),
-        BudgetError::UnknownPlan(_) | BudgetError::PlanAdvanced(_) => {
-            Refusal::new(RefusalCode::Unsupported, local).into()
-        }
-        _ => budget_spent(local),
-    }
-}
-
-fn budget_spent(local: String) -> Deferral {
-    Deferral { local, ..Refusal::new(RefusalCode::BudgetSpent, "see the node's log").into() }
 }

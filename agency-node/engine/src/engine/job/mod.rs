@@ -14,6 +14,7 @@ pub(super) mod start;
 mod transfer;
 mod unchanged_table;
 
+use tributary_data::periods::PeriodFilter;
 use tributary_dp::DpError;
 use tributary_job::{Job, Manifest, ModelState, Plan};
 use tributary_secagg::{Fault, Limits, NodeConfig, NodeEpoch, NodeIndex, ResultQc};
@@ -52,6 +53,8 @@ pub struct ActiveJob {
     /// A model state that is arriving in chunks.
     pub(super) transfer: Option<Transfer>,
     pub(super) input: JobInput,
+    /// The periods of the job's reservation, to which every reading of the dataset is restricted.
+    pub(super) periods: Option<PeriodFilter>,
     pub(super) noise_pool: NoisePool,
     /// The latest charged vector of an analysis that resends its vectors.
     charged_vector: Option<NoisyVector>,
@@ -87,18 +90,19 @@ impl ActiveJob {
     /// trainer is created if the job needs one and none is given.
     pub(super) fn prepare(
         setup: &EngineSetup,
-        job: Job,
+        (job, periods): (Job, Option<PeriodFilter>),
         trainer: Option<TrainerHandle>,
         hidden_columns: &[String],
     ) -> Result<Self, Deferral> {
         let (_, source) = resolve_participation(setup, &job)?;
-        let loaded = JobInput::read(setup, source, (&job, trainer), hidden_columns)?;
-        Self::new(setup, job, loaded)
+        let loaded =
+            JobInput::read(setup, (source, periods.as_ref()), (&job, trainer), hidden_columns)?;
+        Self::new(setup, (job, periods), loaded)
     }
 
     fn new(
         setup: &EngineSetup,
-        job: Job,
+        (job, periods): (Job, Option<PeriodFilter>),
         (input, dataset_version): (JobInput, String),
     ) -> Result<Self, Deferral> {
         let (spec, plan) = (job.spec(), job.plan());
@@ -119,6 +123,7 @@ impl ActiveJob {
             own_index,
             state,
             input,
+            periods,
             noise_pool,
             charged_vector: None,
             client_state: client_state.map(ClientState::new),
@@ -145,7 +150,8 @@ impl ActiveJob {
         // An attempt's charge names the table that its vector was computed from.
         self.running = None;
         let (_, source) = resolve_participation(setup, &self.job)?;
-        self.dataset_version = self.input.reload(setup, source, &self.job, hidden_columns)?;
+        self.dataset_version =
+            self.input.reload(setup, (source, self.periods.as_ref()), &self.job, hidden_columns)?;
         self.identify_table(setup)?;
         Ok(())
     }
@@ -153,10 +159,10 @@ impl ActiveJob {
     /// Restores a job from what the node's database holds about it. If its table cannot be loaded yet, the job waits for it.
     pub(super) fn restore(
         setup: &EngineSetup,
-        job: Job,
+        (job, periods): (Job, Option<PeriodFilter>),
         stored: &StoredJob,
     ) -> Result<Self, RestoreError> {
-        let mut job = Self::new(setup, job, (JobInput::Unloaded, String::new()))
+        let mut job = Self::new(setup, (job, periods), (JobInput::Unloaded, String::new()))
             .map_err(RestoreError::Unavailable)?;
         job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());
         match (&stored.state, &stored.start) {
@@ -368,7 +374,7 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
     })?;
     let continues = ContinuedJob::from_job(job);
     JobCost::from_privacy(privacy, unit, plan.reserved_spare_attempts())
-        .map(|cost| Some(JobCost { continues, ..cost }))
+        .map(|cost| Some(JobCost { continues, periods: spec.periods.clone(), ..cost }))
         .map_err(unsupported)
 }
 

@@ -51,6 +51,12 @@ impl Engine {
             extensions: Default::default(),
             critical: Vec::new(),
         };
+        let statement = match &job.periods {
+            Some(filter) if job.job.version().has_extensions() => {
+                statement.with_periods(&filter.periods)
+            }
+            _ => statement,
+        };
         let problem = match statement.sign(&self.setup.identity) {
             Ok((text, signature)) if text.len() <= MAX_SOURCE_BYTES => {
                 return Some(SignedStatement { text, signature });

@@ -212,7 +212,7 @@ fn job_of_an_earlier_release_continues_only_on_its_pinned_table() {
         let unnamed = ChargeEntry { table: String::new(), ..charge };
         ledger.charge("d", unnamed, Some(curve), &federation.time.0, &identity(1)).unwrap();
     }
-    let data = (federation.setup(0).datasets["d"].load)(&federation.job.data_spec()).unwrap();
+    let data = (federation.setup(0).datasets["d"].load)(&federation.job.data_spec(), None).unwrap();
     let pin = |version: &str| {
         let parts = [version.as_bytes(), &data.split_keys_hash()];
         Some(tributary_secagg::hash("tributary/held-out/v1", &parts).to_string())

@@ -139,14 +139,14 @@ fn file_replaced_during_reading_is_not_a_schema_mismatch() {
         let source = setup.datasets.remove("d").unwrap();
         let (load, version, remaining_changes) =
             (source.load, federation.versions[0].clone(), Mutex::new(changes));
-        let load = Box::new(move |spec: &DataSpec| {
+        let load = Box::new(move |spec: &DataSpec, periods: Option<&_>| {
             let mut remaining_changes = remaining_changes.lock().unwrap();
             if *remaining_changes > 0 {
                 *remaining_changes -= 1;
                 *version.lock().unwrap() = Ok(format!("new {remaining_changes}"));
                 return Err(DatasetProblem::SchemaMismatch("the header has no column x".into()));
             }
-            load(spec)
+            load(spec, periods)
         });
         setup.datasets.insert("d".into(), DatasetSource { load, ..source });
         let ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
@@ -208,7 +208,7 @@ fn failed_trial_is_refused_with_a_remedy_before_the_dataset_is_opened() {
     let failure = crate::engine::MakeTrainerError::Trial("a secret GPU is full".into());
     setup.trainers = Box::new(move |_, _| TrainerHandle::Ready(Err(failure.clone())));
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_| panic!("the dataset was opened"));
+        source.load = Box::new(|_, _| panic!("the dataset was opened"));
     }
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
@@ -223,7 +223,7 @@ fn oversized_model_is_refused_before_the_dataset_is_opened() {
     let mut setup = federation.setup(0);
     setup.policy.max_parameters = 1;
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_| panic!("the dataset was opened"));
+        source.load = Box::new(|_, _| panic!("the dataset was opened"));
     }
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());

@@ -204,7 +204,11 @@ pub fn describe_cost(shares: &BudgetShares, has_ended: bool) -> String {
 
 fn budget_section(budget: &BudgetImpact, has_ended: bool) -> Section {
     let BudgetShares { last_year, year_limit, .. } = budget.shares;
-    let section = Section::new("Budget").paragraph(describe_cost(&budget.shares, has_ended));
+    let mut section = Section::new("Budget").paragraph(describe_cost(&budget.shares, has_ended));
+    if !budget.periods.is_empty() {
+        let periods = tributary_job::period::list(&budget.periods);
+        section = section.paragraph(format!("Periods that are read and charged: {periods}. The figures are those of the most used one."));
+    }
     if has_ended {
         return section;
     }

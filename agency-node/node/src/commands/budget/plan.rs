@@ -15,8 +15,8 @@ use tributary_dp::{Part, SampledNoise, subsampled_gaussian};
 use tributary_job::{JobSpec, Operation, Plan};
 
 use crate::budget_ledger::{
-    BudgetAccount, BudgetLedger, DeltaCost, JobCost, PlannedReleases, ProtectedUnit, format_share,
-    largest_fitting,
+    BudgetAccount, BudgetLedger, DeltaCost, JobCost, PlannedReleases, ProtectedUnit, budget_of,
+    format_share, largest_fitting,
 };
 use crate::commands::DataDirArg;
 
@@ -101,7 +101,11 @@ impl PlanArgs {
         let storage = self.dir.open()?.storage().await?;
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         let is_selected = |name: &String| {
-            self.dataset.as_ref().is_none_or(|dataset| ledger.account_name(dataset) == Some(name))
+            ledger.periods(name).is_empty()
+                && self
+                    .dataset
+                    .as_ref()
+                    .is_none_or(|dataset| ledger.account_name(dataset) == Some(budget_of(name)))
         };
         let accounts = ledger.accounts().iter().filter(|(name, _)| is_selected(name));
         let forecasts: Vec<_> =
@@ -172,6 +176,7 @@ impl Request {
             delta: DeltaCost::DEFAULT_PER_JOB,
             stated_guarantee: None,
             continues: None,
+            periods: Vec::new(),
         };
         Ok(Self { cost, unit: None })
     }

@@ -195,7 +195,8 @@ async fn extend(
     } else {
         resolve_halt(storage, source, &entries).await?;
     }
-    for name in ledger.accounts().keys().chain(ledger.shared().keys()) {
+    let budgets = ledger.accounts().keys().filter(|name| ledger.account(name).is_some());
+    for name in budgets.chain(ledger.shared().keys()) {
         if !storage.datasets().await?.iter().any(|row| row.name == *name) {
             println!(
                 "{name} is in the budget ledger but not registered here: add it again, with the same budget settings"
@@ -210,7 +211,7 @@ pub(crate) fn forfeit_open_jobs(
     dir: &DataDir,
     ledger: &mut BudgetLedger,
 ) -> anyhow::Result<Vec<Entry>> {
-    for job in ledger.accounts().values().flat_map(|account| account.open.keys()) {
+    for job in ledger.open_jobs().into_keys() {
         println!(
             "job {job}: all the budget that it reserved counts as spent, since its actual spending is unknown"
         );
@@ -297,8 +298,8 @@ pub(crate) async fn continue_jobs(
     storage: &Storage,
     ledger: &mut BudgetLedger,
 ) -> anyhow::Result<()> {
-    let accounts = ledger.accounts().values();
-    let open: Vec<_> = accounts.flat_map(|account| account.open.clone()).collect();
+    let open = ledger.open_jobs().into_iter();
+    let open: Vec<_> = open.map(|(job, reservation)| (job.clone(), reservation.clone())).collect();
     let must_end = |job: &StoredJob| {
         let hash = hex::encode(job.hash());
         open.iter().all(|(other, _)| *other != hash)

@@ -24,12 +24,12 @@ fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
     let source = setup.datasets.remove("d").unwrap();
     let (load, unavailable_flag, count) =
         (source.load, is_unavailable.clone(), load_attempts.clone());
-    let load = Box::new(move |spec: &DataSpec| {
+    let load = Box::new(move |spec: &DataSpec, periods: Option<&_>| {
         count.fetch_add(1, Ordering::Relaxed);
         if unavailable_flag.load(Ordering::Relaxed) {
             return Err(DatasetProblem::Unreadable("/mnt/d.csv: no such device".into()));
         }
-        load(spec)
+        load(spec, periods)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
     let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
@@ -86,9 +86,9 @@ fn dataset_replaced_during_loading_needs_a_new_approval() {
     setup.policy = fixture.policy();
     let source = setup.datasets.remove("d").unwrap();
     let (load, version) = (source.load, fixture.federation.versions[0].clone());
-    let load = Box::new(move |spec: &DataSpec| {
+    let load = Box::new(move |spec: &DataSpec, periods: Option<&_>| {
         *version.lock().unwrap() = Ok("v2".into());
-        load(spec)
+        load(spec, periods)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
     let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
@@ -123,7 +123,7 @@ fn restart_on_database(federation: &mut Federation, rows: Option<&'static str>) 
         Box::new(move |_, data| observed.loads.lock().unwrap().push(data.len()));
     let source = setup.datasets.get_mut("d").unwrap();
     source.is_database = true;
-    source.load = Box::new(move |spec| {
+    source.load = Box::new(move |spec, _| {
         let rows = read.rows.lock().unwrap().ok_or(DatasetProblem::Unreadable("down".into()))?;
         Ok(Dataset::read_tolerant(rows.as_bytes(), spec)?.0)
     });

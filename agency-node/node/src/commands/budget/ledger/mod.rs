@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use tributary_ledger::{Entry, Head};
 use tributary_secagg::VerifyingKey;
 
-use crate::budget_ledger::{BudgetLedger, BudgetStatus};
+use crate::budget_ledger::{BudgetLedger, BudgetStatus, budget_of};
 use crate::clock::timestamp;
 use crate::commands::support::io::{print_json, read_text};
 use crate::data_dir::DataDir;
@@ -38,7 +38,7 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the status by dataset. Information about the ledger as a whole is under the key `_book`, which is not a
+/// Returns the status by dataset and by `DATASET/PERIOD`. Information about the ledger as a whole is under the key `_book`, which is not a
 /// valid dataset name.
 fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Value> {
     let shared = ledger.shared().keys();
@@ -60,7 +60,7 @@ fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Valu
 }
 
 pub(crate) fn print_accounts(ledger: &BudgetLedger) {
-    for (name, account) in ledger.accounts() {
+    for (name, account) in ledger.reported_accounts() {
         let status = account.status();
         println!("{name}: {}", status.describe_shares());
         // `budget tighten` and `budget absorb` can leave more spent than the limit allows.
@@ -81,8 +81,11 @@ pub(crate) fn print_accounts(ledger: &BudgetLedger) {
 
 /// Returns additional notes about an account (a privacy budget), one per line.
 pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
-    let Some(status) = ledger.status(name) else { return Vec::new() };
-    let mut lines = Vec::new();
+    let Some(account) = ledger.accounts().get(name) else { return Vec::new() };
+    let (status, mut lines) = (account.status(), Vec::new());
+    if !ledger.periods(name).is_empty() {
+        lines.push(format!("{name}: these figures cover only the jobs that read rows of any date; see its periods for what is left"));
+    }
     // Mention the delta that is set aside for failures only if more than a tenth of it is used.
     if status.delta_share > 0.1 {
         lines.push(format!(
@@ -91,7 +94,7 @@ pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
             status.delta_share * 100.0
         ));
     }
-    let sharing = ledger.shared().iter().filter(|(_, account)| *account == name);
+    let sharing = ledger.shared().iter().filter(|(_, account)| *account == budget_of(name));
     lines.extend(sharing.map(|(other, _)| format!("{other}: shares the budget of {name}")));
     if status.unprotected {
         lines.push(format!("{name}: no epsilon bound: exact sums were released (mode none)"));

@@ -30,7 +30,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let (now, _) = read_clock(&storage).await.map_err(failure_page)?;
         let head_error = storage.check_ledger_head().await.err();
         let mut accounts = Vec::new();
-        for (at, (name, account)) in ledger.accounts().iter().enumerate() {
+        for (at, (name, account)) in ledger.reported_accounts().enumerate() {
             let spendings = account.spending_by_job();
             let names = job_names(&storage, &spendings).await.map_err(failure_page)?;
             let days = days.remove(name).unwrap_or_default();
