@@ -258,6 +258,13 @@ pub enum AuditEvent {
         /// The job's identifier.
         job: String,
     },
+    /// An operator recalled a model.
+    ModelRecalled {
+        /// The job's identifier.
+        job: String,
+        /// The operator's reason.
+        reason: String,
+    },
     /// An operator waived a model's fairness gate.
     ModelWaived {
         /// The job's identifier.

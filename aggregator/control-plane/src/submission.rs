@@ -20,7 +20,7 @@ use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{StoredJob, older_software, omitted_settings};
-use crate::models::{base, lineage, predecessor};
+use crate::models::{base, lineage, predecessor, releases};
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
@@ -134,6 +134,7 @@ pub async fn preview(
     }
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut resolved_spec).await?;
+    releases::check_not_recalled(store, parent.as_ref(), Some(&resolved_spec)).await?;
     resolved_spec.from_round = match from_job {
         Some(id) => store.summed_rounds(id).await?.last().map(|round| round + 1),
         None => None,

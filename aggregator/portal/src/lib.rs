@@ -214,6 +214,7 @@ fn router(portal: Arc<Portal>) -> Router {
             get(pages::notifications::page).post(pages::notifications::change),
         )
         .route(pages::operations::PATH, get(pages::operations::page))
+        .route("/models", get(pages::jobs::model::list))
         .route("/models/{job}", get(pages::jobs::model::page))
         .route("/models/{job}/release.tar", get(pages::jobs::model::release).head(reject_head))
         .route("/models/{job}/{*file}", get(pages::jobs::model::file).head(reject_head))

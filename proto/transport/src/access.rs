@@ -41,7 +41,8 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Membership/ShowRoster", &[Agency]),
     // The service reports only the agency's own jobs.
     ("/tributary.v1.Membership/ShowProgress", &[Agency]),
-    // The service also checks that the agency took part in the job.
+    // The service lists and delivers only the releases to which the agency is entitled.
+    ("/tributary.v1.Membership/FollowReleases", &[Agency]),
     ("/tributary.v1.Membership/CollectRelease", &[Agency]),
     ("/tributary.v1.Control/SubmitJob", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListJobs", &[Person(Operator), Person(Researcher), Person(Auditor)]),
@@ -79,6 +80,11 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Control/OpenPortal", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     // The service refuses a waiver of the fairness gate from the user who submitted the job.
     ("/tributary.v1.Control/WaiveModel", &[Person(Operator)]),
+    (
+        "/tributary.v1.Control/ListReleases",
+        &[Person(Operator), Person(Researcher), Person(Auditor)],
+    ),
+    ("/tributary.v1.Control/RecallModel", &[Person(Operator)]),
     // Researchers see only their own projects, in this call and in all others.
     (
         "/tributary.v1.Control/ListProjects",

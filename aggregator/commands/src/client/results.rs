@@ -4,10 +4,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use tokio_stream::StreamExt as _;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 use tributary_control_plane::models::fairness;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
 use tributary_model_files::provenance::MODEL;
+use tributary_model_files::release_list::Release;
 use tributary_wire::control::{FileChunk, JobName, WaiveModel};
 use tributary_wire::v1;
 
@@ -24,12 +25,17 @@ impl Client {
         ))
     }
 
-    /// Resolves the name of a base model. If `name` is a job's identifier or a prefix of its hash, this downloads the
+    /// Resolves the name of a base model. If `name` is a job's identifier, hash prefix or release, this downloads the
     /// job's model and returns its folder. A folder or a name on the model hub is returned unchanged.
     ///
     /// # Errors
     /// If the job has no model that the user may export.
     pub async fn resolve_base(&mut self, name: &str) -> anyhow::Result<String> {
+        let mut releases = Vec::new();
+        if name.contains('@') && !Path::new(name).is_dir() {
+            releases = self.releases(name).await?.unwrap_or_default();
+        }
+        let name = releases.first().map_or(name, |release| release.job.as_str());
         if !names_job(name) || Path::new(name).is_dir() {
             return Ok(name.to_owned());
         }
@@ -52,6 +58,26 @@ impl Client {
             "does not support signed releases (`tributary model export` exports only the model)",
         ));
         Ok(receiver(stream?.into_inner()))
+    }
+
+    /// Returns the releases that `model` names, or all if it is empty. Returns `None` if the aggregator keeps no list.
+    ///
+    /// # Errors
+    /// If the call fails.
+    pub async fn releases(&mut self, model: &str) -> anyhow::Result<Option<Vec<Release>>> {
+        match self.client.list_releases(v1::ReleasesRequest { model: model.to_owned() }).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            reply => parse_releases(reply.map_err(status_to_error)?.get_ref()).map(Some),
+        }
+    }
+
+    /// Recalls a release, and returns it together with those that build on it.
+    ///
+    /// # Errors
+    /// If the call fails.
+    pub async fn recall(&mut self, model: String, reason: String) -> anyhow::Result<Vec<Release>> {
+        let reply = self.client.recall_model(v1::RecallRequest { model, reason }).await;
+        parse_releases(reply.map_err(explain_unsupported("cannot recall models"))?.get_ref())
     }
 
     /// Records a waiver for a model that failed its job's fairness gate.
@@ -88,6 +114,15 @@ fn names_job(name: &str) -> bool {
     digits.len() >= 8
         && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
+fn parse_releases(reply: &v1::ReleasesReply) -> anyhow::Result<Vec<Release>> {
+    let releases: Vec<Release> = serde_json::from_str(&reply.json)?;
+    anyhow::ensure!(
+        releases.iter().all(Release::is_valid),
+        "the aggregator sent an invalid list of releases"
+    );
+    Ok(releases)
 }
 
 fn receiver(stream: Streaming<v1::FileChunk>) -> FileReceiver {

@@ -1,25 +1,46 @@
-//! The `tributary model` command, which exports models and records fairness waivers.
+//! The `tributary model` command, which lists, exports and recalls models, and records fairness waivers.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
+use tributary_arguments::Output;
 use tributary_control_plane::models::transfer::file_receiver::check_empty_folder;
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
+use tributary_model_files::release_list::Release;
+use tributary_value::terminal::align_columns;
 
+use crate::client::Client;
+use crate::output::print_json;
 use crate::target::TargetArgs;
 
 /// Export models, as unsigned files or as signed releases.
 #[derive(Debug, Subcommand)]
 pub enum Model {
+    /// List the released models with their versions, dates, quality and states.
+    List {
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Recall a release and every model that builds on it, and notify their holders. Only an operator may do this.
+    ///
+    /// The aggregator and the nodes then refuse to export or apply these models. Exported copies cannot be taken back, and
+    /// a recall cannot be undone.
+    Recall {
+        /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more).
+        model: String,
+        /// The reason, which every holder sees: one line of at most 256 characters.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
     /// Export a job's model as safetensors, with its model card and the files that other software needs to load it.
     ///
     /// The provenance is in the safetensors file's metadata. The model comes from the latest round that the agencies
     /// certified, or from the round with the best evaluation if the job sets `evaluation.keep = "best"`.
     Export {
-        /// The job's identifier, or a prefix of its hash (8 digits or more). With --merged, it may also be the path of
+        /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more). With --merged, it may also be the path of
         /// a results folder or of a model file.
         job: String,
         /// The output file or, with --merged, an empty or new folder [default with --merged: merged].
@@ -39,7 +60,7 @@ pub enum Model {
     /// Write a signed release into a folder: the exported files, their provenance in standard formats, and a signature
     /// over both.
     Release {
-        /// The job's identifier, or a prefix of its hash (8 digits or more).
+        /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more).
         job: String,
         /// The output folder, which must be empty or not exist yet.
         #[arg(long, value_name = "DIR")]
@@ -61,6 +82,17 @@ pub enum Model {
 impl Model {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
+            Self::List { output } => list(target, output).await,
+            Self::Recall { model, reason } => {
+                for release in target.open().await?.recall(model.clone(), reason).await? {
+                    println!("{} is {}", release.address(), release.describe_state());
+                }
+                println!(
+                    "Holders are notified, except nodes of release 0.6.0 or earlier. Exported copies cannot be taken \
+                     back: `tributary model lineage {model}` lists who received one."
+                );
+                Ok(())
+            }
             Self::Export { job, out, merged: true, base } => {
                 export_merged(target, &job, base, &out).await
             }
@@ -77,10 +109,37 @@ impl Model {
     }
 }
 
+async fn list(target: &TargetArgs, output: Output) -> anyhow::Result<()> {
+    let releases = target.open().await?.releases("").await?;
+    let releases = releases
+        .context("the aggregator's software keeps no list of releases: use `tributary job list`")?;
+    if output.is_json() {
+        return print_json(&releases.iter().map(Release::to_report).collect::<Vec<_>>());
+    }
+    let mut rows = vec![["model", "date", "quality", "job", "state"].map(str::to_owned).to_vec()];
+    for release in releases {
+        let state = release.describe_state();
+        rows.push(vec![release.address(), release.date, release.quality, release.job, state]);
+    }
+    align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
+    Ok(())
+}
+
+/// Prints the state of an exported model, and records it beside `file`.
+async fn report_state(client: &mut Client, job: &str, file: Option<&Path>) -> anyhow::Result<()> {
+    for release in client.releases(job).await?.unwrap_or_default() {
+        eprintln!("{}", release.notice());
+        file.map(|file| release.save_beside(file)).transpose()?;
+    }
+    Ok(())
+}
+
 async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
     // Check the output path first, so that the audit log records no export that cannot be saved.
     check_output_path(out)?;
-    warn(&target.open().await?.fetch_model(job).await?.save_model(out).await?);
+    let mut client = target.open().await?;
+    warn(&client.fetch_model(job).await?.save_model(out).await?);
+    report_state(&mut client, job, Some(out)).await?;
     println!("{}: the certified model of {job}", out.display());
     Ok(())
 }
@@ -101,7 +160,9 @@ async fn export_merged(
         }
         None => {
             let file = download.path().join(MODEL);
-            target.open().await?.fetch_model(job).await?.save_model(&file).await?;
+            let mut client = target.open().await?;
+            client.fetch_model(job).await?.save_model(&file).await?;
+            report_state(&mut client, job, None).await?;
             file
         }
     };
@@ -145,7 +206,9 @@ fn check_output_path(file: &Path) -> anyhow::Result<()> {
 async fn release(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()> {
     // Check the output folder first, so that the audit log records no export that cannot be saved.
     check_empty_folder(out)?;
-    target.open().await?.fetch_signed_release(job).await?.save_signed_release(out).await?;
+    let mut client = target.open().await?;
+    client.fetch_signed_release(job).await?.save_signed_release(out).await?;
+    report_state(&mut client, job, None).await?;
     println!("{}: the signed release of {job}; `tributary model verify` checks it", out.display());
     Ok(())
 }

@@ -33,10 +33,10 @@ use crate::identity::authorities::Authorities;
 use crate::identity::trust::Trust;
 use crate::identity::{admission, agencies, links};
 use crate::jobs::status::JobStatus;
-use crate::jobs::{StoredJob, cancellation, job_names, queue};
-use crate::models::fairness;
+use crate::jobs::{StoredJob, cancellation, queue};
 use crate::models::transfer::file_sender::FileSender;
 use crate::models::transfer::replies::{chunk_message, export_error};
+use crate::models::{fairness, releases};
 use crate::planning::forecast::Spending;
 use crate::view::View;
 use crate::{catalogue, notifications, projects, studies, submission};
@@ -299,6 +299,23 @@ impl Control for ControlService {
         Ok(Response::new(v1::WaiveModelReply {}))
     }
 
+    async fn list_releases(
+        &self,
+        request: Request<v1::ReleasesRequest>,
+    ) -> Reply<v1::ReleasesReply> {
+        let (caller, model) = (Caller::from_request(&request)?, request.into_inner().model);
+        let found = releases::list(&self.view(&caller), caller.member(), &model).await?;
+        Ok(Response::new(v1::ReleasesReply { json: json(&found)? }))
+    }
+
+    async fn recall_model(&self, request: Request<v1::RecallRequest>) -> Reply<v1::ReleasesReply> {
+        let caller = Caller::from_request(&request)?;
+        let v1::RecallRequest { model, reason } = request.into_inner();
+        let recalled =
+            releases::recall(&self.view(&caller), &model, &reason, &self.actor(&caller)).await?;
+        Ok(Response::new(v1::ReleasesReply { json: json(&recalled)? }))
+    }
+
     async fn fetch_evidence(
         &self,
         request: Request<v1::JobRequest>,
@@ -446,7 +463,7 @@ impl ControlService {
         request: Request<v1::JobRequest>,
     ) -> Result<(Caller, StoredJob), Status> {
         let (caller, id): (_, JobName) = parse_request(request)?;
-        let job = job_names::resolve_job(&self.view(&caller), id.as_str()).await?;
+        let job = releases::resolve_job(&self.view(&caller), id.as_str()).await?;
         if let Some(member) = caller.member() {
             studies::check_results(&self.store, &job, member).await?;
         }

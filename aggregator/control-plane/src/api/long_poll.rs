@@ -9,7 +9,7 @@ use tonic::metadata::MetadataValue;
 use tributary_store::JobState;
 
 use crate::error::OperationError;
-use crate::jobs::job_names;
+use crate::models::releases;
 use crate::view::View;
 
 /// The gRPC metadata key whose presence asks for the wait.
@@ -33,7 +33,7 @@ pub(super) fn is_requested<T>(request: &Request<T>) -> bool {
 /// Waits until a job has ended, for at most [`MAX_WAIT`]. A job that the view hides fails like an unknown one, without
 /// a wait.
 pub(super) async fn await_end(view: &View, name: &str) -> Result<(), OperationError> {
-    let job = job_names::resolve_job(view, name).await?;
+    let job = releases::resolve_job(view, name).await?;
     let has_ended = |state, _: &str| matches!(state, JobState::Done | JobState::Failed);
     view.store().wait_for_job_state(&job.id, MAX_WAIT, has_ended).await?;
     Ok(())

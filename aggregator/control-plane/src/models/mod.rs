@@ -8,5 +8,6 @@ pub mod lineage;
 pub mod predecessor;
 pub mod prune;
 pub mod published_sums;
+pub mod releases;
 pub mod signed_release;
 pub mod transfer;

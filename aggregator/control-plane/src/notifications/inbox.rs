@@ -34,7 +34,7 @@ pub struct Inbox {
 pub struct Item {
     /// The creation time, in RFC 3339 format.
     pub at: String,
-    /// `job-done`, `job-failed`, `job-cancelled`, `job-held`, `study-approved` or `study-refused`.
+    /// `job-done`, `job-failed`, `job-cancelled`, `job-held`, `model-changed`, `study-approved` or `study-refused`.
     pub kind: String,
     /// The job's identifier, if the notification is about a job.
     pub job: Option<String>,

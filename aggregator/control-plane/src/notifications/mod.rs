@@ -1,4 +1,5 @@
-//! Notifies users, in their notification inbox and by mail, when their study is decided or their job is held or ends.
+//! Notifies users, in their notification inbox and by mail, when their study is decided or their job is held or ends,
+//! or when a model that they have is recalled or affected by a withdrawal.
 //!
 //! Project isolation is checked when a notification is created, listed and mailed, so a user who has left a project
 //! receives nothing more about it.
@@ -7,6 +8,7 @@ mod collector;
 mod delivery;
 mod holds;
 mod inbox;
+mod models;
 #[cfg(test)]
 mod tests;
 
@@ -38,7 +40,11 @@ pub async fn run(store: &Store, config: &Config, mailer: Option<Mailer>) -> Infa
         loop {
             let ends = collector::collect(store, config).await;
             let holds = holds::collect(store, config, &mut handled_holds).await;
-            let result = ends.map_err(anyhow::Error::from).and(holds.map_err(anyhow::Error::from));
+            let models = models::collect(store, config).await;
+            let result = ends
+                .and(models)
+                .map_err(anyhow::Error::from)
+                .and(holds.map_err(anyhow::Error::from));
             log_first_failure_and_sleep(result, &mut has_failed).await;
         }
     };

@@ -209,6 +209,12 @@ impl View {
             .collect()
     }
 
+    /// Whether the viewer sees what belongs to this project, or to none.
+    pub(crate) async fn sees_project(&self, project: Option<&str>) -> Result<bool, StoreError> {
+        let Some(project) = project else { return Ok(true) };
+        Ok(self.project_visibility().await?.sees(project))
+    }
+
     /// Whether the viewer has not signed in.
     pub(crate) fn is_anonymous(&self) -> bool {
         matches!(self.viewer, Viewer::Anonymous)

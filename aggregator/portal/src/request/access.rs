@@ -43,6 +43,7 @@ const ARRANGE: &str = "/tributary.v1.Control/ArrangeJob";
 const EVIDENCE: &str = "/tributary.v1.Control/FetchEvidence";
 const MODEL: &str = "/tributary.v1.Control/FetchModel";
 const RELEASE: &str = "/tributary.v1.Control/FetchRelease";
+const RELEASES: &str = "/tributary.v1.Control/ListReleases";
 const REQUEST: &str = "/tributary.v1.Control/RequestAccess";
 const CLOSE: &str = "/tributary.v1.Control/CloseStudy";
 const STUDIES: &str = "/tributary.v1.Control/ListStudies";
@@ -110,6 +111,7 @@ pub const PAGES: &[Rule] = &[
     unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
     unlisted("/jobs/{job}/hold", Audience::CallersOf(ARRANGE)),
     unlisted("/jobs/{job}/resume", Audience::CallersOf(ARRANGE)),
+    unlisted("/models", Audience::CallersOf(RELEASES)),
     // The model page shows the model card, whose content is available to any user who may see jobs. Downloading the
     // signed release or the model's files needs a separate permission.
     unlisted("/models/{job}", Audience::CallersOf(STATUS)),

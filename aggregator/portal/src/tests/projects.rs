@@ -237,11 +237,12 @@ async fn call(
         "CloseStudy" => {
             unary!(close_study, v1::CloseStudyRequest { study: hex::decode(study).unwrap() })
         }
+        "ListReleases" => unary!(list_releases, v1::ReleasesRequest::default()),
         "ListProjects" => streaming!(list_projects, v1::ListProjectsRequest {}),
         // The control plane's `projects::tests` covers `SearchCatalogue` and `RequestAccess`. `IssueToken`, `Revoke`,
-        // `WaiveModel` and `ChangeProject` are for operators only.
+        // `WaiveModel`, `RecallModel` and `ChangeProject` are for operators only.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
-        "IssueToken" | "Revoke" | "WaiveModel" | "ChangeProject" => return None,
+        "IssueToken" | "Revoke" | "WaiveModel" | "RecallModel" | "ChangeProject" => return None,
         // The control plane's `notifications::tests` covers project isolation for this call.
         "Notifications" => return None,
         other => panic!("{other} has no project isolation test"),

@@ -106,3 +106,20 @@ async fn submitter_can_hold_and_resume_a_running_job() {
     assert_eq!(status(&site.post("/jobs/runs/resume", &ada, "").await), 303);
     assert!(!is_held().await);
 }
+
+#[tokio::test]
+async fn a_recalled_model_shows_its_reason_and_has_no_download() {
+    let site = Site::start("").await;
+    add_started_job(&site.store, "bad", JobState::Done).await;
+    let ada = site.sign_in("researcher/ada").await;
+    assert!(site.get("/models/bad", &ada).await.contains("@1 is current"));
+    let view = tributary_control_plane::view::View::unrestricted(&site.store);
+    tributary_control_plane::models::releases::recall(&view, "bad", "wrong labels", &site.actor)
+        .await
+        .unwrap();
+    for path in ["/models", "/models/bad"] {
+        let page = site.get(path, &ada).await;
+        assert!(page.contains("wrong labels") && !page.contains("bad/model.safetensors"), "{page}");
+    }
+    assert_eq!(status(&site.get("/models/bad/model.safetensors", &ada).await), 409);
+}

@@ -12,6 +12,7 @@ use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::identity::roster;
 use tributary_control_plane::identity::sign_in::codes;
 use tributary_control_plane::identity::trust::Trust;
+use tributary_control_plane::models::releases;
 use tributary_control_plane::models::signed_release::delivery::{Chunks, Deliveries};
 use tributary_control_plane::unix_now;
 use tributary_secagg::Identity;
@@ -27,8 +28,8 @@ use tributary_wire::delivery::CollectRelease;
 use tributary_wire::enrolment::{Enrol, Enrolled};
 use tributary_wire::renewal::{Renew, Renewed};
 use tributary_wire::v1::{
-    CollectReleaseRequest, EnrolReply, EnrolRequest, ProgressReply, ProgressRequest, RenewReply,
-    RenewRequest, RosterReply, RosterRequest,
+    CollectReleaseRequest, EnrolReply, EnrolRequest, FollowReply, FollowRequest, ProgressReply,
+    ProgressRequest, RenewReply, RenewRequest, RosterReply, RosterRequest,
 };
 
 use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
@@ -174,6 +175,16 @@ impl MembershipService {
 #[tonic::async_trait]
 impl Membership for MembershipService {
     type CollectReleaseStream = Chunks;
+
+    async fn follow_releases(
+        &self,
+        request: Request<FollowRequest>,
+    ) -> Result<Response<FollowReply>, Status> {
+        let agency = require_agency(&request)?;
+        let reply =
+            releases::follow(&self.store, &self.identity, agency.as_str(), request.into_inner());
+        Ok(Response::new(reply.await?))
+    }
 
     async fn collect_release(
         &self,

@@ -2,7 +2,7 @@
 
 use crate::Store;
 use crate::model::StoreError;
-use crate::sql::{map_rows, query, query_as, query_scalar};
+use crate::sql::{query, query_as, query_scalar};
 
 impl Store {
     /// Returns the list's revision and text, if a list was ever stored.
@@ -29,12 +29,13 @@ impl Store {
         Ok(result.rows_affected() > 0)
     }
 
-    /// Returns the ended jobs that have not been considered for the list, and those with a waiver, oldest first.
-    pub async fn release_candidates(&self) -> Result<Vec<String>, StoreError> {
-        let select = "SELECT submitted_at, id FROM job WHERE release_checked = 0 AND state IN ('done', 'failed')
-             UNION SELECT at, job FROM waiver ORDER BY 1, 2";
-        let rows = query(select).fetch_all(&self.pool).await?;
-        map_rows(&rows, |(_, id): (i64, String)| Ok(id))
+    /// Returns the ended jobs that have not been considered for the list, and those with a waiver, oldest first. Each
+    /// comes with whether it has been considered.
+    pub async fn release_candidates(&self) -> Result<Vec<(String, bool)>, StoreError> {
+        let select = "SELECT id, release_checked FROM job WHERE state IN ('done', 'failed')
+             AND id IN (SELECT id FROM job WHERE release_checked = 0 UNION SELECT job FROM waiver)
+             ORDER BY submitted_at, id";
+        query_as(select).fetch_all(&self.pool).await
     }
 
     /// Records that a job has been considered for the list.

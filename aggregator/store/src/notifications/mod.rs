@@ -115,7 +115,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// Stores a notification about an unfinished job, unless one with its identifier exists or the job's submitter has been
+    /// Stores a notification about a job, unless one with its identifier exists or the job's submitter has been
     /// revoked meanwhile.
     pub async fn notify_once(
         &self,

@@ -292,6 +292,13 @@ struct TestMembershipService {
 impl Membership for TestMembershipService {
     type CollectReleaseStream = ReceiverStream<Result<FileChunk, Status>>;
 
+    async fn follow_releases(
+        &self,
+        _: Request<tributary_wire::v1::FollowRequest>,
+    ) -> StubResult<tributary_wire::v1::FollowReply> {
+        stub_reply()
+    }
+
     async fn collect_release(
         &self,
         _: Request<tributary_wire::v1::CollectReleaseRequest>,
@@ -392,6 +399,20 @@ impl Control for StubControl {
     async fn open_portal(&self, _: Request<OpenPortalRequest>) -> StubResult<OpenPortalReply> {
         stub_reply()
     }
+    async fn list_releases(
+        &self,
+        _: Request<tributary_wire::v1::ReleasesRequest>,
+    ) -> StubResult<tributary_wire::v1::ReleasesReply> {
+        stub_reply()
+    }
+
+    async fn recall_model(
+        &self,
+        _: Request<tributary_wire::v1::RecallRequest>,
+    ) -> StubResult<tributary_wire::v1::ReleasesReply> {
+        stub_reply()
+    }
+
     async fn waive_model(&self, _: Request<WaiveModelRequest>) -> StubResult<WaiveModelReply> {
         stub_reply()
     }

@@ -150,9 +150,10 @@ pub struct TrainedModel {
 /// evaluation if the job sets `keep = "best"`. Personalised tensors, which stay at the agencies, are not included.
 ///
 /// # Errors
-/// If there is no model, the job has not ended, or the model failed its fairness gate and has no waiver.
+/// If there is no model, the job has not ended, or the model is recalled, or failed its fairness gate and has no waiver.
 pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
     let planned_job = finished_training_job(job)?;
+    super::releases::check_not_recalled(store, Some(&planned_job), None).await?;
     let fairness_results = gate::check_exportable(store, &job.id, &planned_job).await?;
     let plan = planned_job.plan();
     let Some(CertifiedState { bytes, certificate, .. }) = store.state(&job.id).await? else {

@@ -19,7 +19,7 @@ use tributary_transport::Member;
 use crate::error::OperationError;
 use crate::jobs::recovery::Recovery;
 use crate::jobs::status::JobStatus;
-use crate::jobs::{StoredJob, job_names, older_software, queue};
+use crate::jobs::{StoredJob, older_software, queue};
 use crate::models::lineage::table_versions::TableVersions;
 use crate::models::{lineage, published_sums};
 use crate::studies;
@@ -109,7 +109,7 @@ pub async fn status(
     member: Option<&Member>,
 ) -> Result<JobStatus, OperationError> {
     let view = &View::for_caller(store, member);
-    let job = job_names::resolve_job(view, id).await?;
+    let job = super::releases::resolve_job(view, id).await?;
     let mut status = queue::status_of(view, &job).await?;
     status.recovery = Recovery::load(store, &job).await?.map(|kept| kept.for_viewer(&job, member));
     if matches!(status.state, JobState::Done | JobState::Failed)

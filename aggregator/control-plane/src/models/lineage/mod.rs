@@ -72,7 +72,7 @@ pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, Ope
     let store = view.store();
     let json = match subject {
         LineageSubject::Job(id) => serde_json::to_string(
-            &load_report(store, job_names::find_by_id(view, id.as_str()).await?).await?,
+            &load_report(store, super::releases::resolve_job(view, id.as_str()).await?).await?,
         ),
         LineageSubject::JobHash(hash) => {
             let hash = hex::encode(hash);

@@ -1,4 +1,4 @@
-//! Delivers a job's signed release to the agencies that took part in the job.
+//! Delivers a job's signed release to the agencies that took part in the job, or have it in their list of releases.
 //!
 //! An agency passes the same release gate as a researcher. It also receives the manifest, the last round's certificate
 //! and, if it lacks that, the certified state, so that it can verify the model without trusting the aggregator.
@@ -22,9 +22,9 @@ use crate::error::OperationError;
 use crate::jobs::archived::check_not_archived;
 use crate::jobs::job_names::hash_of;
 use crate::models::fairness::gate;
-use crate::models::lineage;
 use crate::models::transfer::file_sender::FileSender;
 use crate::models::transfer::replies::{chunk_message, export_error};
+use crate::models::{lineage, releases};
 
 /// Maximum number of releases in memory at a time. All agencies of a job ask at once when it ends.
 const MAX_DELIVERIES: usize = 3;
@@ -55,7 +55,7 @@ impl Deliveries {
     /// Streams a release to `agency`, and records the recipient.
     ///
     /// # Errors
-    /// `NOT_FOUND` if waiting does not help: the agency took no part in such a job, or the job is archived or has no
+    /// `NOT_FOUND` if waiting does not help: the agency is not entitled, or the job is archived or recalled or has no
     /// model. `FAILED_PRECONDITION` while the job runs or its fairness gate holds the model back.
     pub async fn deliver(
         &self,
@@ -68,13 +68,25 @@ impl Deliveries {
         let job =
             self.find(&request.job).await.map_err(OperationError::from)?.ok_or_else(unknown)?;
         let planned_job = lineage::planned_job(&job).map_err(|_| unknown())?;
-        if planned_job.manifest().index_of(agency.as_str()).is_none() {
-            return Err(unknown());
+        // A release is listed before it is delivered, so that the node knows its version and state at once.
+        let registry = releases::refresh(&self.store).await.map_err(OperationError::from)?;
+        let list = releases::select_for(&self.store, &registry, agency.as_str())
+            .await
+            .map_err(OperationError::from)?;
+        let took_part = lineage::took_part(&self.store, &job.id, agency.as_str()).await?;
+        match list.find(&hex::encode(request.job)) {
+            None if !took_part => return Err(unknown()),
+            Some(release)
+                if release.recall.is_some() || (release.needs_attention() && !took_part) =>
+            {
+                return Err(Status::not_found(format!(
+                    "the model is {}",
+                    release.describe_state()
+                )));
+            }
+            _ => {}
         }
         check_not_archived(&job).map_err(|error| Status::not_found(error.to_string()))?;
-        if !lineage::took_part(&self.store, &job.id, agency.as_str()).await? {
-            return Err(unknown());
-        }
         if !matches!(job.state, JobState::Done | JobState::Failed) {
             return Err(Status::failed_precondition(format!("job {} has not ended", job.id)));
         }

@@ -90,6 +90,7 @@ pub async fn page(
             (table("Jobs, newest first", &columns, &rows))
             (pagination(&filter, &found, after))
         }
+        p { a href="/models" { "Released models and their versions" } }
         @if has_retired { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
     };
     Ok(PageContent::new("Jobs", main))

@@ -1,5 +1,5 @@
 //! The `/models/JOB` page: a model's quality and download, followed by its card and lineage, or the reason why it cannot
-//! be exported.
+//! be exported. `/models` lists the releases.
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -13,13 +13,14 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::{StoredJob, job_names};
 use tributary_control_plane::models::transfer::file_archive;
 use tributary_control_plane::models::transfer::file_receiver::MODEL;
-use tributary_control_plane::models::{export, fairness};
+use tributary_control_plane::models::{export, fairness, releases};
 use tributary_control_plane::text::join_truncated;
 use tributary_control_plane::{studies, unix_now};
 use tributary_model_files::ModelCard;
 use tributary_model_files::card::{Fairness, JSON, MARKDOWN};
 use tributary_model_files::provenance::Lineage;
-use tributary_render::{Section, facts, folded, message};
+use tributary_model_files::release_list::Release;
+use tributary_render::{Column, Section, facts, folded, message, nowrap, table};
 use tributary_store::StoreError;
 use tributary_wire::control::FileChunk;
 
@@ -30,6 +31,35 @@ use crate::request::visitor::{Visitor, sign_in_required};
 
 /// Maximum number of input columns that the summary names. The card lists all of them.
 const MAX_NAMED_INPUTS: usize = 30;
+
+/// Renders the list of releases, newest first.
+///
+/// # Errors
+/// On a store error.
+pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
+    let row = |release: &Release| {
+        vec![
+            html! { a href={ "/models/" (release.job) } { (release.address()) } },
+            nowrap(&release.date),
+            html! { (release.quality) },
+            html! { (release.describe_state()) },
+        ]
+    };
+    let rows: Vec<Vec<Markup>> = load_releases(&visitor, "").await?.iter().rev().map(row).collect();
+    let main = html! {
+        @if rows.is_empty() {
+            p { "No model has been released yet." }
+        } @else {
+            (table("Releases, newest first", &["model", "date", "quality", "state"].map(Column::Text), &rows))
+        }
+    };
+    Ok(PageContent::new("Models", main))
+}
+
+async fn load_releases(visitor: &Visitor, model: &str) -> Result<Vec<Release>, ErrorPage> {
+    let (view, member, model) = (visitor.view(), visitor.member().cloned(), model.to_owned());
+    Ok(run_throttled(async move { releases::list(&view, member.as_ref(), &model).await }).await??)
+}
 
 /// Renders the model's page.
 ///
@@ -54,8 +84,14 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     let model_card =
         split_export_error(model_card)?.map(|card| with_origin(card, model_lineage.as_ref()));
     let lineage: Vec<Section> = model_lineage.iter().flat_map(Lineage::sections).collect();
+    let release = load_releases(&visitor, &id).await?.pop();
+    let is_recalled = release.as_ref().is_some_and(|release| release.recall.is_some());
     let main = html! {
+        @if let Some(release) = &release {
+            p.problem[release.needs_attention()] { "State: " (release.to_string()) ". " a href="/models" { "All releases" } }
+        }
         @match &model_card {
+            Ok(_) if is_recalled => {},
             Ok(card) => { (summary(&visitor, &id, card)) },
             Err(why) => { p.problem { "This model cannot be exported from the aggregator: " (message(why)) "." } },
         }
@@ -64,7 +100,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
             section {
                 h2 { "Details" }
                 @if let Ok(card) = model_card {
-                    (links(&visitor, &id))
+                    @if !is_recalled { (links(&visitor, &id)) }
                     // The sections above show the fairness results in more detail than the card.
                     @let card = ModelCard { fairness: None, ..card };
                     @for section in card.sections() { (section.folded()) }
@@ -108,6 +144,9 @@ fn summary(visitor: &Visitor, id: &str, card: &ModelCard) -> Markup {
 
 /// Returns a job's model card, if the visitor may see the job's results and its model can be exported.
 pub(super) async fn exportable_card(visitor: &Visitor, id: &str) -> Option<ModelCard> {
+    if load_releases(visitor, id).await.ok()?.iter().any(|release| release.recall.is_some()) {
+        return None;
+    }
     let (job, store) = (authorise_results(visitor, id).await.ok()?, visitor.portal.store.clone());
     let loaded = run_throttled(async move {
         let card = export::card(&store, &job).await.ok()?;

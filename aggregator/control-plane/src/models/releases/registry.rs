@@ -1,0 +1,157 @@
+//! The aggregator's whole list of releases, with the rules for versions and states. It reads no job.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use tributary_model_files::provenance::sha256;
+use tributary_model_files::release_list::{Release, ReleaseList};
+use tributary_store::{Store, StoreError};
+
+const CORRUPT: StoreError = StoreError::Corrupt("release_list.text");
+
+/// All releases, oldest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Registry {
+    pub entries: Vec<Entry>,
+    /// The stored revision from which the entries were read.
+    #[serde(skip)]
+    pub revision: String,
+}
+
+/// A release with what only the aggregator knows of it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub release: Release,
+    /// The job's agencies, and those that have returned the release in a signed list, each with whether it is entitled.
+    pub agencies: BTreeMap<String, bool>,
+    /// Present if the terms admit later members: other agencies are entitled if they enrolled after this Unix time.
+    pub open_after: Option<i64>,
+    /// The number of the federation's withdrawals with which the lineage was last compared.
+    pub withdrawals_seen: usize,
+    /// The recall and withdrawals of which users have been notified, as counted by [`Self::count_warnings`].
+    pub warnings_notified: usize,
+}
+
+impl Entry {
+    /// Whether the release is in the list of an agency that enrolled at this Unix time.
+    pub fn is_for(&self, agency: &str, enrolled_at: i64) -> bool {
+        let is_later_member = self.open_after.is_some_and(|time| enrolled_at > time);
+        self.agencies.get(agency).copied().unwrap_or(is_later_member)
+    }
+
+    /// Counts the release's recall and withdrawals. The number never falls.
+    pub fn count_warnings(&self) -> usize {
+        self.release.withdrawn.len() + usize::from(self.release.recall.is_some())
+    }
+
+    /// Returns the project of the release's job.
+    pub fn project(&self) -> Option<&str> {
+        self.release.name.split_once('/').map(|(project, _)| project)
+    }
+}
+
+impl Registry {
+    pub async fn load(store: &Store) -> Result<Self, StoreError> {
+        let Some((revision, text)) = store.release_list().await? else {
+            return Ok(Self::default());
+        };
+        Ok(Self { revision, ..serde_json::from_str(&text).map_err(|_| CORRUPT)? })
+    }
+
+    /// Applies a change to the stored list. The change is repeated if another task or process was faster.
+    pub async fn update(
+        store: &Store,
+        change: &(dyn Fn(&mut Self) + Sync),
+    ) -> Result<(), StoreError> {
+        loop {
+            let mut registry = Self::load(store).await?;
+            change(&mut registry);
+            registry.settle();
+            let text = serde_json::to_string(&registry).map_err(|_| CORRUPT)?;
+            let (previous, revision) = (registry.revision, sha256(text.as_bytes()));
+            if previous == revision
+                || store.replace_release_list(&previous, &revision, &text).await?
+            {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Like [`Self::update`], for the entry of the job with this hash.
+    pub async fn update_entry(
+        store: &Store,
+        hash: &str,
+        change: &(dyn Fn(&mut Entry) + Sync),
+    ) -> Result<(), StoreError> {
+        Self::update(store, &|registry| registry.entry_mut(hash).into_iter().for_each(change)).await
+    }
+
+    pub fn releases(&self) -> impl Iterator<Item = &Release> {
+        self.entries.iter().map(|entry| &entry.release)
+    }
+
+    /// Returns a recalled release among the jobs with these hashes.
+    pub fn find_recalled(&self, hashes: &BTreeSet<String>) -> Option<&Release> {
+        self.releases().find(|release| release.recall.is_some() && hashes.contains(&release.hash))
+    }
+
+    /// Adds a release as the next version of its name. One that a node has returned keeps its version and state.
+    pub fn add(&mut self, mut entry: Entry) {
+        if let Some(known) = self.entry_mut(&entry.release.hash) {
+            known.open_after = entry.open_after;
+            entry.agencies.append(&mut known.agencies);
+            known.agencies = entry.agencies;
+            return;
+        }
+        let release = &mut entry.release;
+        let latest = self.releases().filter(|other| other.name == release.name).last();
+        release.version = latest.map_or(1, |latest| latest.version + 1);
+        // A clock that was set back must not reorder the versions.
+        release.listed_at = release.listed_at.max(latest.map_or(0, |latest| latest.listed_at));
+        self.entries.push(entry);
+    }
+
+    /// Takes back what a restore has lost, from a list that this aggregator has signed.
+    pub fn merge(&mut self, list: &ReleaseList) {
+        for held in &list.releases {
+            if self.entry_mut(&held.hash).is_none() {
+                self.entries.push(Entry { release: held.clone(), ..Entry::default() });
+            }
+            if let Some(Entry { release, agencies, .. }) = self.entry_mut(&held.hash) {
+                agencies.insert(list.agency.clone(), true);
+                release.version = release.version.max(held.version);
+                release.listed_at = release.listed_at.min(held.listed_at);
+                release.withdrawn.extend(held.withdrawn.iter().cloned());
+                release.recall = release.recall.take().or_else(|| held.recall.clone());
+            }
+        }
+    }
+
+    /// Makes versions distinct, passes recalls on to the models that build on them, and marks superseded versions.
+    fn settle(&mut self) {
+        self.entries.sort_by_key(|entry| (entry.release.listed_at, entry.release.version));
+        let before = self.clone();
+        let (mut latest, mut current) = (BTreeMap::new(), BTreeMap::new());
+        for Entry { release, .. } in &mut self.entries {
+            // If a restored aggregator assigned a version that only absent nodes knew, its first holder keeps it.
+            let previous: &mut u32 = latest.entry(release.name.clone()).or_default();
+            release.version = release.version.max(*previous + 1);
+            *previous = release.version;
+            if release.recall.is_none() {
+                release.recall =
+                    before.find_recalled(&release.builds_on).and_then(|base| base.recall.clone());
+            }
+            if release.can_be_current() {
+                current.insert(release.name.clone(), release.version);
+            }
+        }
+        for Entry { release, .. } in &mut self.entries {
+            release.superseded_by =
+                current.get(&release.name).copied().filter(|version| *version > release.version);
+        }
+    }
+
+    fn entry_mut(&mut self, hash: &str) -> Option<&mut Entry> {
+        self.entries.iter_mut().find(|entry| entry.release.hash == hash)
+    }
+}
