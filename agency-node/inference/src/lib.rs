@@ -19,4 +19,4 @@ pub use error::InferenceError;
 pub use held_out::HeldOut;
 pub use host::{Host, ReadSource};
 pub use source::{Source, records_with_detected_format};
-pub use unfinished::unfinished_warning;
+pub use unfinished::{exported_state_warning, unfinished_warning};

@@ -1,9 +1,10 @@
-//! Recognises a model that is not the result of a finished job.
+//! Recognises a model that is not the result of a finished job, or was not current when it was exported.
 
 use std::path::Path;
 
 use tributary_model_files::card::{self, ModelCard};
-use tributary_model_files::export::read_with_metadata;
+use tributary_model_files::export::{read_description, read_with_metadata};
+use tributary_model_files::release_list::Release;
 
 /// Returns a warning if the model file at `path` is a node's working state, or if its card, which lies beside it, shows
 /// that the job was cancelled or has failed. Early stopping finishes a job.
@@ -27,4 +28,21 @@ pub fn unfinished_warning(path: &Path) -> Option<String> {
             "this model is from an unfinished job, which ran {run} of its {planned} training rounds"
         )
     })
+}
+
+/// Returns a warning if the files beside the model at `path` say that it is recalled, superseded or affected by a
+/// withdrawal. They know nothing of what happened after the export.
+#[must_use]
+pub fn exported_state_warning(path: &Path) -> Option<String> {
+    if !path.is_file() {
+        return None;
+    }
+    let hash = read_description(path).ok()?.job?;
+    if let Some(release) = Release::read_beside(path, &hash) {
+        return Some(format!("as of its export, {release}"));
+    }
+    let card = std::fs::read(path.with_file_name(card::JSON)).ok()?;
+    let ModelCard { job_hash, origin, .. } = serde_json::from_slice(&card).ok()?;
+    (job_hash == hash && !origin?.withdrawn.is_empty())
+        .then(|| "this model is affected by a withdrawal of data: see its card".to_owned())
 }

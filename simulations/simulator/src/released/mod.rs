@@ -15,7 +15,9 @@ use tributary_federation::tables::user_tables::TableFormat;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_inference::compare::{self, Comparison, Test};
 use tributary_inference::generate::GeneratedTexts;
-use tributary_inference::{adapt, generate, prediction, unfinished_warning};
+use tributary_inference::{
+    adapt, exported_state_warning, generate, prediction, unfinished_warning,
+};
 use tributary_model_files::adapted::AdaptedCard;
 use tributary_results::finish::MODEL;
 
@@ -158,10 +160,10 @@ pub fn compare(
         .map_err(to_simulation_error)
 }
 
-/// Returns the model file for a path that names it or its folder. Warns if the model is unfinished.
+/// Returns the model file for a path that names it or its folder. Warns if the model is unfinished or not current.
 fn model_file(path: &Path) -> PathBuf {
     let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
-    if let Some(warning) = unfinished_warning(&file) {
+    for warning in unfinished_warning(&file).into_iter().chain(exported_state_warning(&file)) {
         eprintln!("warning: {warning}");
     }
     file

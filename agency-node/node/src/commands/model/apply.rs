@@ -107,8 +107,7 @@ impl Predict {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, request) = (self.dir.open()?, &self.request);
         let context = CommandContext::open(&self.dir).await?;
-        let model =
-            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let model = ChosenModel::find(&dir, &context.storage, &self.model, Wait::default()).await?;
         let dataset = self.dataset.find(&context, &model)?;
         access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), &[]).await?;
         let table = access::Table::open(self.table.as_deref(), dataset)?;
@@ -129,8 +128,7 @@ impl Predict {
 impl Generate {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, context) = (self.dir.open()?, CommandContext::open(&self.dir).await?);
-        let model =
-            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let model = ChosenModel::find(&dir, &context.storage, &self.model, Wait::default()).await?;
         let host = NodeHost::new(&dir, &context, None, self.device);
         // Opening a pipe to try it would end its writer.
         let is_file = |path: &&Path| *path != Path::new("-") && (path.is_file() || !path.exists());
@@ -147,8 +145,7 @@ impl Generate {
 impl Compare {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, context) = (self.dir.open()?, CommandContext::open(&self.dir).await?);
-        let model =
-            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let model = ChosenModel::find(&dir, &context.storage, &self.model, Wait::default()).await?;
         let (dataset, test) = (self.dataset.find(&context, &model)?, self.test.as_deref());
         access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), test.as_slice())
             .await?;
@@ -182,8 +179,7 @@ impl Adapt {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, request) = (self.dir.open()?, &self.request);
         let context = CommandContext::open(&self.dir).await?;
-        let model =
-            ChosenModel::find(&dir, &context.storage, self.model.as_str(), Wait::default()).await?;
+        let model = ChosenModel::find(&dir, &context.storage, &self.model, Wait::default()).await?;
         let dataset = self.dataset.find(&context, &model)?;
         let others: Vec<&Path> =
             request.validation.iter().chain(&request.test).map(PathBuf::as_path).collect();
@@ -217,11 +213,11 @@ impl Adapt {
 pub(super) async fn export_merged(
     dir: &DataDir,
     storage: &Storage,
-    (job, wait): (&str, Wait),
+    (argument, wait): (&ModelArgument, Wait),
     out: &Path,
 ) -> anyhow::Result<()> {
     merged::check_output_folder(out)?;
-    let model = ChosenModel::find(dir, storage, job, wait).await?;
+    let model = ChosenModel::find(dir, storage, argument, wait).await?;
     let base = TunedModel::open(model.file())?.base()?.name.clone();
     let assets = dir.assets();
     let form = Form::Merged { base: assets.folder().context("this node has no assets")? };
@@ -231,7 +227,7 @@ pub(super) async fn export_merged(
     // The card of an adapted model describes the agency's texts.
     tributary_files::create_folder(out)?;
     warn(&block_in_place(|| bundle::export(model.file(), form, out))?);
-    println!("{}: the model of {job}, merged into {base}", out.display());
+    println!("{}: the model of {}, merged into {base}", out.display(), argument.job);
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use tempfile::NamedTempFile;
 use tributary_arguments::Wait;
 use tributary_inference::{HeldOut, unfinished_warning};
 use tributary_job::Job;
+use tributary_model_files::export::read_description;
 use tributary_model_files::provenance::MODEL;
 
 use super::{access, held};
@@ -21,16 +22,11 @@ use crate::state::storage::{DatasetRow, Storage};
 /// The argument that names a model.
 #[derive(Debug, clap::Args)]
 pub struct ModelArgument {
-    /// The job's identifier, its name or a prefix of its hash. The folder of an adapted or exported model is accepted too.
+    /// NAME@VERSION, or the job's identifier, its name or a prefix of its hash. The folder of an adapted or exported model is accepted too.
     #[arg(value_name = "JOB")]
-    job: String,
-}
-
-impl ModelArgument {
-    /// Returns the argument as the user typed it.
-    pub fn as_str(&self) -> &str {
-        &self.job
-    }
+    pub(super) job: String,
+    #[command(flatten)]
+    pub(super) recall: held::RecallOption,
 }
 
 /// A model file that is ready to use.
@@ -45,11 +41,11 @@ pub(super) struct ChosenModel {
 
 impl ChosenModel {
     /// Finds the model of the job that `argument` names or, if there is no such job, the model at that path. Warns if it
-    /// is unfinished.
+    /// is unfinished, and checks its state in the list of releases.
     pub(super) async fn find(
         dir: &DataDir,
         storage: &Storage,
-        argument: &str,
+        argument: &ModelArgument,
         wait: Wait,
     ) -> anyhow::Result<Self> {
         let model = Self::locate(dir, storage, argument, wait).await?;
@@ -62,17 +58,24 @@ impl ChosenModel {
     async fn locate(
         dir: &DataDir,
         storage: &Storage,
-        argument: &str,
+        ModelArgument { job: argument, recall }: &ModelArgument,
         wait: Wait,
     ) -> anyhow::Result<Self> {
         let path = Path::new(argument);
         if path.exists() && held::find(dir, storage, argument).await.is_err() {
             let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
             access::check_readable(&file, "let that user read it")?;
+            // A pipe can be read only once.
+            if file.is_file()
+                && let Some(hash) = read_description(&file).ok().and_then(|model| model.job)
+            {
+                recall.check(held::load_list(dir)?.find(&hash))?;
+            }
             let description = "the model in a local file".to_owned();
             return Ok(Self { file, personalised: None, job: None, description });
         }
         let held = held::find_delivered(dir, storage, argument, wait).await?;
+        recall.check(held.listed.as_ref())?;
         let (release, files) = held.open_release(dir)?;
         let mut personalised = None;
         if let Some(model) = release.personalise(dir, storage, &files).await? {

@@ -17,7 +17,8 @@ use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, SIGNATURE};
 use tributary_model_files::reading::ReadingRules;
 
-use super::held::{self, HeldJob};
+use super::chosen::ModelArgument;
+use super::held::{self, HeldJob, RecallOption};
 use super::{access, apply};
 use crate::commands::DataDirArg;
 use crate::commands::support::context;
@@ -47,6 +48,8 @@ pub struct Export {
     working_state: bool,
     #[command(flatten)]
     wait: Wait,
+    #[command(flatten)]
+    recall: RecallOption,
 }
 
 impl Export {
@@ -55,22 +58,28 @@ impl Export {
         let storage = dir.storage_unchecked().await?;
         access::check_writable_folder(out)?;
         if self.merged {
-            return apply::export_merged(&dir, &storage, (self.job.as_str(), self.wait), out).await;
+            let model = ModelArgument { job: self.job.as_str().to_owned(), recall: self.recall };
+            return apply::export_merged(&dir, &storage, (&model, self.wait), out).await;
         }
         // Earlier releases write a file under any other name, with or without an extension.
         let is_folder = out.is_dir() || out.as_os_str().as_encoded_bytes().ends_with(b"/");
-        if self.working_state {
+        let held = if self.working_state {
             ensure!(!is_folder, "a working state is one file: give --out FILE.safetensors");
-            return export_state(&dir, &storage, self.job.as_str(), out, true).await;
-        }
-        let held = held::find_delivered(&dir, &storage, self.job.as_str(), self.wait).await?;
-        if is_folder {
-            export_signed(&dir, &storage, &held, out).await
-        } else if held.has_release() {
-            export_model(&dir, &storage, &held, out).await
+            held::find(&dir, &storage, self.job.as_str()).await?
         } else {
-            export_state(&dir, &storage, &held.hash, out, false).await
+            held::find_delivered(&dir, &storage, self.job.as_str(), self.wait).await?
+        };
+        self.recall.check(held.listed.as_ref())?;
+        ensure!(!held.manifest.is_empty(), "{}", held.describe_missing_release());
+        if is_folder {
+            return export_signed(&dir, &storage, &held, out).await;
         }
+        if held.has_release() && !self.working_state {
+            export_model(&dir, &storage, &held, out).await?;
+        } else {
+            export_state(&dir, &storage, &held.hash, out, self.working_state).await?;
+        }
+        Ok(held.listed.map_or(Ok(()), |release| release.save_beside(out))?)
     }
 }
 

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
+use tributary_files::if_exists;
 use tributary_job::{Job, Manifest};
-use tributary_model_files::card::{self, ModelCard};
+use tributary_model_files::card::ModelCard;
 use tributary_model_files::provenance::MODEL;
+use tributary_model_files::release_list::{Release, ReleaseList};
 use tributary_secagg::VerifyingKey;
 
 use crate::commands::status::daemon::Daemon;
@@ -33,12 +35,35 @@ pub(crate) struct HeldJob {
     pub identifier: String,
     /// The dataset.
     pub dataset: String,
-    /// The canonical manifest.
+    /// The canonical manifest. Empty if the node knows the job only from the list of releases.
     pub manifest: String,
     /// Whether the job is still in progress at this node.
     pub is_running: bool,
     /// The state of the release's delivery.
     pub delivery: Delivery,
+    /// The job's entry in the list of releases.
+    pub listed: Option<Release>,
+}
+
+// The option of every command that applies or exports a model.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct RecallOption {
+    /// Use the model even if it is recalled, for example to find out which decisions it has affected.
+    #[arg(long)]
+    allow_recalled: bool,
+}
+
+impl RecallOption {
+    /// Prints the state of a listed model, and refuses a recalled one unless the user insists.
+    pub(crate) fn check(self, listed: Option<&Release>) -> anyhow::Result<()> {
+        let Some(release) = listed else { return Ok(()) };
+        ensure!(
+            self.allow_recalled || release.recall.is_none(),
+            "{release}. Choose another model from `tributary node model list`, or add --allow-recalled"
+        );
+        eprintln!("{}", release.notice());
+        Ok(())
+    }
 }
 
 /// A signed release that this node has verified.
@@ -67,6 +92,18 @@ impl HeldRelease {
 }
 
 impl HeldJob {
+    fn is_named(&self, argument: &str) -> bool {
+        self.listed.as_ref().is_some_and(|release| release.is_named(argument))
+            || names_job(argument, &self.hash, &self.manifest)
+    }
+
+    /// Returns the model's address, date and state, which are empty unless it is listed.
+    pub(crate) fn describe_listing(&self) -> [String; 3] {
+        let describe =
+            |release: &Release| [release.address(), release.date.clone(), release.describe_state()];
+        self.listed.as_ref().map(describe).unwrap_or_default()
+    }
+
     /// Returns whether the agency holds the job's signed release.
     pub(crate) fn has_release(&self) -> bool {
         matches!(self.delivery, Delivery::Received(_))
@@ -82,8 +119,7 @@ impl HeldJob {
 
     /// Returns the card of the job's release, if the agency holds it.
     pub(crate) fn card(&self, dir: &DataDir) -> Option<ModelCard> {
-        let path = dir.releases().release(&self.hash)?.join(card::JSON);
-        serde_json::from_slice(&std::fs::read(path).ok()?).ok()
+        dir.releases().card(&self.hash)
     }
 
     /// Reads the job's release, and checks that it is unchanged since it was signed.
@@ -118,7 +154,7 @@ pub(crate) async fn find_delivered(
     wait: Wait,
 ) -> anyhow::Result<HeldJob> {
     wait_until(wait, async || {
-        if !all(dir, storage).await?.iter().any(|held| names_job(job, &held.hash, &held.manifest)) {
+        if !all(dir, storage).await?.iter().any(|held| held.is_named(job)) {
             return Ok(Progress::Pending(format!("this node has no model of {job}")));
         }
         let held = find(dir, storage, job).await?;
@@ -151,26 +187,26 @@ pub(crate) async fn load(
     Ok((held, AgencyModel::from_stored(&stored).map_err(anyhow::Error::msg)?))
 }
 
-/// Finds the unique job with this identifier, name or hash prefix.
+/// Finds the unique job with this address, identifier, name or hash prefix.
 pub(crate) async fn find(dir: &DataDir, storage: &Storage, job: &str) -> anyhow::Result<HeldJob> {
     let jobs = all(dir, storage).await?;
-    let found: Vec<&HeldJob> =
-        jobs.iter().filter(|held| names_job(job, &held.hash, &held.manifest)).collect();
+    let found: Vec<&HeldJob> = jobs.iter().filter(|held| held.is_named(job)).collect();
     match found.as_slice() {
         [held] => Ok((*held).clone()),
         [] if jobs.is_empty() => bail!("no job has a certified round here yet"),
         [] => bail!("this node has no model of {job}; it has models of{}", format_list(&jobs)),
         several => bail!(
-            "several jobs are called {job}; give the job's identifier or a prefix of its hash{}",
+            "several jobs are called {job}; give NAME@VERSION, the job's identifier or a prefix of its hash{}",
             format_list(several.iter().copied())
         ),
     }
 }
 
 /// Returns every training job of which this agency holds a model. Jobs that only the release store knows come first,
-/// and the others follow in the order of their acceptance.
+/// and the others follow in the order of their acceptance. Listed releases that have not arrived come last.
 pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<HeldJob>> {
     let (rows, releases) = (storage.models().await?, dir.releases());
+    let list = load_list(dir)?;
     let mut received = releases.manifests()?;
     received.retain(|(hash, _)| rows.iter().all(|row| row.job != *hash));
     let received = received.into_iter().map(|(hash, manifest)| (hash, manifest, false));
@@ -184,11 +220,46 @@ pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<
         let identifier = parsed.as_ref().map_or("?", Manifest::identifier).to_owned();
         let dataset = parsed.map(|parsed| parsed.spec.dataset).unwrap_or_default();
         let delivery = releases.delivery(&hash);
-        Some(HeldJob { hash, identifier, dataset, manifest, is_running, delivery })
+        let listed = list.find(&hash).cloned();
+        Some(HeldJob { hash, identifier, dataset, manifest, is_running, delivery, listed })
     };
-    Ok(received.chain(stored).filter_map(held).collect())
+    let mut jobs: Vec<HeldJob> = received.chain(stored).filter_map(held).collect();
+    for release in list.releases {
+        if jobs.iter().all(|held| held.hash != release.hash) {
+            jobs.push(HeldJob {
+                hash: release.hash.clone(),
+                identifier: release.job.clone(),
+                dataset: release.dataset.clone(),
+                manifest: String::new(),
+                is_running: false,
+                // A release that has arrived since the manifests were read counts from the next call on.
+                delivery: Some(releases.delivery(&release.hash))
+                    .filter(|delivery| !matches!(delivery, Delivery::Received(_)))
+                    .unwrap_or_default(),
+                listed: Some(release),
+            });
+        }
+    }
+    Ok(jobs)
+}
+
+/// Reads the list of releases that the daemon has stored.
+pub(crate) fn load_list(dir: &DataDir) -> anyhow::Result<ReleaseList> {
+    let path = dir.releases().list_path();
+    let remedy =
+        || format!("cannot use {}: restart the daemon, which fetches it again", path.display());
+    let Some(signed) = if_exists(std::fs::read(&path)).with_context(remedy)? else {
+        return Ok(ReleaseList::default());
+    };
+    let config = dir.config()?;
+    let aggregator = VerifyingKey::from_hex(&config.aggregator_key)?;
+    ReleaseList::from_signed(&signed, aggregator, &config.agency).with_context(remedy)
 }
 
 fn format_list<'a>(jobs: impl IntoIterator<Item = &'a HeldJob>) -> String {
-    jobs.into_iter().map(|held| format!("\n  {} {}", held.hash, held.identifier)).collect()
+    let line = |held: &HeldJob| {
+        let [address, _, state] = held.describe_listing();
+        format!("\n  {} {} {address} {state}", held.hash, held.identifier).trim_end().to_owned()
+    };
+    jobs.into_iter().map(line).collect()
 }

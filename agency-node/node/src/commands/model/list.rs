@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tributary_model_files::card::ModelCard;
+use tributary_model_files::release_list::Release;
 use tributary_value::terminal::align_columns;
 
 use super::held::{self, HeldJob};
@@ -17,6 +18,7 @@ pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Res
             json!({
                 "identifier": held.identifier, "hash": held.hash, "dataset": held.dataset,
                 "running": held.is_running, "delivery": held.delivery,
+                "release": held.listed.as_ref().map(Release::to_report),
                 "folder": dir.releases().release(&held.hash),
                 "quality": card.as_ref().map(|card| &card.quality),
                 "privacy": card.as_ref().map(|card| &card.privacy),
@@ -28,16 +30,22 @@ pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Res
         println!("this agency holds no model yet");
         return Ok(());
     }
-    let header = ["job", "hash", "dataset", "quality", "privacy", "holds"].map(str::to_owned);
+    let header =
+        ["job", "hash", "model", "date", "dataset", "quality", "privacy", "state", "holds"]
+            .map(str::to_owned);
     let mut rows = vec![header.to_vec()];
     for held in &jobs {
         let card = held.card(&dir);
+        let [address, date, state] = held.describe_listing();
         rows.push(vec![
             held.identifier.clone(),
             held.hash.chars().take(12).collect(),
+            address,
+            date,
             held.dataset.clone(),
             card.as_ref().map(ModelCard::describe_quality).unwrap_or_default(),
             card.as_ref().map(describe_privacy).unwrap_or_default(),
+            state,
             describe_holding(held),
         ]);
     }

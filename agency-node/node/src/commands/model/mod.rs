@@ -19,7 +19,7 @@ use crate::commands::support::names::{JobArgument, or_job_name};
 /// List, use and export this agency's models, or fetch and try the pretrained model that a job needs.
 #[derive(Debug, Subcommand)]
 pub enum Model {
-    /// List the models that this agency holds, with their quality and privacy cost.
+    /// List the models that this agency holds, with their versions, states, quality and privacy cost.
     List(ListingArgs),
     /// Write a job's released model with its card and privacy statement.
     ///

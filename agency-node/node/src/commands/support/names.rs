@@ -78,7 +78,7 @@ pub fn names_job(argument: &str, hash: &str, manifest: &str) -> bool {
 
 /// Replaces the help of [`JobArgument`] in a command that also finds a job by the `name` in its job file.
 pub fn or_job_name(argument: clap::Arg) -> clap::Arg {
-    argument.help("The job's identifier, its name, or the beginning of its hash")
+    argument.help("NAME@VERSION, or the job's identifier, its name, or the beginning of its hash")
 }
 
 #[cfg(test)]

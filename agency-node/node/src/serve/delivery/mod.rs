@@ -1,9 +1,11 @@
-//! Collects the signed release of every training job in which this agency took part, beside a session.
+//! Collects the releases in this agency's signed list, beside a session. The node also asks about its own ended jobs: the
+//! answer says why one is not listed, and aggregators up to 0.6.0 keep no list.
 //!
 //! The node asks for what it lacks, so it needs no special case for having been away, restarted or restored. Only a
 //! release that passes [verification](crate::state::releases::verify) is stored.
 
 mod download;
+mod list;
 #[cfg(test)]
 mod tests;
 
@@ -18,13 +20,14 @@ use tributary_daemon::notifications::Source as _;
 use tributary_dp::SecretRng;
 use tributary_job::{Job, Manifest};
 use tributary_model_files::provenance::{MODEL, sha256};
+use tributary_model_files::release_list::ReleaseList;
 use tributary_secagg::{ResultQc, VerifyingKey};
 use tributary_transport::Backoff;
 use tributary_wire::delivery::CollectRelease;
 
 use self::download::{Download, Failure};
-use crate::budget_ledger::BudgetEntry;
 use crate::config::Config;
+use crate::consent::pins::check_roster;
 use crate::data_dir::DataDir;
 use crate::engine::StoredJob;
 use crate::state::audit::Event;
@@ -34,6 +37,9 @@ use crate::state::storage::{Change, Storage};
 
 /// Interval for noticing that a job has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval for asking whether the list has changed.
+const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long the node waits before it asks again for a release that is unavailable, or that it could not store. A new
 /// session asks at once.
@@ -54,8 +60,14 @@ pub(super) fn start(
         max_backoff: Duration::from_secs(config.max_backoff_seconds),
         rng: SecretRng::from_os()?,
         audit_length: None,
-        seen: BTreeSet::new(),
-        wanted: BTreeMap::new(),
+        dir: dir.clone(),
+        config: config.clone(),
+        list: ReleaseList::default(),
+        signed_list: Vec::new(),
+        revision: String::new(),
+        pins: Vec::new(),
+        ended: BTreeMap::new(),
+        schedule: BTreeMap::new(),
     };
     let mut task = JoinSet::new();
     task.spawn(collector.run());
@@ -71,73 +83,98 @@ struct Collector {
     rng: SecretRng,
     /// The length of the audit log at the last search. No job ends without an entry.
     audit_length: Option<u64>,
-    /// The hashes of the queries and the ended jobs.
-    seen: BTreeSet<String>,
-    /// The ended training jobs, with the time at which the node may next ask for each.
-    wanted: BTreeMap<String, (Instant, Backoff)>,
+    dir: DataDir,
+    config: Config,
+    /// The stored list, its signed form, and the aggregator's revision of it.
+    list: ReleaseList,
+    signed_list: Vec<u8>,
+    revision: String,
+    /// The fingerprints of the pinned keys.
+    pins: Vec<String>,
+    /// The hashes of this node's ended jobs, each with whether it trains a model.
+    ended: BTreeMap<String, bool>,
+    /// The time at which the node may next ask for each release.
+    schedule: BTreeMap<String, (Instant, Backoff)>,
 }
 
 impl Collector {
     async fn run(mut self) {
+        self.load_list();
+        let mut list_due = Instant::now();
         loop {
-            if let Err(error) = self.find_ended_jobs().await {
+            if list_due <= Instant::now() {
+                list_due = Instant::now() + LIST_INTERVAL;
+                if let Err(error) = self.follow_list().await {
+                    tracing::warn!("cannot update the list of releases: {error:#}");
+                    list_due += self.max_backoff;
+                }
+            }
+            if let Err(error) = self.read_local_changes().await {
                 tracing::warn!("cannot look for jobs whose release is missing: {error:#}");
                 tokio::time::sleep(self.max_backoff).await;
             }
-            let due = self.wanted.iter().filter(|(_, (at, _))| *at <= Instant::now());
-            for job in due.map(|(job, _)| job.clone()).collect::<Vec<_>>() {
+            for job in self.find_due() {
                 let wait = self.collect_if_missing(&job).await;
-                if let Some((at, backoff)) = self.wanted.get_mut(&job) {
-                    *at =
-                        Instant::now() + wait.unwrap_or_else(|| backoff.next_delay(&mut self.rng));
-                }
+                let first =
+                    (Instant::now(), Backoff::new(Duration::from_secs(1), self.max_backoff));
+                let (at, backoff) = self.schedule.entry(job).or_insert(first);
+                *at = Instant::now() + wait.unwrap_or_else(|| backoff.next_delay(&mut self.rng));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn find_ended_jobs(&mut self) -> anyhow::Result<()> {
+    fn find_due(&self) -> BTreeSet<String> {
+        let listed = self.list.releases.iter().map(|release| &release.hash);
+        let own = self.ended.iter().filter(|(_, trains)| **trains).map(|(job, _)| job);
+        let is_due =
+            |job: &&String| self.schedule.get(*job).is_none_or(|(at, _)| *at <= Instant::now());
+        listed.chain(own).filter(is_due).cloned().collect()
+    }
+
+    /// Notices ended jobs, and new pins, with which a rejected release may pass.
+    async fn read_local_changes(&mut self) -> anyhow::Result<()> {
         let audit_length = Some(self.storage.length().await?);
         if audit_length == self.audit_length {
             return Ok(());
         }
-        let mut jobs = BTreeSet::from_iter(self.storage.accepted_jobs().await?);
-        if self.audit_length.is_none() {
-            // After a restore, only the budget ledger may know a job.
-            let entries = self.storage.ledger_entries().await?;
-            jobs.extend(entries.iter().filter_map(|entry| {
-                match BudgetEntry::from_body(&entry.body) {
-                    Ok(BudgetEntry::Charged { charge, .. }) if charge.kind.is_training() => {
-                        Some(charge.job)
-                    }
-                    _ => None,
-                }
-            }));
+        let pins: Vec<String> =
+            self.storage.peers().await?.into_iter().map(|peer| peer.fingerprint).collect();
+        if pins != self.pins {
+            self.pins = pins;
+            self.schedule.clear();
         }
-        for job in jobs {
-            if self.seen.contains(&job) {
-                continue;
+        for job in self.storage.accepted_jobs().await? {
+            if !self.ended.contains_key(&job)
+                && let Some(row) = self.storage.accepted_job(&job).await?
+                && row.outcome.is_some()
+            {
+                let spec = Manifest::from_canonical(&row.manifest).map(|manifest| manifest.spec);
+                self.ended
+                    .insert(job, !spec.is_ok_and(|spec| spec.is_query() || spec.only_evaluates()));
             }
-            let row = self.storage.accepted_job(&job).await?;
-            if row.as_ref().is_some_and(|row| row.outcome.is_none()) {
-                continue;
-            }
-            let manifest = row.and_then(|row| Manifest::from_canonical(&row.manifest).ok());
-            let spec = manifest.map(|manifest| manifest.spec);
-            if !spec.is_some_and(|spec| spec.is_query() || spec.only_evaluates()) {
-                let backoff = Backoff::new(Duration::from_secs(1), self.max_backoff);
-                self.wanted.insert(job.clone(), (Instant::now(), backoff));
-            }
-            self.seen.insert(job);
         }
         self.audit_length = audit_length;
         Ok(())
     }
 
-    /// Collects a job's release unless the agency has it or has deleted it. Returns the time until the next check, or
-    /// `None` for a check after the job's back-off.
-    async fn collect_if_missing(&self, job: &str) -> Option<Duration> {
+    /// Whether the list has a withdrawal that the stored release's card lacks.
+    fn has_outdated_card(&self, job: &str) -> bool {
+        self.list.find(job).filter(|release| !release.withdrawn.is_empty()).is_some_and(|release| {
+            let origin = self.releases.card(job).and_then(|card| card.origin);
+            origin.is_none_or(|origin| origin.withdrawn.last() < release.withdrawn.last())
+        })
+    }
+
+    /// Collects a job's release unless the agency has its newest form or has deleted it. Returns the time until the next
+    /// check, or `None` for a check after the job's back-off.
+    async fn collect_if_missing(&mut self, job: &str) -> Option<Duration> {
         let before = self.releases.delivery(job);
+        if matches!(before, Delivery::Received(_)) && self.has_outdated_card(job) {
+            // If this fails, the stored release remains, and the list still shows the withdrawal.
+            let is_temporary = matches!(self.collect(job).await, Err(Failure::Temporary(_)));
+            return (!is_temporary).then_some(LONG_RETRY);
+        }
         if matches!(before, Delivery::Received(_) | Delivery::Deleted) {
             return Some(self.max_backoff);
         }
@@ -178,9 +215,17 @@ impl Collector {
         self.releases.record(job, delivery)
     }
 
-    async fn collect(&self, hash: &str) -> Result<(), Failure> {
+    async fn collect(&mut self, hash: &str) -> Result<(), Failure> {
         let request = self.request(hash).await?;
         let mut download = Download::fetch(self.channel.clone(), request).await?;
+        self.follow_list().await.map_err(|error| Failure::Temporary(format!("{error:#}")))?;
+        if self.storage.accepted_job(hash).await.map_err(anyhow::Error::from)?.is_none() {
+            // Only the aggregator vouches for this manifest, and it could have invented the keys that certify the model.
+            let consent = self.storage.consent().await.map_err(anyhow::Error::from)?;
+            let trust = self.dir.policy(&self.config)?.roster;
+            check_roster(trust, &consent, &self.config.agency, download.job.manifest())
+                .map_err(|problem| Failure::rejected(problem.into()))?;
+        }
         let stored = self.storage.model(hash).await.map_err(anyhow::Error::from)?;
         let (releases, aggregator) = (self.releases.clone(), self.aggregator);
         // Hashing and writing a large model takes seconds.

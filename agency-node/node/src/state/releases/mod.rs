@@ -2,7 +2,7 @@
 //!
 //! Each job has a folder `releases/HASH` with its manifest and the state of its delivery. The subfolder `release`
 //! appears in one step, after it has been verified, and contains the signed files that this software can verify.
-//! Backups omit all of this, because a node collects again what it lacks.
+//! `releases/list.json` is the signed list of releases. Backups omit all of this, because a node collects again what it lacks.
 
 pub mod verify;
 
@@ -14,8 +14,10 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use tributary_files::{create_folder, if_exists, save, sync_folder};
 use tributary_job::{Job, JobHash, Manifest};
+use tributary_model_files::card::{self, ModelCard};
 
 const FOLDER: &str = "releases";
+const LIST: &str = "list.json";
 const MANIFEST: &str = "manifest.json";
 const DELIVERY: &str = "delivery.json";
 const RELEASE: &str = "release";
@@ -74,6 +76,25 @@ impl ReleaseStore {
     /// Returns the store of this data directory.
     pub fn in_dir(data_dir: &Path) -> Self {
         Self(data_dir.join(FOLDER))
+    }
+
+    /// Returns the path of the signed list of releases.
+    pub fn list_path(&self) -> PathBuf {
+        self.0.join(LIST)
+    }
+
+    /// Replaces the signed list of releases.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn save_list(&self, signed: &[u8]) -> anyhow::Result<()> {
+        create_folder(&self.0)?;
+        Ok(save(&self.list_path(), signed, false)?)
+    }
+
+    /// Returns the card of a job's release, if the agency holds it.
+    pub fn card(&self, job: &str) -> Option<ModelCard> {
+        serde_json::from_slice(&fs::read(self.release(job)?.join(card::JSON)).ok()?).ok()
     }
 
     /// Returns the folder with everything about the job with this hex hash.

@@ -22,7 +22,8 @@ use crate::state::releases::Files;
 pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
     let dir = &desk_request.desk.dir;
     let jobs = held::all(dir, &desk_request.storage().await?).await.map_err(failure_page)?;
-    let columns = ["job", "dataset", "quality", "privacy", "this agency holds"].map(Column::Text);
+    let columns =
+        ["job", "state", "dataset", "quality", "privacy", "this agency holds"].map(Column::Text);
     let rows: Vec<Vec<Markup>> = jobs.iter().rev().map(|held| row(dir, held)).collect();
     let main = html! {
         @if rows.is_empty() {
@@ -49,12 +50,20 @@ pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<Strin
                 ("quality", card.describe_quality()),
                 ("privacy", describe_privacy(&card)),
             ]))
-            p { a.button href={ "/models/" (held.hash) "/release" } { "Download the signed release" } }
+            @if held.listed.as_ref().is_none_or(|release| release.recall.is_none()) {
+                p { a.button href={ "/models/" (held.hash) "/release" } { "Download the signed release" } }
+            }
             section {
                 h2 { "Model card" }
                 @for section in card.sections() { (section.folded()) }
             }
         },
+    };
+    let main = html! {
+        @if let Some(release) = &held.listed {
+            p.problem[release.needs_attention()] { "State: " (release.to_string()) "." }
+        }
+        (main)
     };
     Ok(PageContent::new(format!("The model of {}", held.identifier), main))
 }
@@ -67,6 +76,13 @@ pub async fn download(
     run_blocking(async {
         let (held, context) = (find(&desk_request, &job).await?, desk_request.context().await?);
         desk_request.check_dataset(&context, &held.dataset)?;
+        if let Some(release) = held.listed.as_ref().filter(|release| release.recall.is_some()) {
+            return Err(PageContent::error(
+                StatusCode::CONFLICT,
+                "This model is recalled",
+                &release.to_string(),
+            ));
+        }
         let (_, files) = held.open_release(&desk_request.desk.dir).map_err(failure_page)?;
         let archive = pack(&held.identifier, files).map_err(failure_page)?;
         let steward = desk_request.steward.as_ref().map(|steward| steward.name.clone());
@@ -93,8 +109,10 @@ async fn find(desk_request: &DeskRequest, job: &str) -> Result<HeldJob, PageCont
 
 fn row(dir: &DataDir, held: &HeldJob) -> Vec<Markup> {
     let card = held.card(dir);
+    let [address, date, state] = held.describe_listing();
     vec![
-        html! { a href={ "/models/" (held.hash) } { (held.identifier) } },
+        html! { div { a href={ "/models/" (held.hash) } { (held.identifier) } div.note { (address) " " (date) } } },
+        html! { (state) },
         html! { (held.dataset) },
         html! { (card.as_ref().map(|card| card.describe_quality()).unwrap_or_default()) },
         html! { (card.as_ref().map(describe_privacy).unwrap_or_default()) },
