@@ -33,6 +33,7 @@ pub use language::detokenizer::Detokenizer;
 pub use language::prompt_encoder::PromptEncoder;
 pub use language::token_file::{TokenizerCache, Vocabulary};
 pub use language::tokens::{PADDING, input_only_token, read_token};
+pub use mapping::periods;
 pub use persons::Persons;
 pub use structure::{check_counted, check_structure, check_table};
 pub use table::bad_rows::Skipped;

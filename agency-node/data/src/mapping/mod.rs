@@ -12,6 +12,7 @@ mod expression;
 mod fields;
 mod missing;
 mod missing_option;
+pub mod periods;
 mod rule;
 mod table;
 mod unchanged;
@@ -24,6 +25,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
 use encoding_rs::Encoding;
 use tributary_job::catalogue::Codebook;
@@ -75,6 +77,8 @@ pub struct Mapping {
     columns: BTreeMap<String, Rule>,
     /// The rules of the dataset's card, which apply to the mapped cells.
     card_rules: CardRules,
+    /// The periods to which a job is confined. No mapping file sets them.
+    periods: Option<Arc<periods::Selection>>,
 }
 
 impl Mapping {
@@ -173,6 +177,7 @@ impl Mapping {
             row_filter: rows.map_err(|problem| MappingError::new("rows", problem))?,
             columns,
             card_rules: CardRules::default(),
+            periods: None,
         };
         mapping.types = mapping.effective_types();
         Ok(mapping)
@@ -354,9 +359,9 @@ impl Mapping {
         self.zone.is_none() && (from_rules() || from_filter())
     }
 
-    /// Returns whether the mapping has a row filter.
+    /// Returns whether the mapping has a row filter, or passes on only some periods.
     pub fn has_row_filter(&self) -> bool {
-        self.row_filter.is_some()
+        self.row_filter.is_some() || self.has_periods()
     }
 
     /// Returns whether the CSV dialect, the text encoding or a folder's column list was detected and stored at

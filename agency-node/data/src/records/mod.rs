@@ -10,6 +10,7 @@ mod columns;
 mod folder;
 mod inspection;
 mod non_records;
+mod periods;
 mod pictures;
 mod pushdown;
 mod registration;
@@ -338,14 +339,6 @@ impl Records {
     /// If the file cannot be opened, or has several tables.
     pub fn detected_part(&self) -> Result<String, DataError> {
         source::detected_part(&self.path, &self.read_options())
-    }
-
-    /// The bytes of each of the table's files, unpacked if they are compressed.
-    pub fn unpacked(&self) -> impl Iterator<Item = Result<source::Unpacked, DataError>> {
-        let options = self.read_options();
-        source::table_files(&self.path, &options)
-            .into_iter()
-            .map(move |file| source::open_unpacked(&file, &options.part))
     }
 
     fn read_options(&self) -> ReadOptions {

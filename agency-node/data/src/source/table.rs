@@ -63,6 +63,11 @@ pub trait Table {
         self.wrapped().into_iter().for_each(|table| table.whole_row(whole));
     }
 
+    /// Returns the path, within the table's folder, of the file from which the last row was read.
+    fn file_path(&self) -> Option<&str> {
+        self.wrapped()?.file_path()
+    }
+
     /// Returns whether the format distinguishes texts from numbers. If so, the texts `1E2` and `007` are not numbers.
     fn has_typed_texts(&self) -> bool {
         self.wrapped().is_some_and(Table::has_typed_texts)

@@ -1,25 +1,18 @@
-//! Detects registered files that hold the same records: the same file, a copy, or overlapping rows.
+//! Detects registered files that hold the same records: the same file, or a copy.
 //!
 //! The results are for the node's administrator and stay at the agency. A copy whose cells or columns were changed, by
 //! editing or by a new export, may go undetected, so the agency's staff must still check for themselves whether two
 //! tables contain the same people.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs::{File, Metadata};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use aws_lc_rs::digest;
-use tributary_data::DataError;
-use tributary_data::source::{JsonLines, Row};
 
-use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
-
-/// Minimum fraction of the smaller table's rows that two tables must share to count as overlapping.
-pub const OVERLAP_THRESHOLD: f64 = 0.1;
 
 /// The way in which a file duplicates a registered one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -167,59 +160,6 @@ fn conflicts_by(
     found
 }
 
-/// Returns the fraction of the smaller table's distinct rows that the other table also contains. Rows are compared by
-/// their cells, regardless of file format and of row and column order. JSON lines are compared as text, and only with
-/// other JSON lines. Unrelated tables with few columns can have equal rows by chance.
-///
-/// # Errors
-/// Fails if a table cannot be read.
-pub fn overlap_fraction_of_rows(a: &Records, b: &Records) -> Result<f64, DataError> {
-    let (a, b) = (row_hashes(a)?, row_hashes(b)?);
-    let smaller = a.len().min(b.len());
-    let common = a.intersection(&b).count();
-    Ok(if smaller == 0 { 0.0 } else { common as f64 / smaller as f64 })
-}
-
-/// Hashes of a table's rows as they are, before the dataset's mapping of columns and values is applied.
-fn row_hashes(records: &Records) -> Result<HashSet<u64>, DataError> {
-    let mut table = records.open()?;
-    let Some(mut columns) = table.names() else {
-        let path = records.path();
-        let mut found = HashSet::new();
-        for file in records.unpacked() {
-            found.extend(
-                line_hashes(file?.bytes)
-                    .map_err(|source| DataError::Io { path: path.to_owned(), source })?,
-            );
-        }
-        return Ok(found);
-    };
-    columns.sort();
-    columns.dedup();
-    table.select(&columns)?;
-    let (mut row, mut scratch, mut found) = (Row::default(), Vec::new(), HashSet::new());
-    while table.next(&mut row)? {
-        let mut hasher = DefaultHasher::new();
-        for (at, column) in columns.iter().enumerate() {
-            column.hash(&mut hasher);
-            row.list(at).unwrap_or(row.cell(at).text(&mut scratch)).hash(&mut hasher);
-        }
-        found.insert(hasher.finish());
-    }
-    Ok(found)
-}
-
-/// Hashes of a JSON file's records.
-fn line_hashes(bytes: impl Read) -> io::Result<HashSet<u64>> {
-    let (mut records, mut found) = (JsonLines::new(bytes), HashSet::new());
-    while let Some(record) = records.next_record()? {
-        let mut hasher = DefaultHasher::new();
-        record.hash(&mut hasher);
-        found.insert(hasher.finish());
-    }
-    Ok(found)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -300,25 +240,5 @@ mod tests {
         assert_ne!(make("two", "2"), first);
         std::fs::rename(dir.path().join("one/x/a.txt"), dir.path().join("one/x/b.txt")).unwrap();
         assert_ne!(content_hash(&dir.path().join("one")).unwrap(), first);
-    }
-
-    #[test]
-    fn overlap_ignores_the_order_of_rows_and_columns() {
-        let dir = tempfile::tempdir().unwrap();
-        let table = |name: &str, text: &str| {
-            let path = dir.path().join(name);
-            std::fs::write(&path, text).unwrap();
-            Records::new(path, crate::datasets::records::Kind::File, None).unwrap()
-        };
-        let a = table("a", "x,y\n1,2\n3,4\n5,6\n7,8\n");
-        let b = table("b", "x,y\r\n7,8\r\n3,4\r\n\r\n");
-        let c = table("c", "y,x\n9,9\n4,3\n");
-        let d = table("d.jsonl", "{\"x\":1}\n{\"x\":2}\n");
-        let e = table("e.jsonl", "{\"x\":2}\n");
-        assert_eq!(overlap_fraction_of_rows(&a, &b).unwrap(), 1.0);
-        assert_eq!(overlap_fraction_of_rows(&a, &c).unwrap(), 0.5, "columns in another order");
-        assert_eq!(overlap_fraction_of_rows(&d, &e).unwrap(), 1.0);
-        assert_eq!(overlap_fraction_of_rows(&d, &a).unwrap(), 0.0);
-        assert_eq!(overlap_fraction_of_rows(&a, &table("empty", "x,y\n")).unwrap(), 0.0);
     }
 }

@@ -1,6 +1,7 @@
 //! A table adapter that applies a mapping.
 
 mod batches;
+mod dated;
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -38,7 +39,9 @@ pub struct MappedTable<'a> {
     input: Row,
     batches: Batches,
     zone: Zone,
-    /// Number of rows that the row filter has excluded.
+    /// For each dictionary code of the date of first entry, whether its rows are read.
+    is_in_periods: Vec<bool>,
+    /// Number of rows that the row filter or the periods have excluded.
     filtered_rows: u64,
     records_unlisted_codes: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.
@@ -90,6 +93,7 @@ impl<'a> MappedTable<'a> {
             input: Row::default(),
             batches: Batches::default(),
             zone: mapping.zone(),
+            is_in_periods: Vec::new(),
             filtered_rows: 0,
             records_unlisted_codes: false,
             person_column: None,
@@ -204,6 +208,14 @@ impl<'a> MappedTable<'a> {
         }
     }
 
+    /// Reads the next row of any period.
+    fn next_mapped(&mut self, row: &mut Row) -> Result<bool, DataError> {
+        let mut input = std::mem::take(&mut self.input);
+        let found = self.map_row(&mut input, row);
+        self.input = input;
+        found
+    }
+
     /// Reads source rows into `input` until one passes the filter, and maps it to `row`. Returns false at the end of
     /// the table.
     fn map_row(&mut self, input: &mut Row, row: &mut Row) -> Result<bool, DataError> {
@@ -285,6 +297,7 @@ impl Table for MappedTable<'_> {
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
+        let columns = &self.add_period_columns(columns)?;
         let mut needed = NeededColumns::default();
         for column in columns {
             let source = self.source(column, &mut needed)?;
@@ -300,6 +313,7 @@ impl Table for MappedTable<'_> {
         let person = columns.iter().position(|column| is_person_column(&column));
         self.person_inputs =
             person.and_then(|at| self.sources.get(at)).map(|source| source.positions.clone());
+        self.isolate_date();
         let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let positions = needed.positions.iter().map(|(column, at)| (fold(column), *at));
         let positions: Vec<(String, usize)> = positions.collect();
@@ -319,14 +333,17 @@ impl Table for MappedTable<'_> {
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        let mut input = std::mem::take(&mut self.input);
-        let found = self.map_row(&mut input, row);
-        self.input = input;
-        found
+        match &self.mapping.periods {
+            Some(selection) => self.next_in_periods(selection, row),
+            None => self.next_mapped(row),
+        }
     }
 
     fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
-        self.map_batch(batch)
+        match &self.mapping.periods {
+            Some(selection) => self.next_batch_in_periods(&selection.filter, batch),
+            None => self.map_batch(batch),
+        }
     }
 
     fn names(&self) -> Option<Vec<String>> {

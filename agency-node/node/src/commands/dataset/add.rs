@@ -14,7 +14,7 @@ use crate::commands::DataDirArg;
 use crate::commands::support::context;
 use crate::commands::support::names::DatasetArgument;
 use crate::data_dir::DataDir;
-use crate::datasets::records::{Kind, Records};
+use crate::datasets::records::Kind;
 use crate::datasets::{declared, duplicates, version};
 use crate::state::audit::{self, Event};
 use crate::state::ledger_handover;
@@ -125,12 +125,7 @@ impl AddArgs {
         };
         let detected_rows = format_detection::detect_format(unit, &path, &mut source)
             .with_context(failure_context)?;
-        let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
-        if !registered.is_empty() {
-            // Take a snapshot, so that a database runs its query only once although the table is read again to compare
-            // it with the existing datasets.
-            records = records.snapshot().with_context(failure_context)?;
-        }
+        let records = source.records(&path).map_err(anyhow::Error::msg)?;
         let rows = records.check_with_row_count(detected_rows, self.declared_records.unwrap_or(0));
         let rows = rows.with_context(failure_context)?;
         let declared = match self.declared_records {
@@ -144,9 +139,7 @@ impl AddArgs {
             eprintln!("warning: {remark}");
         }
         let name = name.as_str();
-        if register_dataset(&dir, name, &path, &source, declared, &budget).await? {
-            warn_of_overlaps(&dir, name, &records).await?;
-        }
+        register_dataset(&dir, name, &path, &source, declared, &budget).await?;
         if self.declared_records.is_none() {
             println!(
                 "{name}: the public record count is {declared}, rounded with room for growth from the number of rows; \
@@ -295,34 +288,6 @@ fn would_share(ledger: &BudgetLedger, budget: &BudgetSource, other: &str) -> boo
             account.is_some() && account == ledger.account_name(other)
         }
     }
-}
-
-/// Warns about tables that have rows in common but separate budgets, since they may contain the same people.
-async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyhow::Result<()> {
-    let storage = dir.storage().await?;
-    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let account = ledger.account_name(name);
-    for other in storage.datasets().await? {
-        if ledger.account_name(&other.name) == account {
-            continue;
-        }
-        let Ok(other_records) = other.records() else { continue };
-        let Ok(overlap_fraction) = duplicates::overlap_fraction_of_rows(records, &other_records)
-        else {
-            continue;
-        };
-        if overlap_fraction >= duplicates::OVERLAP_THRESHOLD {
-            eprintln!(
-                "warning: {:.0} % of the smaller table's rows are in both {name} and {}. If these are the same \
-                 people, they now have two budgets, and no budget limits the combined privacy loss: `tributary \
-                 node dataset share-budget {name} --with {}` merges the budgets",
-                overlap_fraction * 100.0,
-                other.name,
-                other.name
-            );
-        }
-    }
-    Ok(())
 }
 
 /// Returns a warning if the declared count is below the table's row count, or more than ten times the row count.

@@ -294,6 +294,10 @@ impl Table for Folder {
         Ok(true)
     }
 
+    fn file_path(&self) -> Option<&str> {
+        Some(&self.entries.get(self.next.checked_sub(1)?)?.name)
+    }
+
     fn names(&self) -> Option<Vec<String>> {
         let mut names = vec!["file".to_owned()];
         names.extend(self.placeholders.is_empty().then(|| LABEL.to_owned()));

@@ -245,6 +245,10 @@ impl Table for Parts {
         whole.cells.shift_line(self.first_line());
     }
 
+    fn file_path(&self) -> Option<&str> {
+        Some(&self.current.as_ref()?.name)
+    }
+
     fn names(&self) -> Option<Vec<String>> {
         self.columns.clone()
     }

@@ -326,6 +326,11 @@ impl Table for ParquetFolder {
         true
     }
 
+    fn file_path(&self) -> Option<&str> {
+        let (_, part) = self.open.as_ref()?;
+        part.path.strip_prefix(&self.folder).ok()?.to_str()
+    }
+
     fn names(&self) -> Option<Vec<String>> {
         Some(self.columns.clone())
     }

@@ -1,0 +1,197 @@
+//! The records of some periods, and the local account of the others. This module knows no budget.
+
+use super::Records;
+use crate::DataError;
+use crate::mapping::periods::{PeriodCounts, PeriodFilter};
+
+impl Records {
+    /// Confines every read to a filter's periods, if there is one. Call it again whenever the table may have changed.
+    ///
+    /// # Errors
+    /// As [`Mapping::in_periods`](crate::mapping::Mapping::in_periods).
+    pub fn in_periods(&self, filter: Option<&PeriodFilter>) -> Result<Self, DataError> {
+        let Some(filter) = filter else { return Ok(self.clone()) };
+        let mapping =
+            self.mapping.in_periods(filter, || self.open()).map_err(|e| e.with_file(&self.path))?;
+        Ok(Self { mapping, ..self.clone() })
+    }
+
+    /// Counts the rows in and outside a filter's periods.
+    ///
+    /// # Errors
+    /// If the table cannot be read, or lacks a column of the rule.
+    pub fn count_periods(&self, filter: &PeriodFilter) -> Result<PeriodCounts, DataError> {
+        let records = self.snapshot()?.in_periods(Some(filter))?;
+        records.mapping.count_periods(records.open()?).map_err(|e| e.with_file(&self.path))
+    }
+
+    /// Counts the rows that `other`, another mapping of this table, would move out of their period among the filter's.
+    /// There are none if this mapping no longer finds the date, as after a column was renamed.
+    ///
+    /// # Errors
+    /// If `other` cannot read the dates.
+    pub fn count_moved_rows(
+        &self,
+        other: &Self,
+        filter: &PeriodFilter,
+    ) -> Result<usize, DataError> {
+        // A database may return its rows in another order each time.
+        let other = other.snapshot()?;
+        let own = Self { mapping: self.mapping.clone(), ..other.clone() };
+        let after = other.mapping.months(filter, other.open()?)?;
+        let before = own.open().and_then(|table| own.mapping.months(filter, table));
+        let is_moved = |(line, month): &(u64, _)| {
+            let found = after.binary_search_by_key(line, |(line, _)| *line).ok();
+            let periods = filter.period_of(*month).zip(found.and_then(|at| after.get(at)));
+            periods.is_some_and(|(period, (_, new))| filter.period_of(*new) != Some(period))
+        };
+        Ok(before.unwrap_or_default().into_iter().filter(is_moved).count())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::mapping::periods::{DateRule, DateSource};
+    use crate::records::Source;
+    use crate::source::{Batch, Row, Table as _};
+
+    fn filter(person: Option<&str>, periods: &str) -> PeriodFilter {
+        PeriodFilter {
+            rule: DateRule {
+                date: DateSource::Column("entered".into()),
+                person: person.map(str::to_owned),
+            },
+            periods: periods.split(',').map(|period| period.parse().unwrap()).collect(),
+        }
+    }
+
+    fn table(folder: &Path, text: &str, mapping: &str) -> Records {
+        std::fs::write(folder.join("t.csv"), text).unwrap();
+        Records::new(folder.join("t.csv"), Source::File, Some(mapping)).unwrap()
+    }
+
+    /// Joins the cells of the column `text` that a reader with this identifier gets.
+    fn read(records: &Records, identifier: Option<&str>) -> String {
+        let mut table = records.open_mapped().unwrap().with_person_column(identifier);
+        table.select(&["text".to_owned()]).unwrap();
+        let (mut row, mut texts) = (Row::default(), Vec::new());
+        while table.next(&mut row).unwrap() {
+            assert_eq!((row.len(), row.defect()), (1, None));
+            texts.extend_from_slice(row.cell(0).text(&mut Vec::new()));
+        }
+        String::from_utf8(texts).unwrap()
+    }
+
+    fn read_in(records: &Records, filter: &PeriodFilter) -> String {
+        read(&records.in_periods(Some(filter)).unwrap(), None)
+    }
+
+    #[test]
+    fn a_record_is_read_only_in_the_period_of_its_own_date() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "text,entered\na,2025-12-31\nb,2026-01-01T03:00:00Z\nc,1.1.2026\nd,2026\ne,20270105\nf,\ng,soon\nh,2026,x\n";
+        let records = table(dir.path(), text, "[file]\ntimezone = '-05:00'");
+        assert_eq!(read_in(&records, &filter(None, "..2025")), "ab");
+        assert_eq!(read_in(&records, &filter(None, "2026")), "cd");
+        let counts = records.count_periods(&filter(None, "..2025,2026")).unwrap();
+        assert_eq!(Vec::from_iter(counts.used.into_values()), [2, 2]);
+        assert_eq!((Vec::from_iter(counts.unopened), counts.undated), (vec![((2027, 1), 1)], 3));
+    }
+
+    #[test]
+    fn batches_hold_the_same_rows_and_hide_malformed_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let text =
+            format!("text,entered\n{}", "a,2025-01-01\nb,2026-01-01\nc,\nd,2026,x\n".repeat(5000));
+        let records = table(dir.path(), &text, "").in_periods(Some(&filter(None, "2026"))).unwrap();
+        let (mut table, mut batch, mut rows) =
+            (records.open_mapped().unwrap(), Batch::default(), 0);
+        table.select(&["text".to_owned()]).unwrap();
+        let mut is_expected = Vec::new();
+        while table.next_batch(&mut batch).unwrap() {
+            assert_eq!((batch.columns.len(), batch.defective), (1, 0));
+            let column = &batch.columns[0];
+            column.update(&mut is_expected, |at| column.new_cells.untrimmed_text(at) == b"b");
+            assert!(column.lookup_rows(&is_expected, false).all(|is_expected| is_expected));
+            rows += batch.rows;
+        }
+        assert_eq!((rows, table.notes().filtered), (5000, 15_000));
+    }
+
+    #[test]
+    fn a_person_is_in_one_period_whatever_is_filtered_or_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let text =
+            "text,who,entered\na,1,2025\nb,2,2025\nc,3,2026\nd,1,2025\ne,2,2026\nf,3,\ng,,2026\n";
+        let of = |periods| filter(Some("who"), periods);
+        for mapping in ["", "rows = \"text != 'b'\""] {
+            let records = table(dir.path(), text, mapping);
+            let found =
+                ["2025", "2026", "2025,2026"].map(|periods| read_in(&records, &of(periods)));
+            assert_eq!(found, ["ad", "c", "acd"]);
+        }
+        let records = table(dir.path(), &text.replace("a,1,2025\n", ""), "");
+        assert_eq!(["2025", "2026"].map(|periods| read_in(&records, &of(periods))), ["d", "c"]);
+        let counts = records.count_periods(&of("2025,2026")).unwrap();
+        assert_eq!((counts.conflicting, counts.undated), (2, 2));
+
+        let selected = records.in_periods(Some(&of("2025,2026"))).unwrap();
+        table(dir.path(), &format!("{text}h,1,2026\n"), "");
+        assert_eq!(read(&selected, Some("who")), "acd", "the table changed after the first pass");
+        assert!(
+            selected.open_mapped().unwrap().with_person_column(Some("text")).select(&[]).is_err()
+        );
+    }
+
+    #[test]
+    fn a_job_cannot_change_a_date_by_naming_it_as_its_identifier() {
+        let dir = tempfile::tempdir().unwrap();
+        let records =
+            table(dir.path(), "text,entered\na,1.7.2026\n", "written.entered.date = 'M.D.YYYY'");
+        let january = records.in_periods(Some(&filter(None, "2026-01"))).unwrap();
+        assert_eq!(read(&january, Some("entered")), "a");
+    }
+
+    #[test]
+    fn documents_and_parts_are_dated_by_their_paths() {
+        let dir = tempfile::tempdir().unwrap();
+        for (folder, text) in
+            [("2025", "a"), ("year=2026", "b"), ("2026-03-01", "c"), ("misc", "d")]
+        {
+            let folder = dir.path().join("2020").join(folder);
+            std::fs::create_dir_all(&folder).unwrap();
+            std::fs::write(folder.join("note.txt"), text).unwrap();
+            std::fs::write(folder.join("visits-2026.csv"), format!("text\n{text}\n")).unwrap();
+        }
+        let (texts, parts) = (
+            "format = 'texts'\npattern = '**/*.txt !*.csv'",
+            "format = 'csv'\npattern = '**/*.csv'",
+        );
+        for (file, level, expected) in
+            [(texts, 2_u8, "cb"), (parts, 2, "cb"), (parts, 3, "acdb"), (texts, 4, "")]
+        {
+            let records =
+                Records::new(dir.path().to_owned(), Source::File, Some(&format!("[file]\n{file}")))
+                    .unwrap();
+            let mut filter = filter(None, "2026");
+            filter.rule.date = DateSource::Folder(level.try_into().unwrap());
+            assert_eq!(read_in(&records, &filter), expected, "{file} {level}");
+        }
+    }
+
+    #[test]
+    fn a_mapping_that_reads_the_last_update_moves_rows() {
+        let dir = tempfile::tempdir().unwrap();
+        let with =
+            |mapping| table(dir.path(), "entered,updated\n2025,2026\n2025,2025-06\n", mapping);
+        let moved =
+            |mapping| with("").count_moved_rows(&with(mapping), &filter(None, "2025")).unwrap();
+        assert_eq!(
+            [moved("columns.other.from = 'updated'"), moved("columns.entered.from = 'updated'")],
+            [0, 1]
+        );
+    }
+}
