@@ -198,7 +198,10 @@ impl Scenario {
             let text = "tables: describes the format of your own tables, but this scenario generates its tables";
             return Err(refuse(text.into()));
         }
-        let format = file.tables.unwrap_or_default();
+        let mut format = file.tables.unwrap_or_default();
+        if file.data.is_some() || file.partition.is_some() {
+            format = format.in_periods_of(&job).map_err(refuse)?;
+        }
         format.check().map_err(refuse)?;
         let resolve =
             |section: PartitionSection| section.resolve(&job, folder, format.clone(), file.seed);

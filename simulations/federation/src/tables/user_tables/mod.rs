@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use toml::Value;
 use tributary_data::card_file::{CardFile, find_card, is_card_file};
 use tributary_data::mapping::{CardRules, Mapping, MappingError, MissingOption};
+use tributary_data::periods::{DateRule, DateSource, PeriodFilter};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
@@ -28,7 +29,7 @@ use tributary_data::source::{
 };
 use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::{Codebook, ColumnCard};
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, JobSpec, PrivacyMode};
 
 use self::encoding::is_utf8;
 pub use self::errors::with_options;
@@ -94,6 +95,14 @@ pub struct TableFormat {
     /// A row filter expression, as in an agency's mapping.
     #[arg(skip)]
     rows: Option<String>,
+    /// The column, or the level of the folder, that has each row's date of first entry.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_entry: Option<DateSource>,
+    /// The periods that the job names.
+    #[arg(skip)]
+    #[serde(skip)]
+    period_filter: Option<Box<PeriodFilter>>,
     /// Derived columns, defined by rules as in an agency's mapping.
     #[arg(skip)]
     columns: toml::Table,
@@ -135,6 +144,26 @@ impl TableFormat {
     /// Replaces the row filter with `conditions`, joined by `and`.
     pub fn with_row_filter(self, conditions: &[String]) -> Self {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }
+    }
+
+    /// Confines the tables to the periods that a job names, as a node would.
+    ///
+    /// # Errors
+    /// If the job names periods, and the settings do not say where the date is.
+    pub fn in_periods_of(mut self, job: &JobSpec) -> Result<Self, String> {
+        // The date is no rule for reading new tables, so results and models do not store it.
+        let date = self.first_entry.take();
+        if !job.periods.is_empty() {
+            let date = date.ok_or(
+                "tables.first_entry: the job names periods, so give the column with each row's date of first entry",
+            )?;
+            let person =
+                job.data.person_column.clone().filter(|_| job.privacy.mode != PrivacyMode::Record);
+            let filter =
+                PeriodFilter { rule: DateRule { date, person }, periods: job.periods.clone() };
+            self.period_filter = Some(Box::new(filter));
+        }
+        Ok(self)
     }
 
     /// Adds mapping rules for columns.
@@ -306,6 +335,18 @@ impl TableFormat {
         path: &Path,
         numbers: &NumberColumns,
     ) -> Result<TableFile, SimulationError> {
+        let file = self.detect_formats(path, numbers)?;
+        let Some(filter) = &self.period_filter else { return Ok(file) };
+        let mapping =
+            file.mapping.in_periods(filter, || file.open()).map_err(|e| file.explain_error(&e))?;
+        Ok(file.with_mapping(mapping))
+    }
+
+    fn detect_formats(
+        &self,
+        path: &Path,
+        numbers: &NumberColumns,
+    ) -> Result<TableFile, SimulationError> {
         let file = self.file_from_settings(path)?;
         if let Some(shape) = file.read_options.shape {
             // Pixels have no number format to detect.
@@ -351,8 +392,9 @@ impl TableFormat {
     ) -> Result<Findings, DataError> {
         let mut table = file.open()?;
         let names = table.names().unwrap_or_default();
+        let date = self.period_filter.as_ref().and_then(|filter| filter.rule.column());
         let wanted_columns: Vec<String> =
-            names.into_iter().filter(|name| numbers.has(name)).collect();
+            names.into_iter().filter(|name| numbers.has(name) || Some(name) == date).collect();
         if wanted_columns.is_empty() {
             return Ok(Findings::default());
         }

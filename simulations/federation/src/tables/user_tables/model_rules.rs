@@ -27,7 +27,11 @@ impl TableFormat {
             formats.iter().map(|format| format.card.clone().unwrap_or_default()).collect();
         let keys: BTreeSet<String> =
             column_names(data).iter().map(|name| column_key(name)).collect();
-        let mut settings = Self { rows: None, ..formats.first().cloned().unwrap_or_default() };
+        let mut settings = Self {
+            rows: None,
+            period_filter: None,
+            ..formats.first().cloned().unwrap_or_default()
+        };
         settings.columns.retain(|name, _| keys.contains(&column_key(name)));
         // Listed values keep rows from being skipped.
         let card = settings.card.take().filter(|_| settings.skip_rows.is_some());
