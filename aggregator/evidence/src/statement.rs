@@ -6,7 +6,7 @@
 use tributary_dp::{DpError, Identification, ModelClaim, PrivacyStatement, StageClaim};
 use tributary_job::Job;
 use tributary_job::spec::BoundsFrom;
-use tributary_job::spec::stage::Stage;
+use tributary_job::spec::stage::{Stage, group_by_period};
 
 /// Name of the privacy statement in evidence, in a release, and beside an exported model.
 pub const FILE: &str = "privacy-statement.json";
@@ -47,6 +47,7 @@ fn model_claim(job: &Job) -> Option<ModelClaim> {
     };
     Some(ModelClaim {
         earlier_stages: job.earlier_stages().into_iter().map(claim).collect(),
+        stages_by_period: group_by_period(&job.stages().ok()?),
         epsilon: total.guarantee().map(|total| total.epsilon),
         all_stages: total.to_string(),
     })

@@ -147,6 +147,13 @@ pub fn list(periods: &[Period]) -> String {
     periods.iter().map(Period::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// Says in a sentence which periods a job names, if any. Verification compares stored cards with this text.
+#[must_use]
+pub fn describe(periods: &[Period]) -> Option<String> {
+    (!periods.is_empty())
+        .then(|| format!("Only the records of these periods are used: {}.", list(periods)))
+}
+
 /// Returns the same months as the fewest spans, in order.
 #[must_use]
 pub fn merge(periods: &[Period]) -> Vec<Period> {

@@ -5,7 +5,7 @@ use super::DatasetCard;
 impl DatasetCard {
     /// Returns the user-written fields other than title and columns, as (label, text). Texts may be empty. `collected`
     /// says how the records were collected, `changed` how they were processed since, `limits` lists their known gaps
-    /// and unsuitable uses, and `marking` states the handling restrictions.
+    /// and unsuitable uses, and `marking` states the handling restrictions. `open` lists the open periods.
     #[must_use]
     pub fn display_fields(&self) -> Vec<(&'static str, String)> {
         let period = match self.period.as_slice() {
@@ -16,6 +16,7 @@ impl DatasetCard {
         vec![
             ("about", self.description.clone()),
             ("period", period),
+            ("open", crate::period::list(&self.periods)),
             ("keywords", self.keywords.join(", ")),
             ("collected", self.collected.clone()),
             ("changed", self.changed.clone()),

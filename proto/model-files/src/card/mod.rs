@@ -25,6 +25,7 @@ use tributary_job::account::{Omission, RowAccount};
 use tributary_job::calibration::MeanCheck;
 use tributary_job::catalogue::InheritedTerms;
 use tributary_job::family::graph::Target;
+use tributary_job::period::Period;
 use tributary_job::plan::PlanError;
 use tributary_job::source::{SignedSource, Withheld};
 use tributary_job::spec::PrivacyMode;
@@ -219,6 +220,9 @@ pub struct Silos {
     pub agencies: u32,
     /// Total declared records.
     pub declared_records: u64,
+    /// The periods that the job names. The declared records are those of all periods.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub periods: Vec<Period>,
     /// Each agency's name and declared record count; empty unless `card.name_agencies` is set.
     pub named: Vec<(String, u64)>,
     /// Minimum number of agencies in an unmasked sum; 0 for a simulation without masking or noise, whose evidence does
@@ -327,6 +331,7 @@ impl ModelCard {
             silos: Silos {
                 agencies: manifest.roster.len() as u32,
                 declared_records: job.declared_records(),
+                periods: spec.periods.clone(),
                 named: if author.name_agencies { named.collect() } else { Vec::new() },
                 min_survivors: plan.thresholds.u_min,
             },

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tributary_job::Job;
 use tributary_job::plan::PlanError;
 use tributary_job::spec::stage::{
     Composed, DatasetTotal, Guarantee, Stage, compose, compose_all, totals_by_dataset,
 };
+use tributary_job::{Job, period};
 use tributary_render::{Section, Table};
 
 use super::first_difference;
@@ -103,7 +103,12 @@ impl Stages {
                 number.to_string(),
                 stage.job.clone(),
                 stage.job_hash.chars().take(12).collect(),
-                dataset_name(&stage.dataset),
+                match stage.periods.as_slice() {
+                    [] => dataset_name(&stage.dataset),
+                    periods => {
+                        format!("{} ({})", dataset_name(&stage.dataset), period::list(periods))
+                    }
+                },
                 stage.content.name().to_owned(),
                 stage.mode.clone(),
                 stage.guarantee.as_ref().map_or_else(|| "none".to_owned(), Guarantee::to_string),
@@ -132,6 +137,7 @@ impl Stages {
                 number + 1
             )
         });
+        let has_periods = self.jobs.iter().any(|stage| !stage.periods.is_empty());
         Section::new("Stages")
             .paragraphs(shared_plans)
             .paragraph(
@@ -146,6 +152,7 @@ impl Stages {
                  name, so a stage on a renamed copy may also have trained on held-out records. Other jobs on these \
                  datasets are not counted.",
             )
+            .paragraphs(has_periods.then(|| BY_PERIOD.to_owned()))
             .table(totals.rows(self.datasets.iter().map(total_cells).chain(self.overall_cells())))
             .warn(warnings.into_iter().flatten())
     }
@@ -162,6 +169,9 @@ fn total_cells(total: &DatasetTotal) -> [String; 4] {
     [dataset_name(&total.dataset), agencies, stages.join(", "), composed]
 }
 
+const BY_PERIOD: &str = "Stages on separate periods of a dataset do not add up, because each agency has declared that a \
+    record or person stays in one period. Each total is the largest of any period. A stage that names no periods counts \
+    for all of them.";
 const NOT_STATED: &str = "not stated";
 const IN_EVERY_STAGE: &str = "any record that every stage read";
 

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, OWN_LOSS, SQUARED_ERROR};
-use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording};
+use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording, period};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
 use super::metrics::{format_with_margin, nats_to_bits};
@@ -398,8 +398,10 @@ impl ModelCard {
         );
         let table = Table::new_numeric("Agencies", ["agency", "declared records"]);
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
-        let section =
-            Section::new("Data").paragraph(Text::from_markdown(intro)).table(table.rows(rows));
+        let section = Section::new("Data")
+            .paragraph(Text::from_markdown(intro))
+            .paragraphs(period::describe(&silos.periods))
+            .table(table.rows(rows));
         let account = self.row_account.iter().map(|account| Text::from(account.counts_line()));
         let section = account
             .chain(self.row_note.clone().map(Text::from))

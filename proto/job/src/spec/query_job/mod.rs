@@ -180,7 +180,12 @@ impl JobSpec {
     /// Like [`JobSpec::describe_query`], in the given wording.
     #[must_use]
     pub fn describe_query_in(&self, wording: Wording) -> Vec<String> {
-        self.query.iter().flat_map(|query| query.describe(&self.agencies, wording)).collect()
+        let Some(query) = &self.query else { return Vec::new() };
+        query
+            .describe(&self.agencies, wording)
+            .into_iter()
+            .chain(period::describe(&self.periods))
+            .collect()
     }
 
     /// Returns the person identifier column, if any.

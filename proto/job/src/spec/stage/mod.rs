@@ -14,7 +14,9 @@ use super::{DataSpec, JobSpec, SpecError, check_line, require};
 use crate::period::{self, MAX_PERIODS, Period};
 
 pub use continuation::Continuation;
-pub use totals::{Composed, DatasetTotal, compose, compose_all, totals_by_dataset};
+pub use totals::{
+    Composed, DatasetTotal, compose, compose_all, group_by_period, totals_by_dataset,
+};
 
 /// Maximum number of earlier stages in a manifest, which has to fit into one message. Older stages are dropped.
 pub const MAX_STAGES: usize = 64;

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use tributary_dp::ModelClaim;
 
 use super::{Guarantee, Stage};
 use crate::period::{self, Period};
@@ -133,40 +134,41 @@ pub fn compose(stages: &[Stage], numbers: &[u32]) -> Composed {
     {
         return Composed::MixedUnits;
     }
-    let (mut epsilons, mut deltas, mut plan_so_far) = (Vec::new(), Vec::new(), None);
+    let (mut epsilons, mut deltas) = (vec![0.0; stages.len()], vec![0.0; stages.len()]);
+    let mut plan_so_far = None;
     for ((number, stage), own) in chosen.zip(all) {
         let has_next = number < stages.len() as u32 && numbers.contains(&(number + 1));
         if has_next && stage.plan_epsilon.is_some() {
             plan_so_far = stage.plan_epsilon;
         } else {
-            // The stages of one plan have the same dataset and periods.
-            epsilons.push((stage, plan_so_far.take().unwrap_or(own.epsilon)));
-            deltas.push((stage, own.delta));
+            // A plan's last stage bears its cost. All its stages have the same dataset and periods.
+            epsilons[number as usize - 1] = plan_so_far.take().unwrap_or(own.epsilon);
+            deltas[number as usize - 1] = own.delta;
         }
     }
-    let (epsilon, delta) = (largest_sum(&epsilons), largest_sum(&deltas));
+    let groups = group_by_period(stages);
+    let [epsilon, delta] = [epsilons, deltas].map(|costs| ModelClaim::largest_sum(&costs, &groups));
     Composed::Guarantee(Guarantee { epsilon, delta, ..(*first).clone() })
 }
 
-/// Returns the largest sum of the stages' costs that one privacy unit can bear.
-fn largest_sum(costs: &[(&Stage, f64)]) -> f64 {
-    let mut total = 0.0;
-    let mut divided: BTreeMap<&str, Vec<(&[Period], f64)>> = BTreeMap::new();
-    for &(stage, cost) in costs {
-        if stage.periods.is_empty() || stage.dataset.is_empty() {
-            total += cost;
-        } else {
-            divided.entry(&stage.dataset).or_default().push((stage.periods.as_slice(), cost));
+/// Returns [`ModelClaim::stages_by_period`]. A stage whose dataset or periods are unknown is in no group, and so always counts.
+#[must_use]
+pub fn group_by_period(stages: &[Stage]) -> Vec<Vec<Vec<usize>>> {
+    let mut divided: BTreeMap<&str, Vec<(usize, &[Period])>> = BTreeMap::new();
+    for (number, stage) in (1..).zip(stages) {
+        if !stage.periods.is_empty() && !stage.dataset.is_empty() {
+            divided.entry(&stage.dataset).or_default().push((number, stage.periods.as_slice()));
         }
     }
-    for costs in divided.values() {
-        let sum_in = |month: Period| -> f64 {
-            let charged =
-                costs.iter().filter(|(periods, _)| period::may_share_records(periods, &[month]));
-            charged.map(|(_, cost)| cost).sum()
+    let groups_of = |stages: Vec<(usize, &[Period])>| -> Vec<Vec<usize>> {
+        let readers_of = |month: Period| -> Vec<usize> {
+            let readers =
+                stages.iter().filter(|(_, periods)| period::may_share_records(periods, &[month]));
+            readers.map(|(number, _)| *number).collect()
         };
-        let months = period::deciding_months(costs.iter().flat_map(|(periods, _)| *periods));
-        total += months.into_iter().map(sum_in).fold(0.0, f64::max);
-    }
-    total
+        let months = period::deciding_months(stages.iter().flat_map(|(_, periods)| *periods));
+        let groups: BTreeSet<Vec<usize>> = months.into_iter().map(readers_of).collect();
+        groups.into_iter().collect()
+    };
+    divided.into_values().map(groups_of).collect()
 }
