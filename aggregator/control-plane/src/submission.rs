@@ -166,6 +166,9 @@ pub async fn preview(
         default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
     }
     default_notes.extend(key_note);
+    if let Some(parent) = &parent {
+        resolved_spec.make_room_for_trees_of(parent.spec());
+    }
     if tributary_job::Version::minimum_for(&resolved_spec).predates_release_0_7() {
         resolved_spec.base_stages.iter_mut().for_each(Stage::omit_version_16);
     }

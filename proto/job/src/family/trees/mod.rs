@@ -96,7 +96,7 @@ pub struct Trees {
     #[serde(default, skip_serializing_if = "is_default")]
     pub folds: u32,
     /// Maximum number of trees in the model; by default, the number that the job's rounds add. If the job continues
-    /// another job's model, this number must cover the trees of both jobs.
+    /// another job's model, the default covers the trees of both jobs.
     #[serde(default)]
     pub trees: u32,
     /// For time-to-event jobs only: increasing end points of the time intervals, in the unit of the durations. The

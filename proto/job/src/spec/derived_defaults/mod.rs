@@ -330,6 +330,17 @@ impl JobSpec {
         }
     }
 
+    /// Adds the trees of the model that this job continues to `model.trees`, if that covers only the job's own trees, as it
+    /// does by default. Call it after [`Self::resolve_defaults`].
+    pub fn make_room_for_trees_of(&mut self, earlier: &Self) {
+        if let (ModelSpec::Trees(own), ModelSpec::Trees(kept)) = (&mut self.model, &earlier.model)
+            && self.continuation.is_none()
+            && own.trees == self.training.rounds.saturating_mul(own.trees_per_round)
+        {
+            own.trees = own.trees.saturating_add(kept.trees);
+        }
+    }
+
     /// Serialises the job with every setting, including open ones. The function is not generic, so that other crates do
     /// not compile the serialiser again.
     ///
