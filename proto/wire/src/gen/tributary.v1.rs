@@ -311,6 +311,9 @@ pub struct ListStudiesRequest {
     /// Hash of a study whose report is to include `spending_json`, 32 bytes, or empty.
     #[prost(bytes = "vec", tag = "1")]
     pub spending_of: ::prost::alloc::vec::Vec<u8>,
+    /// The periods whose spending is wanted, such as `2027`; all if empty.
+    #[prost(string, repeated, tag = "2")]
+    pub periods: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The names of the client's capabilities.
     #[prost(string, repeated, tag = "70")]
     pub capabilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
