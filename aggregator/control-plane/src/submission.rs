@@ -158,6 +158,7 @@ pub async fn preview(
         return Err(OperationError::Refused(problem.to_owned()));
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
+    notes.extend(catalogue::periods::apply_default(&mut resolved_spec, &entries));
     let key_note = catalogue::job_cards::apply_cards(&mut resolved_spec, &entries);
     // `open` lists the settings that the job file omits, for which defaults are chosen here.
     if spec.open.any() {
@@ -375,12 +376,12 @@ async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, Opera
         all.push(Allowance {
             name,
             epsilon,
-            spending: Spending::for_study(view, &status.hash).await?,
+            spending: Spending::for_study(view, &status.hash, &spec.periods).await?,
         });
     }
     if let Some(name) = &spec.project {
         let epsilon = projects::status(view, name).await?.project.epsilon;
-        let spending = Spending::for_project(view, name, &spec.dataset).await?;
+        let spending = Spending::for_project(view, name, &spec.dataset, &spec.periods).await?;
         all.push(Allowance { name: format!("project {name}"), epsilon, spending });
     }
     Ok(all)

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use tributary_job::catalogue::{
     Budget, Limits, Peers, PublishedPolicy, Remaining, is_publishable_name,
 };
+use tributary_job::period::Period;
 use tributary_wire::limits::MAX_LIMITS_BYTES;
 use tributary_wire::session::FromNode;
 
@@ -61,6 +62,8 @@ impl Engine {
     fn dataset_limits(&self, dataset: &str, now: &Now) -> Limits {
         let policy = &self.setup.policy;
         let families = policy.model_families.iter().filter(|family| is_publishable_name(family));
+        let budget = self.dataset_budget(dataset, now);
+        let remaining = budget.and_then(|budget| budget.remaining);
         Limits {
             allows_dataset: policy.datasets.iter().any(|allowed| allowed == dataset),
             project_required: policy.approval.project_required,
@@ -80,8 +83,29 @@ impl Engine {
             max_cells: policy.max_cells,
             exact_analyses: policy.exact_analyses,
             agency_effects: policy.agency_effects,
-            budget: self.dataset_budget(dataset, now),
+            budget,
+            periods: remaining
+                .map(|whole| self.remaining_by_period(dataset, whole.is_shared, now))
+                .unwrap_or_default(),
         }
+    }
+
+    fn remaining_by_period(
+        &self,
+        dataset: &str,
+        is_shared: bool,
+        now: &Now,
+    ) -> BTreeMap<Period, Remaining> {
+        let mut periods = BTreeMap::new();
+        // Without a date, a job cannot choose among the periods of a shared budget.
+        if self.ledger.date_rule(dataset).is_some() {
+            for (period, account) in self.ledger.period_accounts(dataset) {
+                let (share, unreserved_share) =
+                    account.remaining_shares(self.setup.policy.max_epsilon_per_year, now.time());
+                periods.insert(period, Remaining { share, unreserved_share, is_shared });
+            }
+        }
+        periods
     }
 
     fn dataset_budget(&self, dataset: &str, now: &Now) -> Option<Budget> {

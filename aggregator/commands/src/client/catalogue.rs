@@ -8,6 +8,7 @@ use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_job::catalogue::Study;
+use tributary_job::period::Period;
 use tributary_wire::control::{
     AccessRequested, CatalogueEntry, CatalogueSearch, CloseStudy, LineageSubject, RequestAccess,
 };
@@ -138,8 +139,13 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn study_spending(&mut self, hash: &str) -> anyhow::Result<Option<Spending>> {
-        let request = request_studies(hex::decode(hash)?);
+    pub async fn study_spending(
+        &mut self,
+        hash: &str,
+        periods: &[Period],
+    ) -> anyhow::Result<Option<Spending>> {
+        let mut request = request_studies(hex::decode(hash)?);
+        request.get_mut().periods = periods.iter().map(Period::to_string).collect();
         let stream = self
             .client
             .list_studies(request)

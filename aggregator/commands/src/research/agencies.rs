@@ -2,6 +2,7 @@
 //! job.
 
 use tributary_control_plane::planning::selection::AgencyChoice;
+use tributary_job::period::Period;
 
 /// The options that queries, analyses and evaluations take at real agencies.
 #[derive(Debug, clap::Args)]
@@ -31,11 +32,19 @@ pub struct AgencyArgs {
     /// Leave out these agencies, separated by commas.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_name)]
     without: Vec<String>,
+    /// Read and charge only these periods of the dataset, separated by commas, as in 2026,2027-Q1 or ..2025. Agencies that
+    /// lack one are left out [default: all open periods].
+    #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
+    periods: Vec<Period>,
 }
 
 impl AgencyArgs {
     pub(crate) fn to_choice(&self) -> AgencyChoice {
-        AgencyChoice { only: self.agencies.clone(), without: self.without.clone() }
+        AgencyChoice {
+            only: self.agencies.clone(),
+            without: self.without.clone(),
+            periods: self.periods.clone(),
+        }
     }
 }
 

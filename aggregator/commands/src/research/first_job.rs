@@ -208,7 +208,7 @@ pub(super) async fn draft(
     let project = project.or(explicit_study.and_then(|status| status.study.project.as_deref()));
     let project = client.choose_project(project, &request.dataset, &[]).await?;
     let spending = match &study {
-        Some(study) => client.study_spending(&study.hash).await?,
+        Some(study) => client.study_spending(&study.hash, &request.agencies.periods).await?,
         None => None,
     };
     let scope = Scope {

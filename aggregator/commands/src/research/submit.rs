@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use tributary_arguments::{Output, SharedOption as _, TextOrJson, Wait};
 use tributary_control_plane::catalogue::job_cards::apply_cards;
+use tributary_control_plane::catalogue::periods::apply_default;
 use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::drafting::unpinned_base;
@@ -15,6 +16,7 @@ use tributary_control_plane::submission::{
     describe_plan, learning_warning, provisional_plan, time_note,
 };
 use tributary_job::JobSpec;
+use tributary_job::period::Period;
 use tributary_job::spec::DataSpec;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -40,6 +42,10 @@ pub struct Submit {
     /// Use only the first AGENCIES entries of the job file's list of agencies.
     #[arg(long)]
     agencies: Option<usize>,
+    /// Read and charge only these periods of the dataset, separated by commas, as in 2026,2027-Q1 or ..2025 [default: the
+    /// file's `periods`, or else all open periods].
+    #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
+    periods: Vec<Period>,
     /// Start from the model of the earlier job JOB (its identifier, or a prefix of its hash), which must have
     /// ended. Both jobs must have the same model architecture, features and label; agencies, dataset, rounds,
     /// learning rates, noise and the texts of a tuned language model may differ.
@@ -86,6 +92,7 @@ impl Submit {
             job: PathBuf::new(),
             rounds: None,
             agencies: None,
+            periods: Vec::new(),
             from_job: None,
             study: None,
             project,
@@ -103,7 +110,10 @@ impl Submit {
     }
 
     async fn submit(self, mut spec: JobSpec, target: &TargetArgs) -> anyhow::Result<()> {
-        let Self { mut from_job, study, project, plan, output, wait, .. } = self;
+        let Self { mut from_job, study, project, plan, output, wait, periods, .. } = self;
+        if !periods.is_empty() {
+            spec = spec.in_periods(&periods)?;
+        }
         let mut client = target.open().await?;
         let mut project_name = project.or(spec.project.take());
         if let Some(study) = study.or(spec.study.take()) {
@@ -174,6 +184,7 @@ pub(super) async fn print_plan(
             split.map(|split| DataSpec { key_column: split.key_column, ..DataSpec::default() });
         spec.inherit_split_from(earlier.as_ref());
     }
+    apply_default(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     apply_cards(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
     let declared = entries.iter().map(|entry| {
         (entry.agency().to_owned(), entry.report.dataset.to_string(), entry.report.declared_records)
@@ -193,7 +204,7 @@ pub(super) async fn print_plan(
         let document = json!({
             "agencies": spec.agencies, "rounds": plan.rounds.saturating_sub(plan.first_round),
             "epsilon": cost.as_ref().map(|cost| cost.epsilon), "delta": cost.as_ref().map(|cost| cost.delta),
-            "refusals": refusals, "possible_refusals": warnings,
+            "periods": spec.periods, "refusals": refusals, "possible_refusals": warnings,
         });
         println!("{document:#}");
     } else {
@@ -204,8 +215,8 @@ pub(super) async fn print_plan(
     }
     if let Some(earlier) = from_job.filter(|_| spec.continuation.is_none()) {
         eprintln!(
-            "note: the plan covers only this job, whose cost adds to that of {earlier}; whether the two models fit is \
-             checked when the job is submitted"
+            "note: the plan covers only this job, whose cost adds to that of {earlier} for records that are in both; \
+             whether the two models fit is checked when the job is submitted"
         );
     }
     if spec.study.is_some() || spec.project.is_some() {

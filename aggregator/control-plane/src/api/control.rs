@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 use tributary_job::JobSpec;
+use tributary_job::period::Period;
 use tributary_secagg::Identity;
 use tributary_store::Store;
 use tributary_transport::v1::control_server::Control;
@@ -394,13 +395,16 @@ impl Control for ControlService {
     ) -> Reply<Self::ListStudiesStream> {
         let view = self.view(&Caller::from_request(&request)?);
         let client = released_peers::read_capabilities(&request);
+        let periods: Result<Vec<Period>, _> =
+            request.get_ref().periods.iter().map(|text| text.parse()).collect();
+        let periods = tributary_job::period::merge(&periods.map_err(crate::error::invalid)?);
         let (spending_study_hash, mut items) =
             (hex::encode(request.into_inner().spending_of), Vec::new());
         let all = studies::all(&view).await?;
         for status in all.into_iter().filter(|status| studies::can_read(&client, &status.study)) {
             let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
             if status.hash == spending_study_hash {
-                let spending = Spending::for_study(&view, &spending_study_hash).await;
+                let spending = Spending::for_study(&view, &spending_study_hash, &periods).await;
                 report.spending_json = json(&spending.map_err(OperationError::from)?)?;
             }
             items.push(report);

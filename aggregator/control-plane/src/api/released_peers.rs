@@ -15,7 +15,8 @@ const STUDY_BASES_KEY: &str = "tributary-study-bases";
 /// Makes a request for all studies that this software can read, from an aggregator of any release.
 pub fn request_studies(spending_of: Vec<u8>) -> Request<ListStudiesRequest> {
     let capabilities = Capabilities::own().names();
-    let mut request = Request::new(ListStudiesRequest { spending_of, capabilities });
+    let mut request =
+        Request::new(ListStudiesRequest { spending_of, periods: Vec::new(), capabilities });
     request.metadata_mut().insert(STUDY_BASES_KEY, MetadataValue::from_static("1"));
     request
 }

@@ -81,6 +81,7 @@ impl VisibleLimits {
             };
             if self.unseen_projects.iter().any(may_use_budget) {
                 *remaining = None;
+                limits.periods.clear();
             }
         }
         Some(limits.to_json().into_bytes())
@@ -155,6 +156,13 @@ pub fn summary(limits: &Limits) -> String {
 pub fn describe_remaining_budget(limits: &Limits) -> Option<String> {
     let budget = limits.budget?;
     let remaining_budget = budget.remaining?;
+    if !limits.periods.is_empty() {
+        let shares = limits
+            .periods
+            .iter()
+            .map(|(period, left)| format!("{:.1} % for {period}", left.share * 100.0));
+        return Some(shares.collect::<Vec<_>>().join(", "));
+    }
     let mut text = format!("{:.1} % of the budget", remaining_budget.share * 100.0);
     if let Some(epsilon) = budget.epsilon_of_share(remaining_budget.share) {
         text += &format!(", enough for one job of about epsilon {epsilon:.2}");

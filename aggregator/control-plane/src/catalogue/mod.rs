@@ -7,6 +7,7 @@ pub mod croissant;
 pub mod dcat;
 pub mod job_cards;
 pub mod limits;
+pub mod periods;
 pub mod search;
 #[cfg(test)]
 mod tests;
@@ -185,6 +186,7 @@ impl Entry {
             "declared_records": self.report.declared_records,
             "signing_key": hex::encode(self.report.signing_key),
             "card": self.card,
+            "periods": self.periods(),
             "limits": self.limits(),
             "connected": !self.report.away,
             "untrusted": self.report.untrusted.iter().map(|name| name.as_str()).collect::<Vec<_>>(),

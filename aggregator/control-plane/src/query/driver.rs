@@ -166,6 +166,7 @@ pub async fn prepare_without<B: QueryBackend>(
     let prepare = |excluded: &[OmittedAgency]| {
         let person = request.person.clone();
         PreparedQuery::without(excluded, project, study.as_ref(), query, catalogue, person, noise)
+            .map(|prepared| prepared.in_periods(&request.agencies.periods, catalogue))
     };
     let mut prepared = prepare(&excluded).map_err(QueryError::Query)?;
     // Members of the largest group may lack a column, or refuse the query. Another group may then be larger than the

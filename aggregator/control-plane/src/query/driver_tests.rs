@@ -165,3 +165,20 @@ async fn agencies_without_an_earlier_answer_are_suspected_first() {
     let names: Vec<Vec<&str>> = names.take(4).collect();
     assert_eq!(names, [vec!["dl"], vec!["wn"], vec!["dl", "wn"], vec!["aa"]]);
 }
+
+#[tokio::test]
+async fn an_answer_is_not_reused_after_a_period_has_been_opened() {
+    let (_dir, _store, mut backend, _) = setup().await;
+    let mut entries = five_agencies(DELAY);
+    for (opened, all) in [("..2025", "..2025"), ("2026", "..2026")] {
+        for entry in &mut entries {
+            entry.card.as_mut().unwrap().periods.push(opened.parse().unwrap());
+        }
+        for source in [JobSource::Submitted, JobSource::InProgress] {
+            let mut prepared = prepare(&mut backend, "", &entries).await;
+            let job =
+                driver::submit_or_reuse(&mut backend, &mut prepared, Reuse::Allowed).await.unwrap();
+            assert_eq!((job.source, job.spec.periods), (source, vec![all.parse().unwrap()]));
+        }
+    }
+}

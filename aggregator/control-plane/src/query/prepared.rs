@@ -3,6 +3,7 @@
 use anyhow::{Context, bail, ensure};
 use tributary_dp::Release;
 use tributary_job::catalogue::DatasetCard;
+use tributary_job::period::{self, Period};
 use tributary_job::query::{Person, QuerySpec};
 use tributary_job::spec::DEFAULT_QUERY_SURVIVORS;
 use tributary_job::{JobSpec, Plan};
@@ -12,7 +13,7 @@ use tributary_sql::{DELTA, Forecast, Options};
 use super::columns::merge_cards;
 use super::outliers::AcceptedBounds;
 use super::subject::{Subject, shared_methods};
-use crate::catalogue::Entry;
+use crate::catalogue::{Entry, periods};
 use crate::planning::selection::{
     Available, MIN_AGENCIES, NOT_CONNECTED, OmittedAgency, describe_shortage, outside_largest_group,
 };
@@ -83,6 +84,8 @@ pub struct Agency {
 #[derive(Debug, Clone)]
 pub struct PreparedQuery {
     pub(super) dataset: String,
+    /// The periods that the job names.
+    pub(super) periods: Vec<Period>,
     pub(super) query: QuerySpec,
     /// Hash of the study under which the query runs.
     pub(super) study: Option<String>,
@@ -263,6 +266,7 @@ impl PreparedQuery {
             published.map(|entry| Entry { report: entry.report.clone(), card: None }).collect();
         let prepared = Self {
             dataset,
+            periods: Vec::new(),
             query,
             study,
             project,
@@ -276,6 +280,16 @@ impl PreparedQuery {
             Noise::CountAccuracy(rows) => prepared.with_accuracy(rows),
             Noise::Epsilon(epsilon) => prepared.calibrated_for(epsilon),
         }
+    }
+
+    /// Names the query's periods, which are all open ones unless any are `named`.
+    pub(super) fn in_periods(mut self, named: &[Period], catalogue: &[Entry]) -> Self {
+        self.periods = periods::choose(named, &self.dataset, &self.eligible_agencies(), catalogue);
+        if !self.periods.is_empty() {
+            self.remarks
+                .push(format!("the result covers the records of {}", period::list(&self.periods)));
+        }
+        self
     }
 
     /// Sets the noise so that a count is accurate to `rows` rows with 95 % probability.
@@ -318,6 +332,7 @@ impl PreparedQuery {
         }
         let required = u16::try_from(self.required_survivors(agencies)).unwrap_or(u16::MAX);
         job.secure_aggregation.min_survivors = job.secure_aggregation.min_survivors.max(required);
+        let job = job.in_periods(&self.periods)?;
         let job = match &self.project {
             Some(project) => job.in_project(project)?,
             None => job,

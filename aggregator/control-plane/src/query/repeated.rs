@@ -48,6 +48,7 @@ impl PreparedQuery {
         let mut prepared = Self {
             entries_with_limits: with_limits.map(without_card).collect(),
             dataset,
+            periods: spec.periods.clone(),
             query,
             study,
             project: spec.project.clone(),

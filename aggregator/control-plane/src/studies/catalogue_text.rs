@@ -1,6 +1,7 @@
 //! Formats catalogue entries for the terminal and the portal.
 
 use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
+use tributary_job::period;
 use tributary_render::{Section, Table};
 use tributary_secagg::VerifyingKey;
 pub use tributary_value::number::format_thousands;
@@ -121,7 +122,11 @@ fn dataset_section(
     let remaining_budgets = group_by_key(published().filter_map(|(agency, policy)| {
         Some((limits::describe_remaining_budget(&policy)?, agency))
     }));
-    for (label, groups) in [("limits", summaries), ("remaining", remaining_budgets)] {
+    let divided = cards().filter(|(_, card)| !card.periods.is_empty());
+    let periods = group_by_key(divided.map(|(agency, card)| (period::list(&card.periods), agency)));
+    for (label, groups) in
+        [("periods", periods), ("limits", summaries), ("remaining", remaining_budgets)]
+    {
         facts.extend(groups.iter().take(MAX_TITLES).map(|group| (label, with_agencies(group))));
         if groups.len() > MAX_TITLES {
             facts.push(("", format!("and {} others", groups.len() - MAX_TITLES)));

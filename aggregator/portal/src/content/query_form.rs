@@ -19,6 +19,7 @@ use tributary_control_plane::query::{
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission;
 use tributary_control_plane::view::View;
+use tributary_job::period::{Period, PeriodError};
 use tributary_job::query::Person;
 use tributary_job::{JobSpec, Operation};
 use tributary_sql::{Forecast, ParsedQuery, Refusal};
@@ -51,6 +52,8 @@ pub struct QueryForm {
     pub project: String,
     /// The names of the agencies to ask, separated by commas. If empty, all are candidates.
     pub agencies: String,
+    /// The periods to read, separated by commas. If empty, all open ones are read.
+    pub periods: String,
 }
 
 /// The `study` value that selects whichever of the user's studies covers the query, if any.
@@ -165,9 +168,20 @@ pub async fn prepare_query(
     let person = (!column.is_empty()).then(|| Person { column: column.to_owned(), records: 1 });
     let study = Some(form.study.trim()).filter(|hash| !["", ANY_STUDY].contains(hash));
     let project = Some(form.project.trim()).filter(|name| !name.is_empty());
-    let agencies = AgencyChoice::from_list(&form.agencies);
+    let agencies = parse_choice(&form.agencies, &form.periods)?;
     let request = QueryRequest { query: &query, noise, person, study, project, agencies };
     driver::prepare_query(&mut Backend::new(visitor), &request, entries).await
+}
+
+/// Reads a form's lists of agencies and periods.
+///
+/// # Errors
+/// If a period is malformed.
+pub fn parse_choice(agencies: &str, periods: &str) -> Result<AgencyChoice, FieldError> {
+    let named = periods.split([',', ' ']).filter(|text| !text.is_empty());
+    let periods: Result<Vec<Period>, PeriodError> = named.map(str::parse).collect();
+    let periods = periods.map_err(|error| FieldError::new("periods", error.to_string()))?;
+    Ok(AgencyChoice { periods, ..AgencyChoice::from_list(agencies) })
 }
 
 /// Finds an earlier identical query, or else forecasts the cost of a new one.

@@ -6,12 +6,13 @@ use maud::{Markup, html};
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::selection::AgencyChoice;
 use tributary_control_plane::query::format_agency_count;
+use tributary_job::period::{self, Period};
 use tributary_render::checkbox_grid;
 use tributary_render::forms::Field;
 use tributary_render::operators::{operator_note, plain_message};
 
 /// The command-line options that messages name, with the labels of the fields that have the same effect.
-const FIELD_LABELS: [(&str, &str); 14] = [
+const FIELD_LABELS: [(&str, &str); 15] = [
     ("--agencies", "Agencies"),
     ("--base", "Pretrained model"),
     ("--context", "Context"),
@@ -21,6 +22,7 @@ const FIELD_LABELS: [(&str, &str); 14] = [
     ("--exposure", "Exposure"),
     ("--family", "Model"),
     ("--kind", "Kind of target"),
+    ("--periods", "Periods"),
     ("--person", "Column with the person identifier"),
     ("--positive", "Positive value"),
     ("--prompt", "Prompt"),
@@ -98,6 +100,24 @@ pub fn agencies_field<'a>(
     let offered = entries.into_iter().map(Entry::agency);
     let field = Field { name: "agencies", label: "Agencies", hint: about, value: "" };
     names_field(field, offered, &AgencyChoice::from_list(ticked).only, problem)
+}
+
+/// Renders the field for periods, if it has a value or one of the `entries` has periods.
+pub fn periods_field(entries: &[&Entry], value: &str, problem: Option<&str>) -> Markup {
+    let open: BTreeSet<Period> =
+        entries.iter().flat_map(|entry| entry.periods()).copied().collect();
+    if open.is_empty() && value.is_empty() {
+        return Markup::default();
+    }
+    let open = period::list(&Vec::from_iter(open));
+    let hint = format!(
+        "The periods to read and charge, separated by commas. Leave it empty for all open ones: {open}"
+    );
+    field_with_error(
+        Field { name: "periods", label: "Periods", hint: &hint, value },
+        problem,
+        |field| field.text_input(),
+    )
 }
 
 /// Renders a checkbox for each name. A ticked name that is not offered gets one too, so that it can be unticked.

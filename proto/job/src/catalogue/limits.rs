@@ -4,9 +4,12 @@
 //! against its own policy and budget ledger. The limits therefore carry no signature, and unknown fields and values
 //! from newer software are ignored.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use tributary_dp::account::{AccountTerms, Spent};
 
+use crate::period::Period;
 use crate::serde_defaults::is_default;
 use crate::spec::check_name;
 use crate::{JobSpec, Plan};
@@ -59,6 +62,9 @@ pub struct Limits {
     /// The dataset's privacy budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Budget>,
+    /// The remaining budget of each open period, if [`Budget::remaining`] is present. That is the largest of them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub periods: BTreeMap<Period, Remaining>,
 }
 
 /// The privacy budget to which a dataset's jobs are charged.

@@ -31,6 +31,7 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     spec.training.rounds = submitted_spec.training.rounds;
     spec.study = spec.study.or_else(|| submitted_spec.study.clone());
     spec.from_job = spec.from_job.or_else(|| submitted_spec.from_job.clone());
+    spec.periods.clone_from(&submitted_spec.periods);
     spec.from_round = submitted_spec.from_round;
     spec.base_stages.clone_from(&submitted_spec.base_stages);
     spec

@@ -36,7 +36,7 @@ pub struct RemoteAnalysis<R: Args> {
     remote: RemoteArgs,
     /// Show the result of an earlier analysis, or wait for it. JOB is the identifier that was printed when the analysis
     /// was submitted.
-    #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "derive", "overlap", "person", "plan", "study", "project", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
+    #[arg(long, value_name = "JOB", conflicts_with_all = ["epsilon", "condition", "derive", "overlap", "person", "plan", "study", "project", "again", "agencies", "without", "periods"], help_heading = AGENCIES_HEADING)]
     job: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,

@@ -58,7 +58,7 @@ pub struct Query {
     /// Show or wait for the answer of an earlier query. JOB is the identifier that was printed when that query was
     /// submitted.
     #[arg(long, value_name = "JOB",
-        conflicts_with_all = ["sql", "derive", "epsilon", "noise", "within", "person", "records_per_person", "study", "project", "plan", "again", "agencies", "without"], help_heading = AGENCIES_HEADING)]
+        conflicts_with_all = ["sql", "derive", "epsilon", "noise", "within", "person", "records_per_person", "study", "project", "plan", "again", "agencies", "without", "periods"], help_heading = AGENCIES_HEADING)]
     job: Option<String>,
     #[command(flatten, next_help_heading = AGENCIES_HEADING)]
     wait: Wait,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use tributary_drafting::{DEFAULT_FAMILY, DraftedJob, EpsilonTarget, Reason, Task};
 use tributary_job::catalogue::Limits;
+use tributary_job::period::{self, Period};
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
 
@@ -56,6 +57,8 @@ pub(super) struct AdjustableSettings<'a> {
     allowances: Vec<Allowance>,
     pub(super) epsilon: Option<f64>,
     pub(super) delta: f64,
+    /// The periods that the file names.
+    pub(super) periods: Vec<Period>,
     /// The limit that most recently lowered epsilon.
     epsilon_reason: Option<String>,
     /// The reduced number of training rounds, if the default exceeds an agency's limit.
@@ -84,6 +87,7 @@ impl<'a> AdjustableSettings<'a> {
             allowances: allowances(request, scope),
             epsilon: request.epsilon.unwrap_or_default().0,
             delta: limits.iter().map(|limits| limits.max_delta).fold(delta, f64::min),
+            periods: period::merge(&request.agencies.periods),
             epsilon_reason: None,
             rounds: None,
             thresholds: thresholds(&agency_entries, agencies.len()),
@@ -191,13 +195,16 @@ impl<'a> AdjustableSettings<'a> {
         (text, warnings.collect())
     }
 
-    /// Adds the project, the study and any adjusted `[training]` and `[secure_aggregation]` sections to a draft's text.
+    /// Adds project, study, periods and any adjusted `[training]` and `[secure_aggregation]` sections to a draft's text.
     pub(super) fn complete(&self, draft: &str) -> String {
         let mut text = String::new();
         text.extend(self.scope.project.map(|status| format!("project = \"{}\"\n", status.name())));
         text.extend(
             self.scope.named_study().map(|status| format!("study = \"{}\"\n", status.hash)),
         );
+        if !self.periods.is_empty() {
+            text += &format!("periods = {}\n", serde_json::json!(self.periods));
+        }
         text += draft;
         if let Some(rounds) = self.rounds {
             text +=

@@ -21,7 +21,7 @@ use tributary_settings::nearest::nearest;
 use self::fitting::{AdjustableSettings, Attempt};
 use self::participants::{Disconnected, Participants, merge_cards, participants};
 pub use self::unpinned::unpinned_base;
-use crate::catalogue::Entry;
+use crate::catalogue::{Entry, periods};
 use crate::planning::forecast::Spending;
 use crate::planning::selection::AgencyChoice;
 use crate::projects::ProjectStatus;
@@ -140,7 +140,9 @@ pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String>
     let agencies: Vec<String> =
         members.iter().map(|(entry, _)| entry.agency().to_owned()).collect();
     let dataset = members.first().map_or(&request.dataset, |(_, card)| &card.facts.dataset);
-    let fitting = AdjustableSettings::new(request, &scope, &agencies, delta);
+    let mut fitting = AdjustableSettings::new(request, &scope, &agencies, delta);
+    // An evaluation reuses an earlier job with the same file, which must not be one from before the newest period.
+    fitting.periods = periods::choose(&fitting.periods, dataset, &agencies, &entries);
     let keys = format!("agencies = {agencies:?}\ndataset = {:?}\n", sanitise_name(dataset));
     Ok(Frame { text: fitting.complete(&keys), delta: fitting.delta, agencies, notes })
 }

@@ -445,3 +445,34 @@ fn draft_names_the_newcomers_and_disconnected_agencies_that_it_leaves_out() {
         "{agencies}: {notes}"
     );
 }
+
+#[test]
+fn a_job_keeps_its_periods_and_by_default_loses_none() {
+    let divided = |(agency, open): (&str, &str)| {
+        let mut entry = entry(agency, Some(""), "record");
+        entry.card.as_mut().unwrap().periods =
+            open.split(' ').map(|one| one.parse().unwrap()).collect();
+        entry
+    };
+    let entries = [
+        ("aa", "..2025 2026"),
+        ("b6", "..2024 2025 2026"),
+        ("dl", "..2025 2026"),
+        ("ua", "..2025"),
+    ]
+    .map(divided);
+    let submitted = |request: &DraftRequest, entries: &[Entry]| {
+        let (text, notes) = draft_job(request, entries).unwrap();
+        let mut spec = JobSpec::from_toml(&text).unwrap();
+        periods::apply_default(&mut spec, entries);
+        (tributary_job::period::list(&spec.periods), notes.concat())
+    };
+    let mut request = draft_request("late");
+    assert_eq!(submitted(&request, &entries[..3]).0, "..2026");
+    assert_eq!(submitted(&request, &entries).0, "");
+    request.agencies.periods = vec!["2026".parse().unwrap()];
+    let (named, notes) = submitted(&request, &entries);
+    assert!(named == "2026" && notes.contains("it has no period 2026"), "{named}: {notes}");
+    request.agencies.periods = vec!["2026-Q1".parse().unwrap()];
+    assert!(draft_job(&request, &entries).unwrap_err().contains("among ..2025,2026"));
+}

@@ -10,6 +10,7 @@ mod tests;
 
 use tributary_dp::Unit;
 use tributary_job::catalogue::{Budget, Limits};
+use tributary_job::period::{self, Period};
 use tributary_job::{JobSpec, Plan};
 
 use self::cost::{ComposedCost, CostCalculator};
@@ -86,6 +87,9 @@ pub fn findings(
         agency_findings.extend(
             entry.and_then(|entry| privacy_unit_mismatch(spec, entry)).map(Finding::certain),
         );
+        agency_findings.extend(
+            entry.and_then(|entry| entry.refusal_of_periods(&spec.periods)).map(Finding::certain),
+        );
         if let Some(limits) = &limits {
             let violations = limits.violations(spec, plan, epsilon).into_iter();
             let is_too_small = limits.min_survivors > plan.thresholds.n;
@@ -94,7 +98,7 @@ pub fn findings(
                 limit: Some(one.key),
                 ..Finding::certain(format!("{} ({})", one.text, one.key))
             }));
-            agency_findings.extend(over_budget(&mut pricer, limits));
+            agency_findings.extend(over_budget(&mut pricer, limits, &spec.periods));
         }
         agency_findings.extend(entry.and_then(|entry| too_few_colluders(spec, plan, entry)));
         agency_findings.extend(entry.and_then(|entry| unpinned_keys(spec, entry)));
@@ -207,21 +211,36 @@ fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
 }
 
 /// Returns a finding if the job exceeds the agency's remaining budget, annual limit or whole budget.
-fn over_budget(pricer: &mut CostCalculator<'_>, limits: &Limits) -> Option<Finding> {
+fn over_budget(
+    pricer: &mut CostCalculator<'_>,
+    limits: &Limits,
+    named: &[Period],
+) -> Option<Finding> {
     let budget = limits.budget?;
     let share = pricer.share(budget)?;
-    if let Some(remaining) = budget.remaining.filter(|remaining| share > remaining.unreserved_share)
-    {
+    let charged =
+        limits.periods.iter().filter(|(open, _)| period::may_share_records(named, &[**open]));
+    let most_used = charged
+        .min_by(|(_, one), (_, other)| one.unreserved_share.total_cmp(&other.unreserved_share));
+    let remaining = most_used.map(|(_, left)| *left).or(budget.remaining);
+    if let Some(remaining) = remaining.filter(|remaining| share > remaining.unreserved_share) {
         let (needed, is_certain) = (share * 100.0, share > remaining.share * (1.0 + TOLERANCE));
         let (available, availability) = if share > remaining.share {
             (remaining.share, "is left")
         } else {
             (remaining.unreserved_share, "is unreserved")
         };
-        let text = format!(
+        let mut text = format!(
             "the job needs {needed:.1} % of the budget, but only {:.1} % {availability}",
             available * 100.0
         );
+        text.extend(most_used.map(|(open, _)| format!(" for {open}")));
+        let fitting = limits.periods.iter().filter(|(_, left)| share <= left.unreserved_share);
+        let fitting: Vec<Period> = fitting.map(|(open, _)| *open).collect();
+        if !fitting.is_empty() {
+            text +=
+                &format!(" (it fits with --periods {})", period::list(&period::merge(&fitting)));
+        }
         return Some(Finding::too_costly(
             &text,
             is_certain,

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use tributary_coordinator::Progress;
 use tributary_dp::GaussianLimit;
 use tributary_job::JobSpec;
+use tributary_job::period::{self, Period};
 use tributary_store::{JobState, StoreError};
+use tributary_value::calendar::format_utc_date;
 
 use crate::jobs::StoredJob;
 use crate::view::View;
@@ -20,26 +22,40 @@ use crate::view::View;
 const MIN_CHARGED_FRACTION: f64 = 0.8;
 
 /// Privacy cost by agency: a lower bound for the finished jobs, and an estimate for all jobs including unfinished ones.
+/// Limits hold for each period, so this is the cost of the most used one among those that a new job wants.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Spending(pub(super) BTreeMap<String, (f64, f64)>);
+
+/// One job's cost for each of its agencies and periods.
+struct Charge<'a> {
+    agencies: &'a [String],
+    periods: Vec<Period>,
+    lower_bound: f64,
+    estimate: f64,
+}
 
 impl Spending {
     /// Estimates the spending of the study with this full hash.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
-    pub async fn for_study(view: &View, hash: &str) -> Result<Self, StoreError> {
+    pub async fn for_study(view: &View, hash: &str, wanted: &[Period]) -> Result<Self, StoreError> {
         let jobs = view.jobs_containing(hash).await?;
-        Ok(Self::from_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
+        Ok(Self::from_jobs(&jobs, wanted, |spec| spec.study.as_deref() == Some(hash)))
     }
 
     /// Estimates the spending of a project on one of its datasets.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
-    pub async fn for_project(view: &View, name: &str, dataset: &str) -> Result<Self, StoreError> {
+    pub async fn for_project(
+        view: &View,
+        name: &str,
+        dataset: &str,
+        wanted: &[Period],
+    ) -> Result<Self, StoreError> {
         let jobs = view.jobs_containing(&format!("project = \"{name}\"")).await?;
-        Ok(Self::from_jobs(&jobs, |spec| {
+        Ok(Self::from_jobs(&jobs, wanted, |spec| {
             spec.project.as_deref() == Some(name) && spec.dataset == dataset
         }))
     }
@@ -49,8 +65,12 @@ impl Spending {
         self.0.get(agency).copied().unwrap_or_default()
     }
 
-    fn from_jobs(jobs: &[StoredJob], is_included: impl Fn(&JobSpec) -> bool) -> Self {
-        let mut spending = Self::default();
+    fn from_jobs(
+        jobs: &[StoredJob],
+        wanted: &[Period],
+        is_included: impl Fn(&JobSpec) -> bool,
+    ) -> Self {
+        let mut charges = Vec::new();
         for job in jobs {
             let Some(spec) = job.spec().ok().filter(|spec| is_included(spec)) else { continue };
             let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
@@ -64,9 +84,49 @@ impl Spending {
             } else {
                 (0.0, planned)
             };
-            for agency in &spec.agencies {
+            let mut charge = Charge {
+                agencies: &spec.agencies,
+                periods: spec.periods.clone(),
+                lower_bound,
+                estimate,
+            };
+            // Only the ledgers know which of the periods that had begun were charged for a job that names none.
+            if spec.periods.is_empty() && !wanted.is_empty() {
+                let begun = format!("..{:.7}", format_utc_date(job.submitted_at));
+                charge.periods.extend(begun.parse::<Period>().ok());
+                charge.lower_bound = 0.0;
+            }
+            charges.push(charge);
+        }
+        Self::in_most_used_period(&charges, wanted)
+    }
+
+    fn in_most_used_period(charges: &[Charge<'_>], wanted: &[Period]) -> Self {
+        let named = charges.iter().flat_map(|charge| &charge.periods).chain(wanted);
+        let mut months = period::deciding_months(named);
+        if months.is_empty() {
+            return Self::sum(charges.iter());
+        }
+        months.retain(|month| period::may_share_records(wanted, &[*month]));
+        let mut largest = Self::default();
+        for month in months {
+            let charged = charges
+                .iter()
+                .filter(|charge| period::may_share_records(&charge.periods, &[month]));
+            for (agency, (lower_bound, estimate)) in Self::sum(charged).0 {
+                let known = largest.0.entry(agency).or_default();
+                *known = (known.0.max(lower_bound), known.1.max(estimate));
+            }
+        }
+        largest
+    }
+
+    fn sum<'a>(charges: impl Iterator<Item = &'a Charge<'a>>) -> Self {
+        let mut spending = Self::default();
+        for charge in charges {
+            for agency in charge.agencies {
                 let sums = spending.0.entry(agency.clone()).or_default();
-                *sums = (sums.0 + lower_bound, sums.1 + estimate);
+                *sums = (sums.0 + charge.lower_bound, sums.1 + charge.estimate);
             }
         }
         spending
@@ -83,5 +143,29 @@ fn planned_cost(spec: &JobSpec, rounds: u32) -> f64 {
             GaussianLimit::new(epsilon, spec.privacy.delta).map_or(0.0, |limit| limit.mu_squared)
         }
         (None, None) => 0.0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_most_used_of_the_wanted_periods_counts() {
+        let periods = |text: &str| -> Vec<Period> {
+            text.split_whitespace().map(|one| one.parse().unwrap()).collect()
+        };
+        let agencies = ["nih".to_owned()];
+        let charges =
+            [("..2025", 4.0), ("2026", 2.0), ("..2026", 1.0)].map(|(named, cost)| Charge {
+                agencies: &agencies,
+                periods: periods(named),
+                lower_bound: cost / 2.0,
+                estimate: cost,
+            });
+        for (wanted, cost) in [("", 5.0), ("2024", 5.0), ("2026..2027", 3.0), ("2027", 0.0)] {
+            let spent = Spending::in_most_used_period(&charges, &periods(wanted));
+            assert_eq!(spent.for_agency("nih"), (cost / 2.0, cost), "{wanted}");
+        }
     }
 }

@@ -160,3 +160,22 @@ fn a_base_beyond_the_default_memory_is_a_possible_refusal() {
     assert_eq!(all.len(), 3);
     assert!(all.iter().all(|one| !one.is_certain && one.text.contains("raise max_memory_mib")));
 }
+
+#[test]
+fn a_spent_period_refuses_only_the_jobs_that_read_it() {
+    let left = |share| Remaining { share, unreserved_share: share, is_shared: false };
+    let periods = [("..2025".parse().unwrap(), left(0.0)), ("2026".parse().unwrap(), left(1.0))];
+    let entries = [entry("nih", &Limits { periods: periods.into(), ..with_remaining(1.0, false) })];
+    let refusal = forecast(&entries, &[]).remove(0);
+    assert!(
+        refusal.is_certain && refusal.text.contains("for ..2025 (it fits with --periods 2026)"),
+        "{refusal:?}"
+    );
+    let spec = JobSpec::from_toml(&format!("periods = [2026]\n{JOB}"))
+        .unwrap()
+        .with_resolved_defaults(&[1000; 3]);
+    assert_eq!(
+        findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), &entries, &[]),
+        []
+    );
+}

@@ -11,6 +11,7 @@ mod tests;
 use std::fmt;
 
 use serde::Serialize;
+use tributary_job::period::Period;
 use tributary_settings::nearest::nearest;
 
 use crate::catalogue::Entry;
@@ -27,6 +28,8 @@ pub struct AgencyChoice {
     pub only: Vec<String>,
     /// Agencies to leave out.
     pub without: Vec<String>,
+    /// The periods to read, or all open ones if the list is empty. An agency that lacks one is left out.
+    pub periods: Vec<Period>,
 }
 
 /// An agency that has the dataset but is left out.
@@ -57,13 +60,13 @@ impl AgencyChoice {
     pub fn from_list(text: &str) -> Self {
         let names = text.split(|letter: char| letter == ',' || letter.is_whitespace());
         let only = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        Self { only, without: Vec::new() }
+        Self { only, ..Self::default() }
     }
 
     /// Returns the agencies that the choice leaves out. `entries` are those of one dataset.
     ///
     /// # Errors
-    /// If the choice names an agency that does not offer the dataset.
+    /// If the choice names an agency that does not offer the dataset, or periods that no chosen agency has.
     pub fn omissions(&self, entries: &[&Entry]) -> Result<Vec<OmittedAgency>, String> {
         let Some(dataset) = entries.first().map(|entry| &entry.report.dataset) else {
             return Ok(Vec::new());
@@ -77,12 +80,18 @@ impl AgencyChoice {
             };
             return Err(format!("no agency {unknown:?} offers the dataset {dataset}; {remedy}"));
         }
-        let is_left_out = |agency: &&str| {
-            let is_listed = |list: &[String]| list.iter().any(|name| name == *agency);
-            is_listed(&self.without) || !(self.only.is_empty() || is_listed(&self.only))
+        let omit = |entry: &&Entry| {
+            let is_listed = |list: &[String]| list.iter().any(|name| name == entry.agency());
+            if is_listed(&self.without) || !(self.only.is_empty() || is_listed(&self.only)) {
+                return Some(OmittedAgency::new(entry.agency(), "you did not choose it"));
+            }
+            Some(OmittedAgency::new(entry.agency(), entry.refusal_of_periods(&self.periods)?))
         };
-        let omit = |agency| OmittedAgency::new(agency, "you did not choose it");
-        Ok(names().filter(is_left_out).map(omit).collect())
+        let omitted: Vec<OmittedAgency> = entries.iter().filter_map(omit).collect();
+        if !self.periods.is_empty() && omitted.len() == entries.len() {
+            return Err(describe_shortage(dataset.as_str(), &[], &omitted));
+        }
+        Ok(omitted)
     }
 }
 

@@ -73,7 +73,8 @@ fn a_choice_names_only_agencies_that_have_the_dataset() {
     let entries = entries("abcd", |_, _| false);
     let omitted = |only: &str, without: &str| {
         let names = |text: &str| text.chars().map(String::from).collect();
-        let choice = AgencyChoice { only: names(only), without: names(without) };
+        let choice =
+            AgencyChoice { only: names(only), without: names(without), periods: Vec::new() };
         let omitted = choice.omissions(&entries.iter().collect::<Vec<_>>())?;
         Ok::<String, String>(omitted.into_iter().map(|one| one.agency).collect())
     };

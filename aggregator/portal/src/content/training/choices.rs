@@ -7,7 +7,6 @@ use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Evaluations, Scope};
 use tributary_control_plane::planning::forecast::Spending;
-use tributary_control_plane::planning::selection::AgencyChoice;
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects;
 use tributary_drafting::{FAMILIES, JobOptions, TuningOptions};
@@ -15,6 +14,7 @@ use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 
 use super::{JobText, attribute_to_field, find_study, non_blank};
+use crate::content::query_form::parse_choice;
 use crate::request::error::{FieldError, PortalError};
 use crate::request::visitor::Visitor;
 
@@ -107,9 +107,11 @@ impl Choices {
         let project = projects::choose_project(&all, wanted, &request.dataset, &[])
             .map_err(attribute_to_field("project"))?;
         let spending = match &study {
-            Some(status) => {
-                Some(Spending::for_study(&view, &status.hash).await.map_err(OperationError::from)?)
-            }
+            Some(status) => Some(
+                Spending::for_study(&view, &status.hash, &request.agencies.periods)
+                    .await
+                    .map_err(OperationError::from)?,
+            ),
             None => None,
         };
         let scope = Scope {
@@ -188,7 +190,7 @@ impl Choices {
             is_ticked("final").then_some(Evaluations::Final)
         };
         let dataset = self.value("dataset").to_owned();
-        let agencies = AgencyChoice::from_list(&self.agencies());
+        let agencies = parse_choice(&self.agencies(), self.value("periods"))?;
         Ok(DraftRequest { dataset, options, epsilon, evaluation, family, agencies })
     }
 

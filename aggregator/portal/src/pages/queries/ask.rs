@@ -17,12 +17,15 @@ use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::query::driver::Reuse;
 use tributary_control_plane::query::{DEFAULT_NOISE, format_agency_count};
 use tributary_control_plane::studies::{self, StudyStatus};
+use tributary_job::period;
 use tributary_render::forms::{self, Field};
 use tributary_render::radio_buttons;
 
 use super::{answer, dataset_picker, preview, study_hint};
 use crate::content::query_form::{self, ANY_STUDY, NewQuery, QueryForm, QueryPreview};
-use crate::pages::fields::{LARGEST_GROUP, agencies_field, field_with_error, hint, mark_invalid};
+use crate::pages::fields::{
+    LARGEST_GROUP, agencies_field, field_with_error, hint, mark_invalid, periods_field,
+};
 use crate::pages::projects;
 use crate::request::error::{FieldError, PortalError};
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -197,6 +200,7 @@ async fn render_page(
     let offering: Vec<&Entry> = dataset_entries(entries, &dataset).collect();
     let candidates = if offering.is_empty() { entries.iter().collect() } else { offering.clone() };
     let scope = html! {
+        (periods_field(&candidates, &input.periods, problem("periods")))
         (agencies_field(candidates, &input.agencies, LARGEST_GROUP, problem("agencies")))
         (project)
     };
@@ -321,7 +325,8 @@ fn costs(new_query: &NewQuery, form_values: &QueryForm, csrf_token: &str) -> Mar
     ];
     let hidden = html! {
         @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
-        // Submit to the project that the preview showed.
+        // Submit with the periods and the project that the preview showed.
+        @if !new_query.spec.periods.is_empty() { input type="hidden" name="periods" value=(period::list(&new_query.spec.periods)); }
         input type="hidden" name="project" value=(new_query.spec.project.as_deref().unwrap_or(NO_PROJECT));
     };
     let button = format!("Run query at {}", format_agency_count(new_query.spec.agencies.len()));

@@ -21,7 +21,7 @@ use crate::content::training::choices::{Choices, pretrained_columns, usable_colu
 use crate::content::training::{self, own_studies};
 use crate::pages::fields::{
     LARGEST_GROUP, agencies_field, dataset_field, field_with_error, hint, mark_invalid,
-    with_field_labels,
+    periods_field, with_field_labels,
 };
 use crate::request::error::{FieldError, PortalError};
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -101,6 +101,7 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     let fields = html! {
         input type="hidden" name="dataset" value=(dataset);
         (form.main_fields())
+        (periods_field(&offering, choices.value("periods"), problem_of(field_error.as_ref(), "periods")))
         (scope)
         (form.further_fields(&offering, needs_person))
     };
