@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 use tributary_job::JobSpec;
-use tributary_job::period::Period;
+use tributary_job::period::{self, MAX_PERIODS, Period};
 use tributary_secagg::Identity;
 use tributary_store::Store;
 use tributary_transport::v1::control_server::Control;
@@ -397,7 +397,13 @@ impl Control for ControlService {
         let client = released_peers::read_capabilities(&request);
         let periods: Result<Vec<Period>, _> =
             request.get_ref().periods.iter().map(|text| text.parse()).collect();
-        let periods = tributary_job::period::merge(&periods.map_err(crate::error::invalid)?);
+        let periods = period::merge(&periods.map_err(crate::error::invalid)?);
+        if periods.len() > MAX_PERIODS {
+            return Err(OperationError::Invalid(format!(
+                "name at most {MAX_PERIODS} separate periods"
+            ))
+            .into());
+        }
         let (spending_study_hash, mut items) =
             (hex::encode(request.into_inner().spending_of), Vec::new());
         let all = studies::all(&view).await?;

@@ -238,6 +238,7 @@ impl Limits {
             is_positive(budget.epsilon)
                 && is_share(budget.delta)
                 && budget.remaining.is_none_or(shares)
+                && self.periods.values().copied().all(shares)
         };
         [self.max_epsilon_per_job, self.max_epsilon_per_year, self.max_delta]
             .into_iter()
