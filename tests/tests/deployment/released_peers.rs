@@ -192,7 +192,8 @@ impl Mixed {
 fn a_released_node_joins_from_a_codebook_with_a_key() {
     let Some(mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
     mixed.wait_for_cards(NEW, 2);
-    mixed.train(NEW, NEW, Some("c"));
+    let id = mixed.train(NEW, NEW, Some("c"));
+    mixed.run(OLD, &format!("node model export {id} --data-dir c --out held/ --timeout 60s")).ok();
     mixed.query(NEW);
     for (more, outdated) in [("", 0), ("extensions.later = 1", 1)] {
         let hash = mixed.request_study("Stays", more);
@@ -209,7 +210,8 @@ fn a_released_node_joins_from_a_codebook_with_a_key() {
 fn a_released_aggregator_gets_plain_cards_until_it_is_upgraded() {
     let Some(mut mixed) = Mixed::start(OLD, [NEW; 3]) else { return };
     mixed.wait_for_cards(NEW, 0);
-    mixed.train(NEW, OLD, Some("the aggregator"));
+    let id = mixed.train(NEW, OLD, Some("the aggregator"));
+    mixed.run(NEW, &format!("node model export {id} --data-dir a --out held/ --timeout 60s")).ok();
     mixed.query(NEW);
     mixed.request_study("Stays", "");
 
@@ -217,6 +219,9 @@ fn a_released_aggregator_gets_plain_cards_until_it_is_upgraded() {
     mixed.serve(NEW, "aggregator serve --data-dir central", "aggregator serves");
     mixed.wait_for_cards(NEW, 3);
     mixed.train(NEW, NEW, None);
+    let said =
+        mixed.run(NEW, "node model export mixed@1 --data-dir a --out first/ --timeout 60s").ok();
+    expect_words("the model from before the upgrade", &said, &[&id]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Every agency of a training job receives its signed release, and nobody else does.
+//! Every entitled agency receives a job's signed release and follows its state, and nobody else does.
 
 #![allow(clippy::unwrap_used)]
 
@@ -262,4 +262,117 @@ fn tampered_release_is_rejected() {
     let own = federation.root().join("own.safetensors");
     let said = node.call(&["model", "export", &job, "--out", text(&own)]).ok();
     assert!(said.contains("no card") && said.contains("rejected"), "{said}");
+}
+
+/// Waits until a node lists these states for the versions from 1 on.
+fn await_states(node: &Node, expected: &[&str]) {
+    eventually(&format!("the states are {expected:?}"), SHORT_TIMEOUT, || {
+        let list = node.call(&["model", "list", "--json"]).ok();
+        let mut models: Vec<Value> = serde_json::from_str(&list).unwrap();
+        models.sort_by_key(|model| model["release"]["version"].as_u64());
+        let states: Vec<_> =
+            models.iter().filter_map(|model| model["release"]["state"].as_str()).collect();
+        if states == expected { Ok(()) } else { Err(list) }
+    });
+}
+
+fn train(federation: &Federation) -> String {
+    let job = federation.aggregator.submit(&federation.job(2));
+    federation.aggregator.wait_until_done(&job);
+    federation.wait_for_delivery(&job);
+    job
+}
+
+#[test]
+fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator() {
+    let mut federation = Federation::start(&["a", "b", "c"]);
+    let (backup, out) =
+        (federation.root().join("backup.tar"), federation.root().join("m.safetensors"));
+    train(&federation);
+    federation.aggregator.call(&["backup", "create", "--with-keys", "--out", text(&backup)]).ok();
+    train(&federation);
+    await_states(&federation.nodes[0], &["superseded", "current"]);
+    let copy = export_release(&federation.nodes[0], "toy@2");
+    federation.node("c").terminate();
+    let said =
+        federation.aggregator.call(&["model", "recall", "toy@2", "--reason", "wrong labels"]).ok();
+    assert!(said.contains("cannot be taken back"), "{said}");
+    let export = ["model", "export", "toy@2", "--out", text(&out)];
+    federation.aggregator.call(&export).refused(&["wrong labels"]);
+    eventually("the author is notified", SHORT_TIMEOUT, || {
+        let inbox = federation.aggregator.call(&["notifications"]).ok();
+        if inbox.contains("wrong labels") { Ok(()) } else { Err(inbox) }
+    });
+    let node = &federation.nodes[0];
+    await_states(node, &["current", "recalled"]);
+    for model in ["toy@2", text(&copy)] {
+        node.call(&["model", "predict", model, "--dataset", "toy", "--out", "-"])
+            .refused(&["wrong labels"]);
+    }
+    node.call(&export).refused(&["wrong labels", "--allow-recalled"]);
+    node.call(&[&export[..], &["--allow-recalled"]].concat()).ok();
+    assert!(
+        fs::read_to_string(out.with_file_name("release-state.json"))
+            .unwrap()
+            .contains("wrong labels")
+    );
+
+    // The backup knows neither version 2 nor its recall, of which the absent node has not heard.
+    federation.aggregator.terminate();
+    fs::remove_dir_all(federation.aggregator.dir()).unwrap();
+    federation.aggregator.call(&["backup", "restore", text(&backup)]).ok();
+    federation.aggregator.serve();
+    federation.node("c").serve();
+    await_states(&federation.nodes[2], &["current", "recalled"]);
+    let third = train(&federation);
+    for node in &federation.nodes {
+        await_states(node, &["superseded", "recalled", "current"]);
+        assert_eq!(count_events(node, "model-changed"), 1);
+    }
+    assert!(central_model(&federation, "toy@3") == central_model(&federation, &third));
+}
+
+#[test]
+fn a_later_member_receives_a_model_and_every_holder_hears_of_a_withdrawal() {
+    let mut federation = Federation::enrolled(&["a", "b", "c"]);
+    let (card, peers) = (federation.root().join("card.toml"), federation.root().join("peers"));
+    fs::write(&card, super::first_job::CARD).unwrap();
+    for node in &federation.nodes {
+        node.call(&["dataset", "card", "toy", "--set", text(&card)]).ok();
+    }
+    federation.serve_nodes();
+    let job = train(&federation);
+    // Enrolments are dated in whole seconds.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    let mut later = Node::new("later", federation.root());
+    later.enrol(&federation.aggregator);
+    later.write_policy(&["toy"], 3);
+    later.edit("policy.toml", |policy| {
+        policy.replace("roster = \"aggregator\"", "roster = \"pinned\"")
+    });
+    later.serve();
+    assert!(await_delivery(&later, "unavailable").to_string().contains("no key is pinned"));
+    let keys: String =
+        federation.nodes.iter().map(|node| node.call(&["peers", "fingerprint"]).ok()).collect();
+    fs::write(&peers, keys).unwrap();
+    later.pin(&peers);
+    await_delivery(&later, "received");
+    assert!(
+        fs::read(export_release(&later, "toy@current").join(MODEL)).unwrap()
+            == central_model(&federation, &job)
+    );
+
+    federation.nodes[0]
+        .call(&["dataset", "withdraw", "toy", "--reason", "consent ended", "--yes"])
+        .ok();
+    for node in federation.nodes.iter().chain([&later]) {
+        await_states(node, &["affected-by-withdrawal"]);
+        assert_eq!(count_events(node, "model-changed"), 1);
+    }
+    let listed = await_delivery(&federation.nodes[1], "received");
+    eventually("the stored card mentions the withdrawal", SHORT_TIMEOUT, || {
+        let path = Path::new(listed["folder"].as_str().unwrap()).join("model-card.md");
+        let card = fs::read_to_string(path).unwrap_or_default();
+        if card.to_lowercase().contains("withdr") { Ok(()) } else { Err(card) }
+    });
 }

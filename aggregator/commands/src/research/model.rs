@@ -26,8 +26,8 @@ pub enum Model {
     },
     /// Recall a release and every model that builds on it, and notify their holders. Only an operator may do this.
     ///
-    /// The aggregator and the nodes then refuse to export or apply these models. Exported copies cannot be taken back, and
-    /// a recall cannot be undone.
+    /// The aggregator and the nodes then refuse to export or apply these models, and unfinished jobs that build on them
+    /// are cancelled. Exported copies cannot be taken back, and a recall cannot be undone.
     Recall {
         /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more).
         model: String,

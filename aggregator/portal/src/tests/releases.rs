@@ -110,16 +110,18 @@ async fn submitter_can_hold_and_resume_a_running_job() {
 #[tokio::test]
 async fn a_recalled_model_shows_its_reason_and_has_no_download() {
     let site = Site::start("").await;
-    add_started_job(&site.store, "bad", JobState::Done).await;
     let ada = site.sign_in("researcher/ada").await;
-    assert!(site.get("/models/bad", &ada).await.contains("@1 is current"));
+    assert!(site.get("/models/over", &ada).await.contains("@1 is current"));
     let view = tributary_control_plane::view::View::unrestricted(&site.store);
-    tributary_control_plane::models::releases::recall(&view, "bad", "wrong labels", &site.actor)
+    tributary_control_plane::models::releases::recall(&view, "over", "wrong labels", &site.actor)
         .await
         .unwrap();
-    for path in ["/models", "/models/bad"] {
+    for path in ["/models", "/models/over"] {
         let page = site.get(path, &ada).await;
-        assert!(page.contains("wrong labels") && !page.contains("bad/model.safetensors"), "{page}");
+        assert!(
+            page.contains("wrong labels") && !page.contains("over/model.safetensors"),
+            "{page}"
+        );
     }
-    assert_eq!(status(&site.get("/models/bad/model.safetensors", &ada).await), 409);
+    assert_eq!(status(&site.get("/models/over/model.safetensors", &ada).await), 409);
 }

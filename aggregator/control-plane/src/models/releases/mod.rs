@@ -23,7 +23,8 @@ pub(crate) use self::listing::refresh;
 pub(crate) use self::registry::Registry;
 use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
-use crate::jobs::{StoredJob, job_names};
+use crate::jobs::{StoredJob, cancellation, job_names};
+use crate::models::lineage;
 use crate::view::View;
 use crate::{studies, unix_now};
 
@@ -102,6 +103,7 @@ pub async fn recall(
             .await?;
         actor.log_event(store, AuditEvent::ModelRecalled { job, reason }).await?;
     }
+    cancel_dependent_jobs(view, actor).await?;
     let mut releases = list(view, None, "").await?;
     releases.retain(|release| release.hash == hash || release.builds_on.contains(&hash));
     Ok(releases)
@@ -168,6 +170,29 @@ pub(crate) async fn select_for(
         agency: agency.to_owned(),
         releases: entries.map(|entry| entry.release.clone()).collect(),
     })
+}
+
+/// Cancels the unfinished jobs that build on a recalled model, because their budget would be wasted.
+async fn cancel_dependent_jobs(view: &View, actor: &Actor) -> Result<(), OperationError> {
+    let (store, who) = (view.store(), "the recall of the model that it builds on");
+    for queued in store.queue().await? {
+        let job = job_names::find_by_id(view, &queued.id).await?;
+        let parent = match &job.from_job {
+            Some(id) => store.job(id).await?.and_then(|parent| lineage::planned_job(&parent).ok()),
+            None => None,
+        };
+        let outcome = match check_not_recalled(store, parent.as_ref(), job.spec().ok()).await {
+            Err(OperationError::Refused(_)) => {
+                cancellation::cancel(store, &job.id, who, None, actor).await
+            }
+            other => other,
+        };
+        // The cancellation is refused if the job has just ended.
+        if let Err(error @ OperationError::Store(_)) = outcome {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 async fn find(view: &View, model: &str) -> Result<Release, OperationError> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::registry::Entry;
 use super::*;
+use crate::fixtures::catalogue::{CARD, parse_card};
 use crate::models::lineage::load_lineage;
 use crate::models::lineage::tests::{add_job_with_rounds, store};
 
@@ -42,8 +43,13 @@ async fn a_recall_reaches_later_stages_and_heads() {
         recall_model(&store, model, reason).await.unwrap_err();
     }
     check_not_recalled(&store, Some(&second), None).await.unwrap();
+    for (id, parent) in [("dependent", Some("second")), ("unrelated", None)] {
+        store.submit(id, "toy", "", "local", 9, parent).await.unwrap();
+    }
     assert_eq!(recall_model(&store, "first", "wrong labels").await.unwrap(), 2);
-    // This job was still running at the time of the recall.
+    let queue = store.queue().await.unwrap();
+    assert_eq!(queue.iter().map(|job| job.id.as_str()).collect::<Vec<_>>(), ["unrelated"]);
+    // This job ended during the recall.
     add_job_with_rounds(&store, "third", Some(("second", &second)), &[&["east"]]).await;
     assert_eq!(states(&store).await, ["first 1 recalled", "second 2 recalled", "third 3 recalled"]);
     let head = JobSpec { base_stages: first.stages().unwrap(), ..first.spec().clone() };
@@ -82,7 +88,7 @@ async fn only_known_and_open_terms_admit_later_members() {
     let mut lineage =
         load_lineage(&store, &store.job("terms").await.unwrap().unwrap()).await.unwrap();
     assert!(!listing::admits_later_members(&lineage));
-    let mut card = CARD;
+    let mut card = parse_card(CARD, "north", "toy");
     for (modifier, marking, admits) in
         [("NCU", "", true), ("IS:nih", "", false), ("NCU", "CUI", false)]
     {
