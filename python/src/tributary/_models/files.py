@@ -20,6 +20,8 @@ BASE_FILE = "base.safetensors"
 #: Up to release 0.6.0, these files beside a model had the rules by which its data were read.
 SUMMARY_FILE, FILL_VALUES_FILE = "summary.json", "fill-values.json"
 DOCUMENTS = (CARD_FILE, CARD_JSON, "privacy-statement.json", README)
+#: Says that the model was not current when it was exported.
+STATE_FILE = "release-state.json"
 ADAPTER_FILES = ("adapter_config.json", "adapter_model.safetensors")
 XGBOOST_FILE, CONFIG_FILE = "xgboost.json", "config.json"
 #: What tells a generated README from the user's own.
@@ -152,7 +154,7 @@ def _companions(description: Mapping[str, Any], find: Callable[[str], bytes | No
         return names
     by_family = {"trees": [XGBOOST_FILE], "decoder": [CONFIG_FILE], "encoder": [CONFIG_FILE]}
     has_adapters = "lora" in model or "resolved" in model
-    return [*names, *DOCUMENTS, *(ADAPTER_FILES if has_adapters else by_family.get(model.get("family", ""), []))]
+    return [*names, *DOCUMENTS, STATE_FILE, *(ADAPTER_FILES if has_adapters else by_family.get(model.get("family", ""), []))]
 
 
 def _describe(header: Mapping[str, Any]) -> dict[str, Any]:

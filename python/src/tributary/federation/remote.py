@@ -97,6 +97,21 @@ class RemoteFederation(Federation):
             status, partial(self._study_status, status["hash"]), close, self.progress
         )
 
+    def models(self) -> list[dict[str, Any]]:
+        """The released models, oldest first, each with its ``model`` (``NAME@VERSION``), ``date``, ``quality`` and ``state``.
+
+        ``federation.job("NAME@2").model()`` downloads one of them.
+        """
+        releases: list[dict[str, Any]] = self._run("model list", {"json": True}).json()
+        return releases
+
+    def recall(self, model: str, *, reason: str) -> None:
+        """Recalls the release ``NAME@VERSION`` and all that builds on it, and notifies the holders. Only an operator may do this.
+
+        Exported copies cannot be taken back, and a recall cannot be undone.
+        """
+        self._run("model recall", {"reason": reason}, [model])
+
     def _run(
         self,
         command: str,
