@@ -152,6 +152,10 @@ class Remote(unittest.TestCase):
         self.assertLess(young + 0.2, old)
         self.assertIn("Predicts back", model.card)
         self.assertIn("Rows (noisy", model.row_account["summary"])
+        (release,) = (each for each in self.federation.models() if each["job"] == job.id)
+        self.assertEqual((release["state"], self.federation.job(release["model"]).id), ("current", job.id))
+        with self.assertRaisesRegex(RuntimeError, "operator"):
+            self.federation.recall(release["model"], reason="wrong labels")
 
         # The line on the portal's page of a model needs only the downloaded file.
         with tempfile.TemporaryDirectory() as folder:

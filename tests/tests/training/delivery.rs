@@ -300,7 +300,7 @@ fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator()
     let export = ["model", "export", "toy@2", "--out", text(&out)];
     federation.aggregator.call(&export).refused(&["wrong labels"]);
     eventually("the author is notified", SHORT_TIMEOUT, || {
-        let inbox = federation.aggregator.call(&["notifications"]).ok();
+        let inbox = federation.aggregator.call(&["notifications", "list"]).ok();
         if inbox.contains("wrong labels") { Ok(()) } else { Err(inbox) }
     });
     let node = &federation.nodes[0];
