@@ -299,6 +299,7 @@ impl DataDir {
         );
         let (threads, assets) = (policy.threads(config.threads()), self.assets());
         let data_dir = self.0.clone();
+        let tensor_folder = assets.clone();
         Ok(EngineSetup {
             agency: config.agency.clone(),
             identity: Arc::new(self.identity()?),
@@ -308,6 +309,9 @@ impl DataDir {
             reread_interval: Duration::from_secs(config.database_reread_seconds),
             on_table_loaded: Box::new(move |job, data| usable::observe(&data_dir, job, data)),
             trainers,
+            tensor_files: Box::new(move |sha256| {
+                std::fs::read(tensor_folder.find("tensor file", sha256).ok()?).ok()
+            }),
             base_origin: Box::new(move |sha256| job_of_weights(&assets.find("base", sha256).ok()?)),
             threads,
             constant_time: true,

@@ -20,6 +20,7 @@ use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{StoredJob, older_software, omitted_settings};
+use crate::models::tensors;
 use crate::models::{base, lineage, predecessor, releases};
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
@@ -75,6 +76,17 @@ pub async fn submit(
     submitter: &str,
     actor: &Actor,
 ) -> Result<Submission, OperationError> {
+    submit_with_tensors(store, (spec, None), from_job, submitter, actor).await
+}
+
+/// As [`submit`], with the tensor file that was uploaded with the job.
+pub(crate) async fn submit_with_tensors(
+    store: &Store,
+    (spec, uploaded): (&JobSpec, Option<Vec<u8>>),
+    from_job: Option<&str>,
+    submitter: &str,
+    actor: &Actor,
+) -> Result<Submission, OperationError> {
     let Preview { spec, plan, default_notes, notes, refusals } =
         preview(store, spec, from_job, submitter).await?;
     if !refusals.is_empty() {
@@ -84,6 +96,10 @@ pub async fn submit(
     tributary_dp::SecretRng::from_os().map_err(invalid)?.fill_bytes(&mut nonce);
     let id = format!("{}-{}", spec.name, hex::encode(nonce));
     let text = spec.to_full_toml().map_err(invalid)?;
+    let view = View::for_submitter(store, submitter);
+    if let Some(bytes) = Box::pin(tensors::admit(&view, &spec, from_job, uploaded)).await? {
+        store.put_tensors(&id, &bytes).await?;
+    }
     if let Some(project) = &spec.project {
         store.put_in_project(&id, project).await?;
     }
@@ -131,6 +147,10 @@ pub async fn preview(
             // Agencies accept other text settings only from a job that names its base in this way.
             resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
         }
+    }
+    if let Some(parent) = &parent {
+        // The model still derives from the earlier job's tensors, so it keeps their origin.
+        resolved_spec.model.set_tensor_file(parent.spec().model.tensor_file().cloned());
     }
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut resolved_spec).await?;

@@ -112,6 +112,14 @@ impl RunDir {
         read(&self.sum(round))
     }
 
+    /// Reads the tensor file of a custom network.
+    ///
+    /// # Errors
+    /// If the file is missing.
+    pub fn read_tensors(&self) -> Result<Vec<u8>, EvidenceError> {
+        read(&self.0.join(tributary_model_files::tensor_file::FILE))
+    }
+
     /// Reads the released model that a simulation starts from.
     pub(crate) fn read_start_parameters(&self) -> Result<Vec<u8>, EvidenceError> {
         read(&self.0.join(START).join(START_PARAMETERS))

@@ -11,6 +11,7 @@ use tributary_job::EvaluationPoint;
 use tributary_job::plan::OperationPlan;
 use tributary_job::query::Answer;
 use tributary_job::{AttemptKind, AttemptPlan, Job, ModelState, Plan, Predecessor, StartError};
+use tributary_model_files::tensor_file;
 use tributary_secagg::{
     Digest, Evidence, Lanes, Limits, NodeIndex, NodeSet, Party, ResultQc, RoundView, VectorKind,
     context, vector_root,
@@ -114,6 +115,7 @@ pub fn replay_with<E: From<EvidenceError>>(
 ) -> Result<Replay, E> {
     let job = Job::from_canonical(run.read_manifest()?.trim_end())
         .map_err(|e| EvidenceError::refused(MANIFEST, e))?;
+    let job = with_tensors(run, job)?;
     let (plan, key) = (job.plan(), &job.roster().aggregator);
     let job_log = record::read(&run.job_log_path(), job.text(), &key.0)?;
     if job_log.unmasked && !job.manifest().is_simulated() {
@@ -191,6 +193,15 @@ pub fn replay_with<E: From<EvidenceError>>(
         })?;
     }
     Ok(Replay { job, job_log, state, evaluations, remarks })
+}
+
+/// Makes a job start from the tensor file in its evidence, unless it starts from another job's model.
+fn with_tensors(run: &RunDir, job: Job) -> Result<Job, EvidenceError> {
+    if job.spec().model.tensor_file().is_none() || job.manifest().start.is_some() {
+        return Ok(job);
+    }
+    tensor_file::attach(job, Some(&run.read_tensors()?))
+        .map_err(|error| EvidenceError::refused(tensor_file::FILE, error))
 }
 
 /// Returns the state before the first round. If the job continues an earlier job, the state contains the earlier job's

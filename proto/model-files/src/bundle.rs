@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::export::{ExportError, read_description, read_file, write_with_permissions_of};
 use crate::merged::{MergeError, TunedModel};
 use crate::provenance::{PRIVACY_STATEMENT, SIGNATURE};
-use crate::{card, hugging_face, readme};
+use crate::{card, hugging_face, readme, tensor_file};
 
 /// The documents that lie beside a model file.
 pub const DOCUMENTS: [&str; 3] = [card::JSON, card::MARKDOWN, PRIVACY_STATEMENT];
@@ -63,7 +63,8 @@ pub fn export(model: &Path, form: Form<'_>, out: &Path) -> Result<Vec<String>, M
     {
         warnings.push(SEPARATOR_WARNING.to_owned());
     }
-    for name in DOCUMENTS {
+    let frozen = description.model.carries_base().then_some(tensor_file::FILE);
+    for name in DOCUMENTS.into_iter().chain(frozen) {
         let (from, to) = (model.with_file_name(name), beside.with_file_name(name));
         if !from.is_file() {
             // A model that an agency has adapted has no privacy guarantee to state.

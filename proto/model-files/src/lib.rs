@@ -18,6 +18,7 @@ pub mod reading;
 pub mod readme;
 pub mod release;
 pub mod release_list;
+pub mod tensor_file;
 pub mod xgboost;
 
 pub use card::ModelCard;

@@ -45,6 +45,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
     ("/tributary.v1.Membership/FollowReleases", &[Agency]),
     ("/tributary.v1.Membership/CollectRelease", &[Agency]),
     ("/tributary.v1.Control/SubmitJob", &[Person(Operator), Person(Researcher)]),
+    ("/tributary.v1.Control/UploadJob", &[Person(Operator), Person(Researcher)]),
     ("/tributary.v1.Control/ListJobs", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     ("/tributary.v1.Control/JobStatus", &[Person(Operator), Person(Researcher), Person(Auditor)]),
     // The service also checks that researchers cancel only their own jobs.

@@ -33,7 +33,11 @@ impl TryFrom<v1::CollectReleaseRequest> for CollectRelease {
 
 impl From<CollectRelease> for v1::CollectReleaseRequest {
     fn from(m: CollectRelease) -> Self {
-        Self { job: m.job.to_vec(), state_hash: m.state_hash.map(Vec::from).unwrap_or_default() }
+        Self {
+            job: m.job.to_vec(),
+            state_hash: m.state_hash.map(Vec::from).unwrap_or_default(),
+            tensors: false,
+        }
     }
 }
 
@@ -49,7 +53,8 @@ mod tests {
             assert_eq!(parsed.unwrap(), request);
         }
         for (job, state_hash) in [(vec![], vec![]), (vec![1; 32], vec![2; 31])] {
-            CollectRelease::try_from(v1::CollectReleaseRequest { job, state_hash }).unwrap_err();
+            CollectRelease::try_from(v1::CollectReleaseRequest { job, state_hash, tensors: false })
+                .unwrap_err();
         }
     }
 }

@@ -34,6 +34,8 @@ pub struct Evidence {
     pub sums: BTreeMap<u32, Vec<u8>>,
     /// The encoded model that the job starts from, if its base is a release.
     pub start: Option<Vec<u8>>,
+    /// The tensor file that the job starts from.
+    pub tensors: Option<Vec<u8>>,
     /// The agencies' model files, if the job has personalised tensors. These are not evidence, and a real run does not
     /// export them.
     pub models: BTreeMap<String, Vec<u8>>,
@@ -63,6 +65,9 @@ impl Evidence {
             make_folder(&dir.join(START))?;
             write_file(&dir.join(START).join(START_PARAMETERS), model)?;
         }
+        if let Some(tensors) = &self.tensors {
+            write_file(&dir.join(tributary_model_files::tensor_file::FILE), tensors)?;
+        }
         if !self.models.is_empty() {
             make_folder(&dir.join(MODELS))?;
         }
@@ -89,6 +94,7 @@ mod tests {
             sources: vec!["c".into()],
             sums: BTreeMap::from([(3, vec![1, 0, 0, 0, 255, 255, 255, 255]), (4, vec![1])]),
             start: None,
+            tensors: None,
             models: BTreeMap::from([("a".to_owned(), vec![7])]),
         };
         evidence.write(&dir.path().join("run")).unwrap();

@@ -403,6 +403,9 @@ fn job_with_base(path: &Path) -> Result<(JobSpec, Option<ResolvedJob>), Simulati
         job.inherit_split_from(Some(&release.description.data));
         pretrained::release::check_inputs(release, &job.data)
             .map_err(|problem| SimulationError::Job { path: path.to_owned(), problem })?;
+    } else if job.from_job.is_none() {
+        pretrained::network::resolve_tensors(&mut job, path)
+            .map_err(|problem| SimulationError::Job { path: path.to_owned(), problem })?;
     }
     Ok((job, found))
 }

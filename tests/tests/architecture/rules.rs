@@ -176,6 +176,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-evidence",
         &[
+            "tributary-model-files",
             "tributary-secagg",
             "tributary-job",
             "tributary-ledger",

@@ -201,7 +201,7 @@ fn cancelled_job_is_delivered_as_unfinished_and_only_to_its_agencies() {
     tributary_transport::install_provider();
     let request = |node: &Node, hash: &str| {
         let request =
-            CollectReleaseRequest { job: hex::decode(hash).unwrap(), state_hash: Vec::new() };
+            CollectReleaseRequest { job: hex::decode(hash).unwrap(), ..Default::default() };
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let (url, credentials) =
                 (federation.aggregator.url(), NodeCredentials::load(node.dir()).unwrap());

@@ -9,6 +9,7 @@ use tributary_dp::Release;
 use tributary_job::Job;
 use tributary_job::analyses::Table;
 use tributary_job::query::QuerySpec;
+use tributary_model_files::tensor_file;
 use tributary_training::Trainer;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 use zeroize::Zeroizing;
@@ -170,6 +171,16 @@ impl JobInput {
         }
         Ok(version)
     }
+}
+
+/// Makes a job start from its tensor file, or defers it until the node has fetched that file.
+pub(super) fn with_tensors(setup: &EngineSetup, job: Job) -> Result<Job, Deferral> {
+    let Some(carried) = job.spec().model.tensor_file() else { return Ok(job) };
+    let bytes = (setup.tensor_files)(&carried.file.sha256).ok_or_else(|| {
+        Deferral::model_missing("the node fetches the job's tensors from the aggregator".to_owned())
+    })?;
+    let attached = tensor_file::attach(job, Some(&bytes));
+    Ok(attached.map_err(|error| Refusal::new(RefusalCode::BadManifest, error.to_string()))?)
 }
 
 /// Refuses a job whose base's stages do not end with `origin`, the job that trained the base. Its card would omit that job's

@@ -82,6 +82,8 @@ pub struct EngineSetup {
     pub trainers: TrainerFactory,
     /// Tells which job trained an installed base.
     pub base_origin: BaseOrigin,
+    /// Reads a job's installed tensor file.
+    pub tensor_files: TensorReader,
     /// Threads that mask and hash a vector.
     pub threads: NonZeroUsize,
     /// Whether training rounds are padded with extra gradient computations so that their duration hides the sample
@@ -93,6 +95,9 @@ pub struct EngineSetup {
     /// Makes a source of secret randomness.
     pub randomness: Box<dyn Fn() -> Result<SecretRng, DpError> + Send>,
 }
+
+/// Returns the contents of the installed file with this SHA-256.
+pub type TensorReader = Box<dyn Fn(&str) -> Option<Vec<u8>> + Send>;
 
 /// Returns the hash of the job that the installed file of weights with this SHA-256 names as its origin.
 pub type BaseOrigin = Box<dyn Fn(&str) -> Option<String> + Send>;

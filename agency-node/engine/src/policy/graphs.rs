@@ -16,7 +16,7 @@ pub fn job_of_base(spec: &JobSpec) -> Option<&str> {
     let base = spec.model.family().custom_network()?.base.as_ref()?;
     let hash = spec.base_stages.last()?.job_hash.as_str();
     // Without a commit, no download is possible. The hash becomes part of a path.
-    (base.revision.is_none() && is_hash(hash)).then_some(hash)
+    (base.revision.is_none() && is_hash(hash) && !spec.model.carries_base()).then_some(hash)
 }
 
 fn is_hash(text: &str) -> bool {
@@ -49,6 +49,7 @@ impl Policy {
             let text = format!("graph {}{why}", network.hash());
             Err(Refusal::new(RefusalCode::PolicyOperation, text))
         };
+        self.check_tensor_file(job)?;
         let (is_private, is_listed) = (spec.privacy.mode.is_private(), self.lists_network(spec));
         if !is_listed && self.graphs.is_some() {
             return refuse(" is not listed in the policy's `graphs`");
@@ -58,6 +59,27 @@ impl Policy {
         }
         if !is_private && job.manifest().start.is_some() {
             return refuse(" may not start from another job's model when it trains without noise");
+        }
+        Ok(())
+    }
+
+    /// Checks the size and the origin of a job's tensor file, before any of it is fetched.
+    fn check_tensor_file(&self, job: &Job) -> Result<(), Refusal> {
+        let carried = job.spec().model.tensor_file().filter(|_| !job.manifest().is_simulated());
+        let Some(carried) = carried else { return Ok(()) };
+        let (mib, limit) = (carried.file.bytes.div_ceil(1 << 20), self.max_assets_mib);
+        if mib > limit {
+            let text = format!(
+                "the tensor file has {mib} MiB, and the policy's max_assets_mib allows {limit}"
+            );
+            return Err(Refusal::new(RefusalCode::PolicyOperation, text));
+        }
+        let last_stage = job.spec().base_stages.last().map(|stage| stage.job_hash.as_str());
+        if carried.origin.is_none()
+            || carried.origin_job().is_some_and(|hash| Some(hash) != last_stage)
+        {
+            let text = "the tensor file needs an origin, and a job that is its origin must be the last of base_stages";
+            return Err(Refusal::new(RefusalCode::BadManifest, text));
         }
         Ok(())
     }

@@ -58,7 +58,8 @@ pub struct Policy {
     /// only the hub in its own `HF_ENDPOINT`, by default huggingface.co, and checks each file against the job's hash.
     #[serde(default)]
     pub fetch_bases: bool,
-    /// The size in MiB beyond which `fetch_bases` does not let the node's folder of pretrained models grow.
+    /// The size in MiB beyond which neither `fetch_bases` nor the tensor files of jobs let the node's folder of pretrained
+    /// models grow. A job with a larger tensor file is refused.
     #[serde(default = "default_assets_mib")]
     pub max_assets_mib: u64,
     /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.

@@ -1,4 +1,5 @@
-//! The daemon's downloads of the bases of approved jobs, which the policy's `fetch_bases` allows.
+//! The daemon's downloads of the bases of approved jobs, which the policy's `fetch_bases` allows, and of their
+//! tensor files.
 //!
 //! One thread downloads one model at a time, so the session with the aggregator never waits for the hub.
 
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use tributary_hub_client::{Client, HubError};
 
-use super::{BaseModel, INCOMING, Source, total_bytes};
+use super::{Aggregator, BaseModel, INCOMING, Source, total_bytes};
 use crate::state::audit::Event;
 
 /// The pause after the first failure. It doubles with each further one.
@@ -28,6 +29,7 @@ type Connect = Arc<dyn Fn() -> Result<Client, HubError> + Send + Sync>;
 pub struct Downloader {
     assets: PathBuf,
     connect: Connect,
+    aggregator: Option<Aggregator>,
     running: Option<Download>,
     /// The last attempt for each waiting job, by its hash.
     attempts: BTreeMap<String, Attempt>,
@@ -64,7 +66,12 @@ impl Downloader {
     }
 
     pub(super) fn with_hub(assets: PathBuf, connect: Connect) -> Self {
-        Self { assets, connect, running: None, attempts: BTreeMap::new() }
+        Self { assets, connect, aggregator: None, running: None, attempts: BTreeMap::new() }
+    }
+
+    /// Sets the connection over which tensor files are fetched.
+    pub fn connect(&mut self, channel: tonic::transport::Channel) {
+        self.aggregator = Some(Aggregator::new(channel));
     }
 
     /// Starts the next download that is due, without blocking. `wanted` has the hash and the base of each job that may
@@ -102,13 +109,18 @@ impl Downloader {
         let is_wanted = Arc::new(AtomicBool::new(true));
         let (assets, connect) = (self.assets.clone(), self.connect.clone());
         let (model, may_continue) = (base.clone(), is_wanted.clone());
+        let carrier = self.aggregator.clone().zip(base.carried_by);
         let thread = std::thread::Builder::new().name("fetch-base".into()).spawn(move || {
-            download(&model, Source::Hub(&*connect), (&assets, max_bytes), &may_continue)
+            let source = match &carrier {
+                Some((aggregator, hash)) => Source::Aggregator(aggregator, *hash),
+                None => Source::Hub(&*connect),
+            };
+            download(&model, source, (&assets, max_bytes), &may_continue)
         });
         match thread {
             Ok(thread) => {
                 let (job, name) = (job.to_owned(), base.name.clone());
-                let by = if base.release.is_some() {
+                let by = if base.release.is_some() || base.carried_by.is_some() {
                     "the job's approval"
                 } else {
                     "the policy's fetch_bases"

@@ -1,8 +1,10 @@
 //! The pretrained models (*bases*) of jobs: which files a job needs, and their installation in the node's `assets`.
 //!
 //! A job names a model, a commit and each file's length and SHA-256, but no address. Files come from a folder, the
-//! Hugging Face cache, or the hub that this process's environment names. This module reads no records.
+//! Hugging Face cache, or the hub that this process's environment names. A job's tensor file comes from the
+//! aggregator. This module reads no records.
 
+mod aggregator;
 mod downloader;
 #[cfg(test)]
 mod tests;
@@ -17,11 +19,12 @@ use tributary_hub_client::{
     Client, HubError, TOKENIZER, WEIGHTS, cached_file, copy_verified, is_commit, is_model_name,
     list_files,
 };
-use tributary_job::JobSpec;
 use tributary_job::family::pretrained::PublicFile;
 use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::{ModelSpec, TokenizerSpec};
+use tributary_job::{Job, JobSpec};
 
+pub use self::aggregator::Aggregator;
 pub use self::downloader::Downloader;
 use crate::policy::job_of_base;
 use crate::state::releases::ReleaseStore;
@@ -43,6 +46,8 @@ pub struct BaseModel {
     pub licence: Option<String>,
     /// The folder of this agency's copy of the model, if that is the release of an earlier job.
     pub release: Option<PathBuf>,
+    /// The hash of the job, if this is a job's tensor file.
+    carried_by: Option<[u8; 32]>,
     files: Vec<PublicFile>,
     /// The files that a job lists although its training does not read them, such as the licence.
     companions: Vec<PublicFile>,
@@ -53,6 +58,8 @@ pub struct BaseModel {
 pub enum Source<'a> {
     /// A folder with the model's files.
     Folder(&'a Path),
+    /// The aggregator, for the tensor file of the job with this hash.
+    Aggregator(&'a Aggregator, [u8; 32]),
     /// The agency's own release, the Hugging Face cache, or else the hub to which this function connects.
     Hub(&'a dyn Fn() -> Result<Client, HubError>),
 }
@@ -66,6 +73,7 @@ impl BaseModel {
                 let file = PublicFile { name, bytes: origin.bytes, sha256 };
                 (&origin.name, &origin.revision, &origin.licence, vec![file])
             }
+            ModelSpec::Graph(_) if job.model.carries_base() => return None,
             ModelSpec::Graph(Graph { base: Some(base), .. }) => {
                 (&base.name, &base.revision, &base.licence, vec![base.file.clone()])
             }
@@ -86,8 +94,23 @@ impl BaseModel {
             revision: revision.clone(),
             licence: licence.clone(),
             release: job_of_base(job).and_then(|hash| releases.release_for_base(hash)),
+            carried_by: None,
             files,
             companions: job.model.companions().to_vec(),
+        })
+    }
+
+    /// Returns the job's tensor file, if it has one.
+    pub fn from_tensor_file(job: &Job) -> Option<Self> {
+        let file = job.spec().model.tensor_file()?.file.clone();
+        Some(Self {
+            name: file.name.clone(),
+            revision: None,
+            licence: None,
+            release: None,
+            carried_by: Some(job.hash().0),
+            files: vec![file],
+            companions: Vec::new(),
         })
     }
 
@@ -107,6 +130,7 @@ impl BaseModel {
             revision: None,
             licence: None,
             release: None,
+            carried_by: None,
             files,
             companions: Vec::new(),
         })
@@ -147,6 +171,10 @@ impl BaseModel {
         match (source, self.release.as_deref()) {
             (Source::Folder(folder), _) | (_, Some(folder)) => {
                 copy(&folder.join(&file.name), file, &received)?
+            }
+            (Source::Aggregator(aggregator, job), None) => {
+                copy_verified(aggregator.open(job)?, &received, (file.bytes, Some(&file.sha256)))
+                    .context("the aggregator's copy")?;
             }
             (Source::Hub(connect), None) => self.download(file, connect, &received, on_progress)?,
         }

@@ -63,6 +63,7 @@ fn base() -> BaseModel {
         revision: Some("a".repeat(40)),
         licence: None,
         release: None,
+        carried_by: None,
         files,
         companions: Vec::new(),
     }

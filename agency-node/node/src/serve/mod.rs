@@ -206,6 +206,7 @@ async fn maintain_session(
                 };
                 match renewal {
                     Some(renewal) => {
+                        operator.connect(channel.clone());
                         let _delivery = delivery::start(channel.clone(), dir, config, storage)?;
                         let _status =
                             job_status::start(channel.clone(), &config.agency, storage, metrics);

@@ -82,6 +82,13 @@ impl OperatorState {
         Self { data_dir: Some(dir.clone()), downloader, ..self }
     }
 
+    /// Lets downloads use the connection of a new session.
+    pub fn connect(&mut self, channel: tonic::transport::Channel) {
+        if let Some(downloader) = &mut self.downloader {
+            downloader.connect(channel);
+        }
+    }
+
     /// The clock.
     pub fn clock(&mut self) -> &mut Clock {
         &mut self.clock
@@ -133,11 +140,15 @@ impl OperatorState {
     /// Starts the downloads that the engine allows. Returns the audit event of one that has ended.
     pub(super) fn fetch_bases(&mut self, engine: &Engine) -> Option<Event> {
         let (jobs, releases) = (engine.jobs_to_fetch_for(), self.data_dir.as_ref()?.releases());
-        let wanted: Vec<_> = jobs
+        let mut wanted: Vec<_> = jobs
             .filter_map(|job| {
                 Some((job.hash().to_string(), BaseModel::from_job(job.spec(), &releases)?))
             })
             .collect();
+        // A job may need a base too, so its tensor file has another key.
+        wanted.extend(engine.jobs_lacking_files().filter_map(|job| {
+            Some((format!("{} (its tensors)", job.hash()), BaseModel::from_tensor_file(job)?))
+        }));
         self.downloader.as_mut()?.poll(&wanted, engine.max_assets_bytes(), Instant::now())
     }
 

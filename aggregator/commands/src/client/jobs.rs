@@ -15,6 +15,7 @@ use tributary_wire::control::{
 };
 use tributary_wire::{Text, v1};
 
+use super::tensors::withhold_unstated;
 use super::{Client, collect_stream, job_request, status_to_error};
 
 impl Client {
@@ -28,7 +29,19 @@ impl Client {
         spec: &JobSpec,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<String>)> {
-        self.submit_to_any_version(with_base_stages(spec)?, from_job).await
+        let mut spec = with_base_stages(spec)?;
+        if from_job.is_some() {
+            // The job starts from the earlier job's model, and the aggregator gives it that job's tensor file.
+            spec.model.set_tensor_file(None);
+        }
+        let warning = withhold_unstated(&mut spec)?;
+        if let Some(tensors) = Box::pin(self.read_tensors(&spec)).await? {
+            spec.model.set_tensor_folder(None);
+            return self.submit_as_given(&spec, None, Some(&tensors)).await;
+        }
+        let (id, mut notes) = self.submit_to_any_version(spec, from_job).await?;
+        notes.extend(warning);
+        Ok((id, notes))
     }
 
     /// Submits a job, and again without the settings that the aggregator does not know.
@@ -37,7 +50,7 @@ impl Client {
         mut spec: JobSpec,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<String>)> {
-        match self.submit_as_given(&spec, from_job).await {
+        match self.submit_as_given(&spec, from_job, None).await {
             // An older aggregator lacks the tuning recipe, so the client applies it.
             Err(error)
                 if spec.passes.is_some()
@@ -77,6 +90,7 @@ impl Client {
         &mut self,
         spec: &JobSpec,
         from_job: Option<&str>,
+        tensors: Option<&[u8]>,
     ) -> anyhow::Result<(String, Vec<String>)> {
         let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
@@ -98,12 +112,12 @@ impl Client {
             open_job_toml,
             max_manifest_version: Version::NEWEST.number(),
         };
-        let reply = self
-            .client
-            .submit_job(v1::SubmitJobRequest::from(request))
-            .await
-            .map_err(status_to_error)?;
-        let submission = SubmissionReply::try_from(reply.into_inner())?;
+        let request = v1::SubmitJobRequest::from(request);
+        let reply = match tensors {
+            Some(tensors) => self.upload(request, tensors).await?,
+            None => self.client.submit_job(request).await.map_err(status_to_error)?.into_inner(),
+        };
+        let submission = SubmissionReply::try_from(reply)?;
         // An older aggregator silently ignores `from_job`, and would spend the budget on training from scratch.
         if let Some(parent_job) = from_job
             && self.status(submission.job.as_str()).await?.from_job.is_none()

@@ -18,6 +18,7 @@ mod pinned_roster;
 mod portal_sign_in;
 mod projects;
 mod results;
+mod tensors;
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

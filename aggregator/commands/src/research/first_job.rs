@@ -27,7 +27,7 @@ pub struct JobOptions {
     /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
     pub target: Option<String>,
-    /// Train your own network: FILE has the text that `tributary.export(...).to_toml()` returns in Python for a module and
+    /// Train your own network: FILE is what `tributary.export(...).save(FILE)` writes in Python for a module and
     /// its loss. The network names the columns that it reads.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::read_to_string(path), conflicts_with_all = [
         "target", "base", "duration", "exposure", "positive", "kind", "family", "keep", "keep_all", "ignore", "category",

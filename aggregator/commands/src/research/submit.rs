@@ -18,6 +18,7 @@ use tributary_control_plane::submission::{
 use tributary_job::JobSpec;
 use tributary_job::period::Period;
 use tributary_job::spec::DataSpec;
+use tributary_model_files::tensor_file;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
@@ -51,6 +52,10 @@ pub struct Submit {
     /// learning rates, noise and the texts of a tuned language model may differ.
     #[arg(long, value_name = "JOB")]
     from_job: Option<String>,
+    /// Send a custom network's tensors to all parties, and state where they come from: `untrained`, `public`, or the job
+    /// that trained them. Without an origin they stay on this machine, and the starting values are drawn anew.
+    #[arg(long, conflicts_with = "from_job")]
+    origin: Option<String>,
     /// Run under this study (its hash, or a prefix of it), which agencies have approved: see `tributary
     /// study`.
     #[arg(long)]
@@ -94,6 +99,7 @@ impl Submit {
             agencies: None,
             periods: Vec::new(),
             from_job: None,
+            origin: None,
             study: None,
             project,
             plan: false,
@@ -104,17 +110,21 @@ impl Submit {
     }
 
     pub(super) async fn run(self, target: &TargetArgs, pin: Option<PinFile>) -> anyhow::Result<()> {
-        let spec = parse_job_file(&read_pinned(&self.job, pin)?, self.rounds, self.agencies)
+        let mut spec = parse_job_file(&read_pinned(&self.job, pin)?, self.rounds, self.agencies)
             .with_context(|| format!("job file {}", self.job.display()))?;
+        tensor_file::locate(&mut spec.model, &self.job);
         self.submit(spec, target).await
     }
 
     async fn submit(self, mut spec: JobSpec, target: &TargetArgs) -> anyhow::Result<()> {
-        let Self { mut from_job, study, project, plan, output, wait, periods, .. } = self;
+        let Self { mut from_job, origin, study, project, plan, output, wait, periods, .. } = self;
         if !periods.is_empty() {
             spec = spec.in_periods(&periods)?;
         }
         let mut client = target.open().await?;
+        if let Some(origin) = origin {
+            client.state_origin(&mut spec, &origin).await?;
+        }
         let mut project_name = project.or(spec.project.take());
         if let Some(study) = study.or(spec.study.take()) {
             let study = client.study(&study).await?;

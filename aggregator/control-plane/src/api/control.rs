@@ -35,6 +35,7 @@ use crate::identity::trust::Trust;
 use crate::identity::{admission, agencies, links};
 use crate::jobs::status::JobStatus;
 use crate::jobs::{StoredJob, cancellation, queue};
+use crate::models::tensors;
 use crate::models::transfer::file_sender::FileSender;
 use crate::models::transfer::replies::{chunk_message, export_error};
 use crate::models::{fairness, releases};
@@ -94,6 +95,63 @@ impl ControlService {
             dir: dir.clone(),
         })
     }
+
+    /// Queues a job. `pieces` has its tensor file.
+    async fn queue_job(
+        &self,
+        caller: Caller,
+        parsed: SubmitJob,
+        pieces: Option<tonic::Streaming<v1::JobPiece>>,
+    ) -> Reply<v1::SubmitJobReply> {
+        // `open_job_toml` is the job file before defaults were chosen. An older client sends only `job_toml`, in which
+        // the defaults are already filled in.
+        let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
+        let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
+        spec.limit_version(released_peers::read_client_version(&parsed));
+        let from_job = parsed.from_job.as_ref().map(JobName::as_str);
+        let (submitter, actor) = (caller.submitter(), self.actor(&caller));
+        // Operators and local callers, for whom `required_owner` is `None`, may have any number of jobs in the queue.
+        if caller.required_owner().is_some() {
+            submission::check_queue_quota(&self.store, &submitter).await?;
+        }
+        let uploaded = match pieces {
+            Some(pieces) => Some(tensors::receive(&spec, pieces).await?),
+            None => None,
+        };
+        let mut accepted = submission::submit_with_tensors(
+            &self.store,
+            (&spec, uploaded),
+            from_job,
+            &submitter,
+            &actor,
+        )
+        .await?;
+        self.location.wake_scheduler();
+        // The job is queued already, so a failure to describe its status is ignored.
+        accepted.notes.extend(match self.location {
+            ServiceLocation::NotRunning => {
+                vec![
+                    "note: the job waits until the service runs (`tributary aggregator serve`)"
+                        .to_owned(),
+                ]
+            }
+            _ => queue::initial_status(&self.view(&caller), &accepted.id).await.unwrap_or_default(),
+        });
+        let job = JobName::parse("submitted.job", accepted.id).map_err(malformed)?;
+        let truncate_notes =
+            |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
+        let (default_notes, notes) = match parsed.open_job_toml {
+            Some(_) => {
+                (Some(truncate_notes(&accepted.default_notes)), truncate_notes(&accepted.notes))
+            }
+            // An older client does not read `default_notes`, so merge both lists into `notes`.
+            None => (None, truncate_notes(&[accepted.default_notes, accepted.notes].concat())),
+        };
+        let max_manifest_version = tributary_job::Version::NEWEST.number();
+        Ok(Response::new(
+            SubmissionReply { job, notes, default_notes, max_manifest_version }.into(),
+        ))
+    }
 }
 
 impl ServiceLocation {
@@ -120,44 +178,17 @@ impl Control for ControlService {
         request: Request<v1::SubmitJobRequest>,
     ) -> Reply<v1::SubmitJobReply> {
         let (caller, parsed): (_, SubmitJob) = parse_request(request)?;
-        // `open_job_toml` is the job file before defaults were chosen. An older client sends only `job_toml`, in which
-        // the defaults are already filled in.
-        let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
-        let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
-        spec.limit_version(released_peers::read_client_version(&parsed));
-        let from_job = parsed.from_job.as_ref().map(JobName::as_str);
-        let (submitter, actor) = (caller.submitter(), self.actor(&caller));
-        // Operators and local callers, for whom `required_owner` is `None`, may have any number of jobs in the queue.
-        if caller.required_owner().is_some() {
-            submission::check_queue_quota(&self.store, &submitter).await?;
-        }
-        let mut accepted =
-            submission::submit(&self.store, &spec, from_job, &submitter, &actor).await?;
-        self.location.wake_scheduler();
-        // The job is queued already, so a failure to describe its status is ignored.
-        accepted.notes.extend(match self.location {
-            ServiceLocation::NotRunning => {
-                vec![
-                    "note: the job waits until the service runs (`tributary aggregator serve`)"
-                        .to_owned(),
-                ]
-            }
-            _ => queue::initial_status(&self.view(&caller), &accepted.id).await.unwrap_or_default(),
-        });
-        let job = JobName::parse("submitted.job", accepted.id).map_err(malformed)?;
-        let truncate_notes =
-            |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
-        let (default_notes, notes) = match parsed.open_job_toml {
-            Some(_) => {
-                (Some(truncate_notes(&accepted.default_notes)), truncate_notes(&accepted.notes))
-            }
-            // An older client does not read `default_notes`, so merge both lists into `notes`.
-            None => (None, truncate_notes(&[accepted.default_notes, accepted.notes].concat())),
-        };
-        let max_manifest_version = tributary_job::Version::NEWEST.number();
-        Ok(Response::new(
-            SubmissionReply { job, notes, default_notes, max_manifest_version }.into(),
-        ))
+        self.queue_job(caller, parsed, None).await
+    }
+
+    async fn upload_job(
+        &self,
+        request: Request<tonic::Streaming<v1::JobPiece>>,
+    ) -> Reply<v1::SubmitJobReply> {
+        let (caller, mut pieces) = (Caller::from_request(&request)?, request.into_inner());
+        let job = tensors::next_piece(&mut pieces).await?.and_then(|piece| piece.job);
+        let parsed = SubmitJob::try_from(job.unwrap_or_default()).map_err(malformed)?;
+        self.queue_job(caller, parsed, Some(pieces)).await
     }
 
     async fn list_jobs(

@@ -14,6 +14,7 @@ use tributary_daemon::data_dir::archive::StagingFolder;
 use tributary_evidence::replay::Replay;
 use tributary_evidence::{EvidenceError, JOB_LOG_FILE, RunDir};
 use tributary_ledger::Head;
+use tributary_model_files::tensor_file;
 use tributary_store::{CertifiedState, Commit, JobState, Store, StoreError};
 
 use crate::audit::{Actor, AuditEvent};
@@ -168,6 +169,11 @@ pub async fn unarchive(
             folder.display()
         );
         ensure!(store.begin_unarchive(id).await?, "job {id} is not archived");
+        if replay.job.spec().model.tensor_file().is_some() {
+            let tensors = evidence_dir.read_tensors()?;
+            tensor_file::check(&replay.job.spec().model, &tensors)?;
+            store.put_tensors(id, &tensors).await?;
+        }
         let lost = replay.job_log.recoveries.iter().flat_map(|lost| lost.rounds());
         let kept: Vec<u32> = lost.filter(|round| evidence_dir.sum(*round).exists()).collect();
         for round in replay.job_log.rounds.iter().map(|round| round.entry.round).chain(kept) {

@@ -3,6 +3,7 @@
 //! The submitter's `base_stages` are believed only for jobs that did not run at this aggregator.
 
 use tributary_job::JobSpec;
+use tributary_job::family::graph::TensorFile;
 use tributary_store::Store;
 
 use crate::error::{OperationError, invalid};
@@ -35,6 +36,9 @@ async fn find_job(
     spec: &JobSpec,
 ) -> Result<Option<(StoredJob, usize)>, OperationError> {
     let (view, listed) = (View::unrestricted(store), &spec.base_stages);
+    if let Some(hash) = spec.model.tensor_file().and_then(TensorFile::origin_job) {
+        return Ok(Some((job_names::resolve_job(&view, hash).await?, listed.len())));
+    }
     if let Some(sha256) = spec.model.base_sha256().and_then(|text| hex::decode(text).ok()) {
         let exports = store.exports(None).await?;
         if let Some(export) = exports.iter().find(|export| sha256 == export.sha256) {

@@ -10,4 +10,5 @@ pub mod prune;
 pub mod published_sums;
 pub mod releases;
 pub mod signed_release;
+pub(crate) mod tensors;
 pub mod transfer;

@@ -193,6 +193,8 @@ async fn call(
     }
     let named = || v1::JobRequest { job: job.to_owned() };
     Some(match name {
+        // It queues its job with the code of `SubmitJob`.
+        "UploadJob" => return None,
         "SubmitJob" => {
             let of_study = format!("study = \"{study}\"\n{JOB}");
             let [first, second] =

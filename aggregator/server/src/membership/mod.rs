@@ -191,8 +191,12 @@ impl Membership for MembershipService {
         request: Request<CollectReleaseRequest>,
     ) -> Result<Response<Chunks>, Status> {
         let agency = require_agency(&request)?;
+        let wants_tensors = request.get_ref().tensors;
         let parsed = CollectRelease::try_from(request.into_inner())
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        if wants_tensors {
+            return Ok(Response::new(self.deliveries.deliver_tensors(&agency, &parsed.job).await?));
+        }
         Ok(Response::new(self.deliveries.deliver(&agency, parsed).await?))
     }
 

@@ -13,6 +13,7 @@ use tributary_coordinator::{
     Coordinator, CoordinatorError, Effect, Event, Now, Setup, Snapshot, Timeouts,
 };
 use tributary_job::{Job, Manifest, StartModel};
+use tributary_model_files::tensor_file;
 use tributary_store::{Commit, JobState, StoreError};
 
 use super::Runner;
@@ -29,7 +30,7 @@ pub(super) async fn create_runner(
 ) -> anyhow::Result<Option<Runner>> {
     let (start_result, is_new) = match start_mode {
         StartMode::Begin { manifest, from_job } => {
-            (create_coordinator(&context, *manifest, from_job).await?, true)
+            (create_coordinator(&context, &id, *manifest, from_job).await?, true)
         }
         StartMode::Restore(job) => (restore_coordinator(&context, *job).await?, false),
     };
@@ -64,6 +65,7 @@ type StartResult = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
 /// If the database is temporarily unreadable, which does not fail the job.
 async fn create_coordinator(
     context: &Context,
+    id: &str,
     mut manifest: Manifest,
     from_job: Option<String>,
 ) -> anyhow::Result<StartResult> {
@@ -72,11 +74,12 @@ async fn create_coordinator(
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(error) => return Ok(Err(error.into())),
     };
+    let tensors = context.writer.store.tensors(id).await?;
     // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
         let start = predecessor_job.as_ref().map(|job| job.start(&manifest));
         manifest.start = start.transpose()?;
-        let job = Job::new(manifest)?;
+        let job = tensor_file::attach(Job::new(manifest)?, tensors.as_deref())?;
         let (bridge, start, setup) = coordinator_inputs(context, &job, predecessor_job.as_ref())?;
         let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;
         Ok((coordinator, bridge, effects))
@@ -107,9 +110,10 @@ async fn restore_coordinator(
     };
     let snapshot = serde_json::from_slice(job.snapshot.as_deref().unwrap_or_default());
     let snapshot: Snapshot = snapshot.context(StoreError::Corrupt("job.snapshot"))?;
+    let tensors = context.writer.store.tensors(&job.id).await?;
     let start_result: StartResult = blocking(|| {
         let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
-        let planned_job = Job::from_canonical(text)?;
+        let planned_job = tensor_file::attach(Job::from_canonical(text)?, tensors.as_deref())?;
         let (mut bridge, start, setup) =
             coordinator_inputs(context, &planned_job, predecessor_job.as_ref())?;
         if certified.is_some() {

@@ -214,7 +214,7 @@ impl Changes {
                 return vec![Some(Filter { condition: "sequence >= $1", values })];
             }
             "job" => "id = $1",
-            "source" | "state" => "job = $1",
+            "source" | "state" | "tensor_piece" => "job = $1",
             "record" => "job = $1 AND sequence >= $2",
             "published_sum" => "job = $1 AND round >= $2",
             // The `what` column holds "state", or "sum" followed by a round number.
@@ -227,6 +227,8 @@ impl Changes {
         let filter = |(id, change): (&String, &JobChange)| {
             let numbers = match table {
                 "state" if !change.has_model => return None,
+                // A backup that has a line of the job's log has its tensor file, which never changes.
+                "tensor_piece" if change.first_line > 0 => return None,
                 "record" => vec![change.first_line],
                 "published_sum" => vec![change.first_round],
                 "piece" | "object" => vec![change.first_round, change.has_model.into()],

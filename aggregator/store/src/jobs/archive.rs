@@ -73,7 +73,7 @@ impl Store {
 }
 
 async fn delete_data(tx: &mut Transaction, job: &str) -> Result<(), StoreError> {
-    for table in ["record", "published_sum", "state", "piece", "object"] {
+    for table in ["record", "published_sum", "state", "piece", "object", "tensor_piece"] {
         query(format!("DELETE FROM {table} WHERE job = $1")).bind(job).execute(&mut *tx).await?;
     }
     Ok(())

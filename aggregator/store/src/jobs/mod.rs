@@ -47,6 +47,16 @@ impl Store {
         }
     }
 
+    /// Stores the tensor file of a job that is about to be queued, or restored from its archive.
+    pub async fn put_tensors(&self, job: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        let mut tx = self.pool.begin_with_row_locks().await?;
+        for (number, piece) in (0_i64..).zip(bytes.chunks(self.piece_size)) {
+            let insert = query("INSERT INTO tensor_piece (job, number, bytes) VALUES ($1, $2, $3)");
+            insert.bind(job).bind(number).bind(piece.to_vec()).execute(&mut tx).await?;
+        }
+        tx.commit().await
+    }
+
     /// All jobs, oldest first.
     pub async fn jobs(&self) -> Result<Vec<Job>, StoreError> {
         let rows =

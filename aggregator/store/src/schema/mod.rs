@@ -46,6 +46,7 @@ pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (240, "person details", include_str!("../../migrations/0240_person_details.sql")),
     (260, "plain card", include_str!("../../migrations/0260_plain_card.sql")),
     (261, "accepted loss", include_str!("../../migrations/0261_accepted_loss.sql")),
+    (270, "tensor file", include_str!("../../migrations/0270_tensor_file.sql")),
     (280, "release list", include_str!("../../migrations/0280_release_list.sql")),
 ];
 

@@ -13,6 +13,8 @@ pub enum LargeValue {
     Sum(u32),
     /// The latest model state that a quorum of agencies has signed.
     State,
+    /// The tensor file of a custom network, whose pieces are in a table of their own.
+    Tensors,
 }
 
 impl LargeValue {
@@ -21,6 +23,7 @@ impl LargeValue {
         match self {
             Self::Sum(round) => format!("sum {round}"),
             Self::State => "state".to_owned(),
+            Self::Tensors => "tensors".to_owned(),
         }
     }
 
@@ -31,6 +34,10 @@ impl LargeValue {
             Self::Sum(round) => {
                 let from = "FROM published_sum WHERE job = $1 AND round = $2";
                 query_scalar(format!("SELECT {function}(lanes) {from}")).bind(job).bind(round)
+            }
+            Self::Tensors => {
+                let from = "FROM tensor_piece WHERE job = $1 AND number = 0";
+                query_scalar(format!("SELECT {function}(bytes) {from}")).bind(job)
             }
             Self::State => {
                 query_scalar(format!("SELECT {function}(bytes) FROM state WHERE job = $1"))
@@ -43,6 +50,10 @@ impl LargeValue {
     pub(crate) fn piece(self, job: &str, number: u32) -> Query<Vec<u8>> {
         if number == 0 {
             return self.first_piece(job, "");
+        }
+        if self == Self::Tensors {
+            let select = "SELECT bytes FROM tensor_piece WHERE job = $1 AND number = $2";
+            return query_scalar(select).bind(job).bind(number);
         }
         let select = "SELECT bytes FROM piece WHERE job = $1 AND what = $2 AND number = $3";
         query_scalar(select).bind(job).bind(self.name()).bind(number)
@@ -96,6 +107,11 @@ impl Store {
             sums.extend(self.sum(job, round).await?.map(|sum| (round, sum)));
         }
         Ok(sums)
+    }
+
+    /// A job's tensor file; `None` if it has none.
+    pub async fn tensors(&self, job: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read_whole(self.pool.begin_reading().await?, job, LargeValue::Tensors).await
     }
 
     /// The newest certified state.
@@ -164,6 +180,10 @@ async fn size(
     else {
         return Ok(None);
     };
+    if value == LargeValue::Tensors {
+        let select = "SELECT sum(length(bytes)) FROM tensor_piece WHERE job = $1";
+        return query_scalar::<u64>(select).bind(job).fetch_one(tx).await.map(Some);
+    }
     let rest = "SELECT (SELECT coalesce(sum(length(bytes)), 0) FROM piece WHERE job = $1 AND what = $2)
          + (SELECT CAST(coalesce(sum(size), 0) AS BIGINT) FROM object WHERE job = $1 AND what = $2)";
     let rest: u64 = query_scalar(rest).bind(job).bind(value.name()).fetch_one(tx).await?;

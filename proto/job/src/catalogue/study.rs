@@ -17,6 +17,7 @@ use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_iso_date};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
 use crate::extensions::Extensions;
+use crate::family::graph::TensorOrigin;
 use crate::family::{Encoder, Graph};
 use crate::serde_defaults::is_default;
 use crate::spec::{ErrorCollector, ModelSpec, check_line, check_name};
@@ -271,6 +272,12 @@ impl ModelSpec {
             Self::Encoder(Encoder { base, origin, .. }) => {
                 origin.as_ref().map(|origin| origin.name.as_str()).or(base.as_deref())
             }
+            Self::Graph(Graph { tensor_file: Some(carried), .. })
+                if carried.origin != Some(TensorOrigin::Untrained) =>
+            {
+                Some(&carried.file.sha256)
+            }
+            Self::Graph(_) if self.carries_base() => None,
             Self::Graph(Graph { base, .. }) => base.as_ref().map(|base| base.name.as_str()),
             other => other.base_files().map(|base| base.name.as_str()),
         }

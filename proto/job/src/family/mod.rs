@@ -306,6 +306,32 @@ impl ModelSpec {
         }
     }
 
+    /// Returns the tensor file of a custom network.
+    #[must_use]
+    pub fn tensor_file(&self) -> Option<&graph::TensorFile> {
+        self.family().custom_network()?.tensor_file.as_deref()
+    }
+
+    /// Replaces or removes the tensor file of a custom network.
+    pub fn set_tensor_file(&mut self, file: Option<graph::TensorFile>) {
+        if let Self::Graph(network) = self {
+            network.tensor_file = file.map(Box::new);
+        }
+    }
+
+    /// Sets the local folder of a custom network's tensor file. A manifest has none.
+    pub fn set_tensor_folder(&mut self, folder: Option<String>) {
+        if let Self::Graph(Graph { tensor_file: Some(file), .. }) = self {
+            file.folder = folder;
+        }
+    }
+
+    /// Whether the tensor file has frozen tensors, without which the trained model cannot predict.
+    #[must_use]
+    pub fn carries_base(&self) -> bool {
+        self.family().custom_network().and_then(Graph::carried_base).is_some()
+    }
+
     /// Whether the model is a pretrained language model that is fine-tuned to generate text.
     pub fn tunes_language_model(&self) -> bool {
         match self {

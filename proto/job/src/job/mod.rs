@@ -10,11 +10,13 @@ mod spooled;
 pub(crate) mod start;
 mod states;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_dp::Wording;
 use tributary_secagg::{Digest, Lanes, MAX_ROSTER, Roster, Thresholds, VerifyingKey};
 
+use crate::family::layout::personal::Personal;
 use crate::manifest::{JobHash, Manifest};
 use crate::model::state::ModelState;
 use crate::plan::attempt::{AttemptKind, Summands};
@@ -64,6 +66,16 @@ impl Job {
         let plan = Plan::derive(&manifest.spec, &declared, version, is_continuation, rotation_key)?;
         let roster = Arc::new(roster(&manifest, hash, plan.thresholds)?);
         Ok(Self { manifest, text, hash, roster, plan })
+    }
+
+    /// Makes the job start from the values of its tensor file, which the caller has checked against the manifest.
+    #[must_use]
+    pub fn with_initial_values(mut self, values: &BTreeMap<&str, Arc<[f32]>>) -> Self {
+        let mut full = self.plan.full_layout().clone();
+        full.start_from(values);
+        self.plan.personal = Personal::new(&full, &self.manifest.spec.training.personal);
+        self.plan.layout.start_from(values);
+        self
     }
 
     /// The manifest.

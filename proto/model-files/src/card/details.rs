@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 use tributary_job::Job;
 use tributary_job::family::Encoder;
+use tributary_job::family::graph::TensorFile;
 use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork};
 use tributary_job::spec::{DataSpec, ModelSpec, PrivacyMode};
 use tributary_render::Text;
@@ -21,6 +22,9 @@ pub struct Details {
     pub privacy_unit: Option<String>,
     /// The job's `training.max_agency_weight`.
     pub max_agency_weight: Option<u64>,
+    /// The tensors that a custom network started from, and their origin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starting_tensors: Option<String>,
 }
 
 impl Details {
@@ -29,6 +33,7 @@ impl Details {
         job.version().states_model_details().then(|| Self {
             privacy_unit: describe_unit(spec.privacy.mode, &spec.data),
             max_agency_weight: spec.training.max_agency_weight,
+            starting_tensors: spec.model.tensor_file().map(TensorFile::describe),
             ..Self::from_model(&spec.model, &spec.data)
         })
     }
@@ -48,7 +53,7 @@ impl Details {
     }
 
     /// The rows of the card's section on the model.
-    pub(crate) fn facts(&self) -> [(&'static str, Text); 3] {
+    pub(crate) fn facts(&self) -> [(&'static str, Text); 4] {
         let weight = self
             .max_agency_weight
             .map(|limit| format!("at most that of {limit} records (max_agency_weight)"));
@@ -56,6 +61,7 @@ impl Details {
             ("context", self.context.map(|tokens| format!("{tokens} tokens"))),
             ("privacy unit", self.privacy_unit.clone()),
             ("weight of an agency", weight),
+            ("starts from", self.starting_tensors.clone()),
         ];
         facts.map(|(name, text)| (name, Text::from(text.unwrap_or_default())))
     }

@@ -18,6 +18,7 @@ use super::{Lineage, PRIVACY_STATEMENT, Verify, bom, documents_version, prov, sh
 use crate::card::{self, Fairness, ModelCard, Stages, first_difference};
 use crate::description::{KEY_FROM_JOB, KEY_JOB, ModelDescription};
 use crate::export::{ExportError, Files, metadata};
+use crate::tensor_file;
 use crate::{hugging_face, readme};
 
 /// The result of checking a release.
@@ -108,6 +109,13 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseRe
 #[must_use]
 pub fn is_standard_file(name: &str) -> bool {
     FILES.contains(&name) || [MODEL, PRIVACY_STATEMENT, card::JSON, card::MARKDOWN].contains(&name)
+}
+
+/// Whether `tensors` is the file with the frozen tensors of the model file `model`.
+fn is_base_of(model: &[u8], tensors: &[u8]) -> bool {
+    let description =
+        metadata(model).ok().and_then(|texts| ModelDescription::from_metadata(&texts).ok());
+    description.is_some_and(|description| tensor_file::check(&description.model, tensors).is_ok())
 }
 
 /// Regenerates the companion files for other libraries from the model's bytes.
@@ -298,6 +306,8 @@ impl ReleaseChecker<'_> {
         for (name, content) in others.collect::<Vec<_>>() {
             match regenerated.iter().find(|(file, _)| file == name) {
                 Some((_, expected)) if content == expected => {}
+                None if name == tensor_file::FILE
+                    && files.get(MODEL).is_some_and(|model| is_base_of(model, content)) => {}
                 // The README repeats the card, whose defects are reported once. Another version may word it differently.
                 _ if name == readme::FILE
                     && !(same_documents_version && self.findings.is_empty()) =>

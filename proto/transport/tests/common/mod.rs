@@ -417,6 +417,12 @@ impl Control for StubControl {
         stub_reply()
     }
 
+    async fn upload_job(
+        &self,
+        _: Request<tonic::Streaming<tributary_wire::v1::JobPiece>>,
+    ) -> StubResult<SubmitJobReply> {
+        stub_reply()
+    }
     async fn submit_job(&self, _: Request<SubmitJobRequest>) -> StubResult<SubmitJobReply> {
         stub_reply()
     }

@@ -12,6 +12,7 @@ use tributary_model_files::release::Release;
 
 pub use tributary_model_files::merged::{job_of_weights, merged_job};
 pub use tributary_model_files::release::stages_of_weights;
+pub use tributary_model_files::tensor_file;
 
 /// A release, prepared for a simulation.
 #[derive(Clone, PartialEq)]

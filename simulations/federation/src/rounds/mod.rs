@@ -16,7 +16,8 @@ mod unmasked;
 
 use tributary_coordinator::{Gathering, RoundEntry};
 use tributary_job::manifest::{MANIFEST_VERSION, simulated_nonce};
-use tributary_job::{JobSpec, Manifest, ModelState, Plan};
+use tributary_job::{Job, JobSpec, Manifest, ModelState, Plan};
+use tributary_model_files::tensor_file;
 use tributary_secagg::{Identity, VerifyingKey};
 
 use crate::conditions::{Conditions, Protocol};
@@ -136,6 +137,20 @@ fn manifest(
         let missing = gathering.missing().join(", ");
         SimulationError::Federation(format!("agencies without records: {missing}"))
     })
+}
+
+/// Plans the job of a manifest, and returns it with the tensor file that it starts from.
+fn plan_job(mut manifest: Manifest) -> Result<(Job, Option<Vec<u8>>), SimulationError> {
+    let tensors = match manifest.start {
+        None => tensor_file::read(&manifest.spec.model).map_err(SimulationError::settings)?,
+        Some(_) => None,
+    };
+    manifest.spec.model.set_tensor_folder(None);
+    let mut job = Job::new(manifest).map_err(SimulationError::federation)?;
+    if tensors.is_some() {
+        job = tensor_file::attach(job, tensors.as_deref()).map_err(SimulationError::settings)?;
+    }
+    Ok((job, tensors))
 }
 
 /// Derives the signing key of a party from the seed, so that the manifest and model file are reproducible. `name` is an

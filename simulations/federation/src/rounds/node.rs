@@ -39,6 +39,8 @@ pub struct NodeSetup {
     pub table: PathBuf,
     /// Public files that the job may refer to, such as a base model or tokenizer.
     pub assets: Assets,
+    /// The job's tensor file.
+    pub tensors: Option<Arc<[u8]>>,
     /// The dataset's public record count, which all parties use for planning.
     pub declared_records: u64,
     /// The kind of trainer that computes gradients.
@@ -199,7 +201,7 @@ impl VirtualNode {
             read_analysis: analysis_reader(node_setup.table.clone()),
             version: Box::new(|| Ok("simulated".to_owned())),
         };
-        let trainer = node_setup.trainer;
+        let (trainer, tensors) = (node_setup.trainer, node_setup.tensors.clone());
         let (seed, agency, draws) =
             (node_setup.seed, node_setup.agency.clone(), self.rng_counter.clone());
         EngineSetup {
@@ -219,6 +221,7 @@ impl VirtualNode {
             }),
             // Reading the scenario has listed the stages of its base.
             base_origin: Box::new(|_| None),
+            tensor_files: Box::new(move |_| tensors.as_deref().map(<[u8]>::to_vec)),
             threads: std::num::NonZeroUsize::MIN,
             constant_time: false,
             simulated: true,

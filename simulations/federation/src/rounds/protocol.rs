@@ -11,7 +11,7 @@ use std::time::Instant;
 use tributary_coordinator::Bridge;
 use tributary_coordinator::{Capacity, Coordinator, Effect, Event, JobPhase, RoundEntry, Timeouts};
 use tributary_job::source::SignedSource;
-use tributary_job::{Job, ModelState, Plan};
+use tributary_job::{ModelState, Plan};
 use tributary_secagg::{Identity, NodeIndex, Scratch};
 use tributary_wire::session::{FromNode, JobReply};
 
@@ -20,7 +20,7 @@ use super::lifecycle::Lifecycle;
 use super::node::{
     NodeSetup, VirtualNode, accepting_policy_for, is_secagg_frame, sufficient_budget_for,
 };
-use super::{Outcome, Setup, identity, manifest};
+use super::{Outcome, Setup, identity, manifest, plan_job};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
 use crate::{parallel, trainers};
@@ -89,15 +89,16 @@ impl Federation {
         let keys = agencies.iter().map(|a| Ok(Arc::new(identity(setup.seed, a)?)));
         let keys = keys.collect::<Result<Vec<_>, SimulationError>>()?;
         let public_keys: Vec<_> = keys.iter().map(|key| key.verifying_key()).collect();
-        let job = Job::new(manifest(setup, &aggregator, &public_keys)?)
-            .map_err(SimulationError::federation)?;
+        let (job, tensors) = plan_job(manifest(setup, &aggregator, &public_keys)?)?;
         let (limit, policy) = (sufficient_budget_for(&job)?, accepting_policy_for(&job));
+        let shared_tensors = tensors.as_deref().map(Arc::<[u8]>::from);
         let node_setup =
             |((agency, identity), declared): ((&String, &Arc<Identity>), &u64)| NodeSetup {
                 agency: agency.clone(),
                 dataset: setup.job.dataset.clone(),
                 table: setup.data.train(agency),
                 assets: setup.data.assets(),
+                tensors: shared_tensors.clone(),
                 declared_records: *declared,
                 trainer: setup.trainer,
                 identity: identity.clone(),
@@ -109,7 +110,7 @@ impl Federation {
         let nodes = agencies.iter().zip(&keys).zip(setup.declared).map(node_setup);
         let nodes: Vec<_> = nodes.map(VirtualNode::new).collect();
         let clock = VirtualClock::default();
-        let evidence = Evidence { manifest: job.text().to_owned(), ..Evidence::default() };
+        let evidence = Evidence { manifest: job.text().to_owned(), tensors, ..Evidence::default() };
         let keeps_models = job.plan().personal.is_some();
         let bridge = Bridge::new(&job, &aggregator);
         let (timeouts, scratch) = (TIMEOUTS, Scratch::default());

@@ -36,6 +36,7 @@ use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::{read_model, write_model};
 use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::reading::ReadingRules;
+use tributary_model_files::tensor_file;
 use tributary_model_files::{adapted, readme};
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::Evaluation;
@@ -196,7 +197,9 @@ fn compute_results(
     // likewise before comparing.
     let secure_aggregation =
         task.job.secure_aggregation.for_version(replayed.job.plan().main().version);
-    if *replayed.job.spec() != (JobSpec { secure_aggregation, ..task.job.clone() }) {
+    let mut expected = JobSpec { secure_aggregation, ..task.job.clone() };
+    expected.model.set_tensor_folder(None);
+    if *replayed.job.spec() != expected {
         return Err(SimulationError::Job {
             path: task.job_path.to_owned(),
             problem: format!("the run in {} belongs to another job", task.run.root().display()),
@@ -233,7 +236,7 @@ fn compute_results(
     let effects = evaluator.effects(task, &replayed)?;
     let own_tests = task.data.load_own_tests(&task.job.agencies, &task.job.data)?;
     let baselines = if task.with_baselines {
-        train_baselines(task, tables, &own_tests, progress)?
+        train_baselines(task, &replayed, tables, &own_tests, progress)?
     } else {
         Baselines::default()
     };
@@ -282,10 +285,15 @@ fn compute_results(
 /// Trains the baselines and reports their progress.
 fn train_baselines(
     task: &FinishTask<'_>,
+    replayed: &Replay,
     tables: &Tables,
     own_tests: &[Option<Dataset>],
     progress: &mut dyn FnMut(&str),
 ) -> Result<Baselines, SimulationError> {
+    let layout = replayed.job.plan().full_layout();
+    let carried =
+        task.job.model.tensor_file().map(|_| layout.initial_parameters(task.job.training.seed));
+    let start = task.start().or(carried.as_deref());
     let (sender, receiver) = mpsc::channel();
     let subject = "training the baselines without privacy";
     progress(subject);
@@ -293,7 +301,7 @@ fn train_baselines(
         let baseline_thread = scope.spawn(move || {
             // The receiver outlives this thread, so sending cannot fail.
             let done = |done: usize, total: usize| _ = sender.send((done, total));
-            baselines::run(task.job, tables, own_tests, task.start(), task.trainer, &done)
+            baselines::run(task.job, tables, own_tests, start, task.trainer, &done)
         });
         receiver
             .iter()
@@ -367,6 +375,13 @@ fn write_released_model(task: &FinishTask<'_>, replayed: &Replay) -> Result<(), 
         write_model(path, &plan.layout, parameters, &metadata)
     };
     written.map_err(|e| refuse(&e))?;
+    if let Some(sha256) =
+        description.model.base_sha256().filter(|_| description.model.carries_base())
+    {
+        let frozen = task.data.assets().find("tensor file", sha256).map_err(|e| refuse(&e))?;
+        let bytes = std::fs::read(&frozen).map_err(SimulationError::io(&frozen))?;
+        write_file(&task.out.join(tensor_file::FILE), &bytes)?;
+    }
     write_config(path, &description.model, &description.data).map_err(|e| refuse(&e))?;
     Ok(())
 }

@@ -33,6 +33,7 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     spec.from_job = spec.from_job.or_else(|| submitted_spec.from_job.clone());
     spec.periods.clone_from(&submitted_spec.periods);
     spec.from_round = submitted_spec.from_round;
+    spec.model.set_tensor_file(submitted_spec.model.tensor_file().cloned());
     spec.base_stages.clone_from(&submitted_spec.base_stages);
     spec
 }

@@ -10,7 +10,7 @@ mod embedding;
 mod encoder;
 mod end_token;
 mod length;
-mod network;
+pub(crate) mod network;
 pub(crate) mod release;
 mod template;
 mod template_tags;
@@ -68,6 +68,10 @@ pub fn find(
     let Ok(mut table) = toml::from_str::<Table>(&text) else { return Ok(None) };
     let job_folder = job.parent().unwrap_or(Path::new("."));
     if let Some(base) = network::base(&table) {
+        if let Some(folder) = network::carried_folder(&table, &base, job_folder) {
+            let description = format!("{}: the network's own tensors", base.file.name);
+            return Ok(Some(ResolvedJob { text, folder, description, release: None }));
+        }
         let folder = network::folder(&base, job_folder, on_note).map_err(refuse)?;
         release::list_base_stages(&mut table, &folder.join(&base.file.name))
             .map_err(|problem| refuse(format!("model.base: {problem}")))?;

@@ -164,6 +164,9 @@ pub(super) fn assets(
     release: &BaseRelease,
     on_note: &mut dyn FnMut(&str),
 ) -> Result<PathBuf, String> {
+    if release.description.model.carries_base() {
+        return Ok(release.folder.clone());
+    }
     if let Some(folder) = recorded_assets(&release.folder) {
         return Ok(folder);
     }

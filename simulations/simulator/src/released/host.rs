@@ -38,6 +38,8 @@ impl Workstation<'_> {
 impl Host for Workstation<'_> {
     fn find_assets(&self, model: &ModelDescription) -> Result<Assets, InferenceError> {
         let known = self.assets.map(Path::to_owned);
+        let known =
+            known.or_else(|| model.model.carries_base().then(|| self.model_folder().to_owned()));
         let known = known.or_else(|| results_folder::assets(self.model_folder()));
         Ok(Assets::new(match (known, base_model(&model.model)) {
             (Some(folder), _) => folder,

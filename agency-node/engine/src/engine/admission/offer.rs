@@ -77,10 +77,14 @@ impl Engine {
     /// Returns the jobs whose pretrained models the node may download now: those that have passed every check, including
     /// their approval, and failed to load. Without the policy's `fetch_bases`, these are only the jobs that build on a release.
     pub fn jobs_to_fetch_for(&self) -> impl Iterator<Item = &Job> {
-        let is_allowed = |job: &&Job| {
-            (self.setup.policy.fetch_bases || crate::policy::job_of_base(job.spec()).is_some())
-                && self.missing_policy().is_none()
-        };
+        self.jobs_lacking_files().filter(|job| {
+            self.setup.policy.fetch_bases || crate::policy::job_of_base(job.spec()).is_some()
+        })
+    }
+
+    /// Returns the approved jobs that wait for a pretrained model or for their tensor file.
+    pub fn jobs_lacking_files(&self) -> impl Iterator<Item = &Job> {
+        let is_allowed = |_: &&Job| self.missing_policy().is_none();
         let lacks_model = |offer: &&PendingOffer| match &offer.deferral {
             Some(deferral) => deferral.detail == Some(RefusalDetail::ModelMissing),
             // The node is looking for the model again.

@@ -32,6 +32,7 @@ use self::start::InitialState;
 use self::transfer::Transfer;
 use self::unchanged_table::TableDigests;
 use super::input::JobInput;
+use super::input::with_tensors;
 use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
 use crate::budget_ledger::{ContinuedJob, JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{BlockingConditions, Deferral};
@@ -94,6 +95,7 @@ impl ActiveJob {
         trainer: Option<TrainerHandle>,
         hidden_columns: &[String],
     ) -> Result<Self, Deferral> {
+        let job = with_tensors(setup, job)?;
         let (_, source) = resolve_participation(setup, &job)?;
         let loaded =
             JobInput::read(setup, (source, periods.as_ref()), (&job, trainer), hidden_columns)?;
@@ -162,6 +164,11 @@ impl ActiveJob {
         (job, periods): (Job, Option<PeriodFilter>),
         stored: &StoredJob,
     ) -> Result<Self, RestoreError> {
+        // A stored state replaces the starting values, so the tensor file may be gone by then.
+        let job = match with_tensors(setup, job.clone()) {
+            Err(_) if stored.state.is_some() => job,
+            attached => attached.map_err(RestoreError::Unavailable)?,
+        };
         let mut job = Self::new(setup, (job, periods), (JobInput::Unloaded, String::new()))
             .map_err(RestoreError::Unavailable)?;
         job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());

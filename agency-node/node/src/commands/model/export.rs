@@ -16,6 +16,7 @@ use tributary_model_files::export::read_metadata;
 use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::provenance::{MODEL, SIGNATURE};
 use tributary_model_files::reading::ReadingRules;
+use tributary_model_files::tensor_file;
 
 use super::chosen::ModelArgument;
 use super::held::{self, HeldJob, RecallOption};
@@ -136,7 +137,10 @@ async fn export_model(
         .context("`--out FOLDER/` writes the release, which has the shared parameters only")?;
     let model = personalised.or_else(|| files.remove(MODEL)).unwrap_or_default();
     write_model(storage, &release.job, &model, out).await?;
-    for (name, content) in files.iter().filter(|(name, _)| DOCUMENTS.contains(&name.as_str())) {
+    for (name, content) in files
+        .iter()
+        .filter(|(name, _)| DOCUMENTS.contains(&name.as_str()) || *name == tensor_file::FILE)
+    {
         save(&out.with_file_name(name), content, false)?;
     }
     for warning in bundle::export(out, Form::Files, out)? {

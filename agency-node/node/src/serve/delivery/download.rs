@@ -116,7 +116,12 @@ impl Receiver {
             self.job = Some(self.read_manifest()?);
         }
         let limit = self.job.as_ref().map_or(MAX_MANIFEST_BYTES, |job| {
-            job.state_bytes().1.saturating_mul(MAX_STATES).saturating_add(MAX_DOCUMENT_BYTES)
+            let tensors =
+                job.spec().model.tensor_file().map_or(0, |carried| carried.file.bytes as usize);
+            job.state_bytes()
+                .1
+                .saturating_mul(MAX_STATES)
+                .saturating_add(MAX_DOCUMENT_BYTES + tensors)
         });
         self.received += data.len();
         self.announced = self.announced.or(total_bytes);

@@ -6,6 +6,7 @@ use tributary_evidence::{MANIFEST, SOURCES, WITHDRAWALS, roster, statement};
 use tributary_job::evaluation::Quality;
 use tributary_job::{ModelState, canonical_json};
 use tributary_model_files::reading::ReadingRules;
+use tributary_model_files::tensor_file;
 use tributary_model_files::{ModelCard, ModelDescription};
 use tributary_store::{CertifiedState, Job, LargeValue, Store};
 
@@ -72,6 +73,7 @@ pub(super) async fn remaining_evidence(store: &Store, job: &Job) -> anyhow::Resu
         }
         files.add_stored(predecessor::path("state.bin"), parent_job, LargeValue::State).await?;
     }
+    files.add_stored(tensor_file::FILE.to_owned(), &job.id, LargeValue::Tensors).await?;
     // Read the sums after the job log, so that every logged round has its sum.
     for round in store.summed_rounds(&job.id).await? {
         files.add_stored(sum_path(round), &job.id, LargeValue::Sum(round)).await?;
@@ -95,7 +97,7 @@ pub(super) fn sum_path(round: u32) -> String {
 /// # Errors
 /// As [`trained_model`].
 pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u32, FileSender)> {
-    let TrainedModel { rounds, model, card, privacy_statement, .. } =
+    let TrainedModel { rounds, model, frozen, card, privacy_statement, .. } =
         trained_model(store, job).await?;
     let mut files = FileSender::new(store.clone());
     // `Bytes` is reference-counted, so hashing a large model on another thread does not copy it.
@@ -105,6 +107,9 @@ pub async fn model(store: &Store, job: &Job, member: &str) -> anyhow::Result<(u3
     let sha256 = tokio::task::spawn_blocking(hash).await?;
     record_export(store, job, &sha256, member).await?;
     files.add(MODEL, model);
+    if let Some(frozen) = frozen {
+        files.add(tensor_file::FILE, frozen);
+    }
     files.add(statement::FILE, privacy_statement);
     for (name, text) in card.files()? {
         files.add(name, text);
@@ -140,6 +145,8 @@ pub struct TrainedModel {
     pub description: ModelDescription,
     /// The model, as the bytes of its file.
     pub model: Vec<u8>,
+    /// The job's tensor file, if the model needs its frozen tensors.
+    pub frozen: Option<Vec<u8>>,
     /// The model card.
     pub card: ModelCard,
     /// The text of the privacy statement, to which the card refers.
@@ -188,7 +195,16 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
         &metadata,
     )?;
     let privacy_statement = privacy_statement(planned_job).await?;
-    Ok(TrainedModel { rounds: state.completed, description, model, card, privacy_statement })
+    let frozen =
+        if description.model.carries_base() { store.tensors(&job.id).await? } else { None };
+    Ok(TrainedModel {
+        rounds: state.completed,
+        description,
+        model,
+        frozen,
+        card,
+        privacy_statement,
+    })
 }
 
 /// Builds the model card of [`trained_model`] without loading the model, which may be gigabytes.

@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
+use tributary_model_files::tensor_file;
 use tributary_secagg::{Identity, ResultQc};
 use tributary_store::{Job, JobState, LargeValue, Store, StoreError};
 use tributary_wire::delivery::{CERTIFICATE, CollectRelease, MANIFEST, STATE};
@@ -106,6 +107,29 @@ impl Deliveries {
             _ => export_error(error),
         })?;
         Ok(stream(files, slot))
+    }
+
+    /// Streams the tensor file of the job with this hash to one of the job's agencies.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` unless the job's roster lists the agency.
+    pub async fn deliver_tensors(
+        &self,
+        agency: &AgencyName,
+        hash: &[u8; 32],
+    ) -> Result<Chunks, Status> {
+        let lists_agency = |job: &Job| {
+            lineage::planned_job(job)
+                .is_ok_and(|job| job.manifest().index_of(agency.as_str()).is_some())
+        };
+        let job = self.find(hash).await.map_err(OperationError::from)?.filter(lists_agency);
+        let job =
+            job.ok_or_else(|| Status::not_found(format!("{agency} has no job with this hash")))?;
+        let mut files = FileSender::new(self.store.clone());
+        let added = files.add_stored(tensor_file::FILE.to_owned(), &job.id, LargeValue::Tensors);
+        added.await.map_err(OperationError::from)?;
+        let slot = self.slots.clone().acquire_owned().await;
+        Ok(stream(files, slot.map_err(|_| Status::unavailable("the aggregator is stopping"))?))
     }
 
     async fn find(&self, hash: &[u8; 32]) -> Result<Option<Job>, StoreError> {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use tributary_evidence::statement;
 use tributary_model_files::hugging_face;
 use tributary_model_files::provenance::{SIGNED_KEY, release_files, sha256};
+use tributary_model_files::tensor_file;
 use tributary_secagg::Identity;
 use tributary_store::{Job, Store};
 use tributary_value::calendar::format_utc;
@@ -41,7 +42,7 @@ pub async fn files(
     key: &Path,
     identity: Arc<Identity>,
 ) -> anyhow::Result<FileSender> {
-    let TrainedModel { description, model, card, privacy_statement, .. } =
+    let TrainedModel { description, model, frozen, card, privacy_statement, .. } =
         export::trained_model(store, job).await?;
     let lineage = lineage::load_lineage(store, job).await?;
     let signer = Signer::open(key, identity)?;
@@ -55,6 +56,7 @@ pub async fn files(
             files.push((name.to_owned(), file));
         }
         files.push((statement::FILE.to_owned(), privacy_statement.into_bytes()));
+        files.extend(frozen.map(|bytes| (tensor_file::FILE.to_owned(), bytes)));
         files.push((MODEL.to_owned(), model));
         anyhow::Ok((hash, release_files(&lineage, &card, files, &signer, &timestamp)?))
     };

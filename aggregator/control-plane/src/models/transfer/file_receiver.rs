@@ -17,13 +17,15 @@ use tributary_evidence::{
 use tributary_files::{PartialFile, if_exists, save};
 use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::provenance::SIGNATURE;
+use tributary_model_files::tensor_file;
 use tributary_wire::control::FileChunk;
 
 /// The model's file name in a download.
 pub const MODEL: &str = "model.safetensors";
 
 /// The files that not every job's evidence has, or that older aggregators do not send.
-const OPTIONAL_EVIDENCE: [&str; 4] = [SOURCES, WITHDRAWALS, roster::FILE, statement::FILE];
+const OPTIONAL_EVIDENCE: [&str; 5] =
+    [tensor_file::FILE, SOURCES, WITHDRAWALS, roster::FILE, statement::FILE];
 
 /// The staging subfolder for an incomplete download. No downloaded file has this name.
 const INCOMPLETE: &str = ".incomplete";
@@ -132,11 +134,19 @@ impl FileReceiver {
     /// As for [`Self::save_evidence`].
     pub async fn save_model(mut self, out: &Path) -> anyhow::Result<Vec<String>> {
         let mut model = PartialFile::begin(out)?;
+        let mut frozen: Option<PartialFile> = None;
         let (mut has_model, mut texts) = (false, BTreeMap::<&str, Vec<u8>>::new());
         while let Some(FileChunk { path, data, .. }) = self.next_chunk().await? {
             if path == MODEL {
                 model.write(&data)?;
                 has_model = true;
+            }
+            if path == tensor_file::FILE {
+                let file = match frozen.take() {
+                    Some(file) => file,
+                    None => PartialFile::begin(&out.with_file_name(tensor_file::FILE))?,
+                };
+                frozen.insert(file).write(&data)?;
             }
             // Accept only these names, so that the aggregator cannot choose a local path.
             if let Some(name) = DOCUMENTS.into_iter().find(|name| *name == path) {
@@ -151,6 +161,7 @@ impl FileReceiver {
         if !has_model {
             bail!("the aggregator sent no model");
         }
+        frozen.map(PartialFile::finish).transpose()?;
         model.finish()?;
         for (name, text) in texts {
             save(&out.with_file_name(name), &text, false)?;

@@ -1,7 +1,7 @@
 //! Pretrained weights of a custom network, from a public file that every agency holds.
 //!
 //! A pretrained tensor is either frozen, or fine-tuned by training its difference from the weights in the file. The
-//! file itself is never transmitted. In this module, a *value* is a network input or the output of a step. Values that
+//! file is transmitted only if it is the job's tensor file. In this module, a *value* is a network input or the output of a step. Values that
 //! depend only on the record and frozen tensors are the same in every round, so a node caches them per record.
 
 use std::collections::BTreeSet;

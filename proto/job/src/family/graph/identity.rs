@@ -48,6 +48,11 @@ impl Graph {
         if let Some(base) = &self.base {
             network["base"] = json!({ "sha256": base.file.sha256, "frozen": base.frozen });
         }
+        // A file without an origin is never submitted, so a policy can list the hash that a local check shows.
+        if let Some(carried) = self.tensor_file.as_ref().filter(|file| file.origin.is_some()) {
+            network["tensor_file"] =
+                json!({ "sha256": carried.file.sha256, "origin": carried.origin });
+        }
         // A JSON value always has a canonical form.
         let text = canonical_json(&network).unwrap_or_else(|error| error.to_string());
         tributary_secagg::hash("tributary/graph/v1", &[text.as_bytes()]).to_string()
@@ -105,7 +110,12 @@ impl Graph {
             }
             None => "",
         };
-        let base_clause = self.base.as_ref().map_or(String::new(), |base| {
+        let file_clause = self
+            .tensor_file
+            .as_ref()
+            .map_or(String::new(), |file| format!("; it begins with {}", file.describe()));
+        let public_base = self.base.as_ref().filter(|_| self.carried_base().is_none());
+        let base_clause = public_base.map_or(String::new(), |base| {
             let model = describe_base(&base.name, &base.file.sha256);
             format!("; it begins with the pretrained weights of {model}, which this agency holds")
         });
@@ -114,7 +124,7 @@ impl Graph {
             count => format!("; the researcher has chosen {count} of its initial values"),
         };
         format!(
-            "a network of the researcher's own: {parts}{listed_clause}{base_clause}{target_clause}; graph {}",
+            "a network of the researcher's own: {parts}{listed_clause}{base_clause}{file_clause}{target_clause}; graph {}",
             self.hash()
         )
     }

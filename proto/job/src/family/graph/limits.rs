@@ -65,7 +65,9 @@ impl Graph {
             );
         }
         errors.into_result()?;
-        let bytes = canonical_json(self).map_or(usize::MAX, |text| text.len());
+        // The section of the tensor file only repeats names.
+        let bytes = canonical_json(&Self { tensor_file: None, ..self.clone() })
+            .map_or(usize::MAX, |text| text.len());
         let problem = format!(
             "the network takes {bytes} bytes as JSON; the maximum is {MAX_BYTES}: long names and constants usually \
              take the most space"

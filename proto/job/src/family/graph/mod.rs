@@ -11,6 +11,7 @@ mod parts;
 mod shapes;
 mod step;
 mod target;
+mod tensor_file;
 mod uses;
 
 use schemars::JsonSchema;
@@ -29,6 +30,7 @@ pub use limits::RecordCost;
 pub use loss::{Loss, LossMetric, MAX_METRICS};
 pub use step::*;
 pub use target::Target;
+pub use tensor_file::{TensorFile, TensorOrigin};
 
 /// Default number of records per microbatch.
 const MICROBATCH: u32 = 32;
@@ -52,6 +54,9 @@ pub struct Graph {
     /// Pretrained weights, from a public file that every agency holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<GraphBase>,
+    /// The module's own tensors, in a file that travels with the job. Needs manifest version 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tensor_file: Option<Box<TensorFile>>,
     /// For time-to-event jobs only: end points of the time intervals, in the unit of the durations. The output is the
     /// log hazard of each interval.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -152,6 +157,7 @@ impl Family for Graph {
             )?;
         }
         self.check_parts()?;
+        self.check_tensor_file()?;
         if !self.intervals.is_empty() {
             check_intervals(&self.intervals)?;
             let problem =

@@ -7,6 +7,9 @@
 mod output_layer;
 pub(crate) mod personal;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 pub use output_layer::OutputLayer;
 
 /// Maximum number of model parameters: one gigabyte of f32, well within a u32 index.
@@ -26,7 +29,7 @@ pub struct TensorSpec {
     /// The initial values.
     pub initial: Initial,
     /// For [`Initial::Listed`], the values in row-major order.
-    listed: Vec<f32>,
+    listed: Arc<[f32]>,
 }
 
 /// Initial values of a tensor.
@@ -40,7 +43,7 @@ pub enum Initial {
     Normal(f64),
     /// A constant.
     Constant(f64),
-    /// Values that the job lists.
+    /// Values that the job lists, or that its tensor file holds.
     Listed,
 }
 
@@ -86,7 +89,7 @@ impl ParameterLayout {
         fan_in: usize,
         initial: Initial,
     ) {
-        let (offset, listed) = (self.total, Vec::new());
+        let (offset, listed) = (self.total, Arc::default());
         let tensor = TensorSpec { name, shape, offset, fan_in, initial, listed };
         self.total += tensor.len();
         self.tensors.push(tensor);
@@ -96,6 +99,15 @@ impl ParameterLayout {
     pub(crate) fn list_last(&mut self, values: &[f64]) {
         if let Some(tensor) = self.tensors.last_mut() {
             tensor.listed = values.iter().map(|value| *value as f32).collect();
+        }
+    }
+
+    /// Makes the named tensors start from these values.
+    pub(crate) fn start_from(&mut self, values: &BTreeMap<&str, Arc<[f32]>>) {
+        for tensor in &mut self.tensors {
+            if let Some(listed) = values.get(tensor.name.as_str()) {
+                (tensor.initial, tensor.listed) = (Initial::Listed, listed.clone());
+            }
         }
     }
 
@@ -133,7 +145,7 @@ impl ParameterLayout {
         for tensor in &self.tensors {
             match tensor.initial {
                 Initial::Constant(value) => out.resize(out.len() + tensor.len(), value as f32),
-                Initial::Listed => out.extend(&tensor.listed),
+                Initial::Listed => out.extend_from_slice(&tensor.listed),
                 Initial::Uniform => {
                     tensor.draw_uniform(seed, 1.0 / (tensor.fan_in.max(1) as f64).sqrt(), &mut out);
                 }

@@ -6,6 +6,12 @@ use super::feature::Feature;
 /// Every feature that version 16 introduced.
 pub(super) static ALL: &[Feature] = &[
     Feature {
+        is_used_by: |spec| spec.model.tensor_file().is_some(),
+        field: "model.tensor_file",
+        name: "tensors that travel with the job",
+        outdated_message: "the installed version cannot receive the tensors of a custom network",
+    },
+    Feature {
         is_used_by: |spec| !spec.periods.is_empty(),
         field: "periods",
         name: "periods of a dataset",

@@ -15,11 +15,11 @@ use tributary_coordinator::attempts::{AttemptPolicy, NextAttempt};
 use tributary_coordinator::record::{AbortEntry, RoundEntry};
 use tributary_engine::engine::AgencyModel;
 use tributary_engine::engine::unmasked::UnmaskedJob;
-use tributary_job::{AttemptKind, AttemptPlan, Job, ModelState, OperationPlan, Plan, Summands};
+use tributary_job::{AttemptKind, AttemptPlan, ModelState, OperationPlan, Plan, Summands};
 use tributary_secagg::{Digest, Identity};
 
 use super::saved::{RunSnapshot, SavedRounds};
-use super::{Outcome, Setup, identity, manifest};
+use super::{Outcome, Setup, identity, manifest, plan_job};
 use crate::error::SimulationError;
 use crate::evidence::Evidence;
 use agency::Agency;
@@ -80,8 +80,7 @@ impl<'a> Federation<'a> {
         let keys = names.iter().map(|name| identity(setup.seed, name));
         let keys = keys.collect::<Result<Vec<_>, SimulationError>>()?;
         let public_keys: Vec<_> = keys.iter().map(Identity::verifying_key).collect();
-        let job = Job::new(manifest(setup, &aggregator, &public_keys)?)
-            .map_err(|e| federation_error(&e))?;
+        let (job, tensors) = plan_job(manifest(setup, &aggregator, &public_keys)?)?;
         let workers = Workers::new(setup)?;
         let data = workers::load_tables(setup, on_status)?;
         let start = setup.conditions.start.as_ref().map(|release| release.model.clone());
@@ -101,7 +100,12 @@ impl<'a> Federation<'a> {
             workers,
             faults: Faults::new(&setup.conditions.faults, names),
             job_log: JobLog::begin(job.job(), aggregator)?,
-            evidence: Evidence { manifest: text, start: encoded_start, ..Evidence::default() },
+            evidence: Evidence {
+                manifest: text,
+                start: encoded_start,
+                tensors,
+                ..Evidence::default()
+            },
             setup,
             job,
             state,
