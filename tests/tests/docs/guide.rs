@@ -276,7 +276,7 @@ pub(super) fn assert_shown_output(page: &str, output: &str) {
 }
 
 /// Runs a page's commands in a folder and returns their output.
-fn run_page(page: &str, dir: &Path) -> String {
+pub(super) fn run_page(page: &str, dir: &Path) -> String {
     // The tutorial assumes that it runs in a subfolder of the repository, so make its paths into `docs` absolute.
     let docs = format!("source '{}'/docs/", tributary_tests::root().display());
     let script = script(page).replace("source ../docs/", &docs);

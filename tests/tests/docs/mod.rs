@@ -9,6 +9,7 @@ mod readme;
 mod recipes;
 mod regression;
 mod run_for_real;
+mod second_year;
 mod shared_options;
 mod sql;
 mod synthetic;

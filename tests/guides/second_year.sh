@@ -1,0 +1,39 @@
+# The checks that tests/tests/docs/second_year.rs runs between the steps of docs/train/second-year.md.
+
+fail() { echo "FAILED: $*" >&2; exit 1; }
+
+# prints PATTERN COMMAND...: the command succeeds with this text.
+prints() { "${@:2}" > said 2>&1 && grep -Eq -- "$1" said || fail "$*: $(cat said)"; }
+
+# refuses PATTERN COMMAND...: the command fails with this text.
+refuses() { ! "${@:2}" > said 2>&1 && grep -Eq -- "$1" said || fail "$*: $(cat said)"; }
+
+check_spent_period() {
+  for agency in $agencies; do
+    until tributary catalogue show $agency/visits | grep -F '..2025,2026'; do sleep 0.3; done
+  done
+  refuses 'fits with --periods 2026' tributary job submit job.toml --wait
+  refuses 'no period 2027' tributary job submit job.toml --periods 2027
+}
+
+check_version_2() {
+  python3 - <<'PYTHON'
+import json
+first, second = json.load(open("release/model-card.json"))["stages"]["jobs"]
+assert (first["periods"], second["periods"]) == (["..2025"], ["2026"])
+total = json.load(open("release/privacy-statement.json"))["model"]["epsilon"]
+assert 1.9 < total == max(stage["guarantee"]["epsilon"] for stage in (first, second)) <= 2, total
+PYTHON
+  prints 'visits@1.*superseded' tributary model list
+  tributary node model export visits@2 --data-dir va --wait --out delivered/
+  # The period has 4,500 of the 9,000 patients, and the noise has a standard deviation below 50.
+  prints '^4[0-9]{3}[,.]' tributary query --study "$study" --periods 2026 --format csv 'SELECT COUNT(*) FROM visits'
+}
+
+check_withdrawal() { prints '2026.*1,?499' tributary node dataset period visits --data-dir nih; }
+
+check_recall() {
+  until tributary node model list --data-dir va | grep 'visits@2.*recalled'; do sleep 0.3; done
+  refuses 'Consent was withdrawn' tributary node model predict visits@2 --data-dir va --out -
+  prints probability tributary node model predict visits@1 --data-dir va --out -
+}
