@@ -172,6 +172,9 @@ impl Manifest {
         {
             return Err(ManifestError::Start(format!("must be the model of job {job}")));
         }
+        if self.spec.defaults.is_some() {
+            return Err(SpecError::new("defaults", "must be resolved into settings").into());
+        }
         if self.spec.passes.is_some() {
             return Err(SpecError::new("passes", "must be resolved into rounds").into());
         }

@@ -111,8 +111,9 @@ pub fn review_reasons(
         base_stages: _,
         // Its noise is part of the plan, whose cost the policy and the budget bound.
         continuation: _,
-        // `passes` and `open` only guide the choice of omitted settings. They are not part of a signed manifest.
+        // These only guide the choice of omitted settings. They are not part of a signed manifest.
         passes: _,
+        defaults: _,
         open: _,
     } = spec;
     let (mut names_agencies, mut has_agency_text) =

@@ -107,6 +107,9 @@ pub(super) fn sum_chunks(
         }
         chunk_sum.into_iter().for_each(|sum| add_to(&mut total, sum));
     }
+    if operation.counts_only_clipped {
+        (unclipped, units) = (0, usize::saturating_sub(units, unclipped + non_finite));
+    }
     let values = total.unwrap_or_else(|| vec![0.0; trainer.sum_len()]);
     let sum = BoundedSum::trust_gradients(values, clip_norm, unclipped, units);
     Ok(LocalSum { non_finite, ..sum.into() })

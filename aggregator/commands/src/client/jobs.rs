@@ -51,6 +51,18 @@ impl Client {
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<String>)> {
         match self.submit_as_given(&spec, from_job, None).await {
+            Err(error)
+                if spec.defaults.is_some()
+                    && format!("{error:#}").contains("unknown field `defaults`") =>
+            {
+                spec.use_first_edition();
+                let (id, mut notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
+                notes.push(
+                    "note: the aggregator predates release 0.7.0, so the job has `defaults = 1`"
+                        .to_owned(),
+                );
+                Ok((id, notes))
+            }
             // An older aggregator lacks the tuning recipe, so the client applies it.
             Err(error)
                 if spec.passes.is_some()

@@ -205,7 +205,7 @@ impl ClassifierDraft {
             .take(200)
             .collect();
         format!(
-            "# {origin}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n\n\
+            "# {origin}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{defaults}\n\n\
              [model]\nbase = {}\n{image}lora = {{ layers = 0 }}     # the number of blocks with adapters; 0 trains only the head\n\n\
              {}\n[data]\n{}\n{}",
             quoted(&format!("Predicts {label} with a pretrained encoder")),
@@ -214,6 +214,7 @@ impl ClassifierDraft {
             privacy_section(&self.settings, self.person.is_some()),
             data.join("\n"),
             left_out_comment(&self.left_out),
+            defaults = tributary_job::JobSpec::NEWEST_DEFAULTS,
             dataset = quoted(dataset),
         )
     }

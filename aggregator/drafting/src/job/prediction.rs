@@ -169,7 +169,7 @@ impl Draft {
             column.chars().filter(|c| tributary_job::spec::is_printable(*c)).take(200).collect();
         line(format!("description = {}", quoted(&format!("Predicts {target_name}"))));
         line(format!("agencies = {}", list_to_toml(&self.settings.agencies)));
-        line(format!("dataset = {}\n", quoted(dataset)));
+        line(format!("dataset = {}\n{}\n", quoted(dataset), JobSpec::NEWEST_DEFAULTS));
         line("# Rounds, learning rate, clip norm and other hyperparameters are derived from the model, epsilon and record count.".into());
         line(format!("[model]\n{}\n", self.model_section()));
         line(privacy_section(&self.settings, self.person.is_some()));

@@ -75,6 +75,9 @@ pub struct OperationPlan {
     /// do not pull the clip norm to zero. It is derived from values that the job's hash covers.
     #[serde(skip)]
     pub ignores_zero_gradients: bool,
+    /// Whether that count leaves out all units but the clipped ones. This holds without noise.
+    #[serde(skip)]
+    pub counts_only_clipped: bool,
     /// The job's hash or simulation key, which seeds the rotations in compact encoding. It is not serialised, because
     /// the secure aggregation context (the hash that identifies an attempt) already covers it.
     #[serde(skip)]

@@ -220,21 +220,17 @@ impl PlanInputs<'_> {
             // difference of large sums, and counts must be complete. The same holds for the histograms of greedy trees,
             // where all records may fall into one bucket.
             let sums_histograms = self.forest_grower.is_some_and(ForestGrower::is_greedy);
+            // A growing clip norm may be far above most gradients. Its count is a sum of halves, which the scale 2 keeps exact.
+            let count_scale = parameters.count_noise.map(|_| 2.0);
             let uses_finest_scale =
-                (sums_histograms || is_measurement(operation)) && self.version.scales_by_noise();
+                (sums_histograms || count_scale.is_some() || is_measurement(operation))
+                    && self.version.scales_by_noise();
             let (rate_and_clip_norm, shape) = (
                 (parameters.sampling_rate, parameters.clip_norm),
                 (parameters.dimension, parameters.cohort),
             );
-            (
-                Mechanism::Plain(Encoding::plain(
-                    rate_and_clip_norm,
-                    shape,
-                    units,
-                    uses_finest_scale,
-                )?),
-                unit,
-            )
+            let encoding = Encoding::plain(rate_and_clip_norm, shape, units, uses_finest_scale)?;
+            (Mechanism::Plain(Encoding { count_scale, ..encoding }), unit)
         };
         Ok(OperationPlan {
             operation,
@@ -256,6 +252,7 @@ impl PlanInputs<'_> {
             centring: None,
             recount: None,
             ignores_zero_gradients: false,
+            counts_only_clipped: false,
             rotation_key: None,
             version: self.version,
             attempts,

@@ -149,6 +149,7 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         ignores_zero_gradients: privacy
             .adaptive_clip
             .is_some_and(|rule| rule.fixed_multiple.is_some() && rule.quantile == 0.5),
+        counts_only_clipped: privacy.widens_clip_norm(),
         rotation_key: privacy.compact.map(|_| job.rotation_key),
         ..job.plan(Operation::Training, &parameters, attempts)?
     })
@@ -223,6 +224,10 @@ pub(crate) fn adapt_clip(round: &Round<'_>, next: &mut ModelState) {
         (scale_and_count, &round.spec.privacy.adaptive_clip)
     {
         let (count, batch) = (*count as f64 / divisor, round.plan.batch);
+        if round.operation.counts_only_clipped {
+            // Each clipped unit has added -1/2.
+            return next.widen_clip(-2.0 * count / batch);
+        }
         let Some(multiple) = rule.fixed_multiple else {
             return next.adapt_clip(rule, count, batch);
         };

@@ -35,16 +35,20 @@ pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
     let has_survivor_floor = spec.privacy.mode.is_private()
         && spec.privacy.mode != super::PrivacyMode::Central
         && !spec.is_query();
+    let is_independent = spec.has_independent_defaults();
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
     if !given.0.contains_key("secure_aggregation") {
         *thresholds = SecureAggregationSpec::for_agencies(agencies);
-    } else if has_survivor_floor
+    } else if is_independent
+        || (has_survivor_floor
         && given.lacks("secure_aggregation", "min_survivors")
-        && agencies < usize::from(thresholds.min_survivors)
-    {
         // The section's own default could never be met.
+        && agencies < usize::from(thresholds.min_survivors))
+    {
         let usual = SecureAggregationSpec::for_agencies(agencies);
-        thresholds.min_survivors = usual.min_survivors;
+        if given.lacks("secure_aggregation", "min_survivors") {
+            thresholds.min_survivors = usual.min_survivors;
+        }
         if given.lacks("secure_aggregation", "dropout_fraction") {
             thresholds.dropout_fraction = usual.dropout_fraction;
         }

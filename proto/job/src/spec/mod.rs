@@ -109,6 +109,10 @@ pub struct JobSpec {
     /// explicit one overrides only itself. Without it, a job makes one pass. Drafts have `"auto"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passes: Option<recipe::Passes>,
+    /// The edition of the rules for omitted settings. With 2, which drafts have, stating a default's own value changes nothing.
+    /// A file without this key has edition 1, in which a stated learning rate or clip norm turns other defaults off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<u32>,
     /// How rows become features and a label.
     // A query has no `data`, `model` or `training` section. The schema describes only hand-written job files.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -136,8 +140,9 @@ pub struct JobSpec {
     /// The author's text for the model card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<CardSpec>,
-    /// Secure aggregation thresholds. If the whole section is omitted, a fifth of the agencies may collude, and a fifth
-    /// (but at least one agency) may drop out of a round. With more than 128 agencies, only a tenth may then drop out.
+    /// Secure aggregation thresholds. If the whole section is omitted, or with `defaults = 2`, a fifth of the agencies may
+    /// collude, and a fifth (but at least one agency) may drop out of a round. With more than 128 agencies,
+    /// only a tenth may then drop out.
     #[serde(default = "SecureAggregationSpec::usual")]
     pub secure_aggregation: SecureAggregationSpec,
     /// The query, for a job without a model; see [`JobSpec::from_query`].
@@ -392,6 +397,14 @@ impl JobSpec {
                 || self.privacy.adaptive_clip.is_none_or(|rule| rule.fixed_multiple.is_none()),
             "privacy.adaptive_clip.fixed_multiple",
             "applies only to a network with `model.loss`: remove it",
+        );
+        errors.require(matches!(self.defaults, None | Some(1 | 2)), "defaults", "must be 1 or 2");
+        errors.require(
+            !self.privacy.widens_clip_norm()
+                || (self.model.family().custom_network().is_some()
+                    && self.training.local.is_none()),
+            "privacy.adaptive_clip",
+            "in mode \"none\" applies only to a custom network without training.local: remove it",
         );
         errors.require(
             !self.data.skip_missing_targets || self.model.has_built_in_target(),

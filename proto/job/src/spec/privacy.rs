@@ -125,7 +125,7 @@ pub struct PrivacySpec {
     #[serde(default = "not_given")]
     pub clip_norm: f64,
     /// Poisson sampling rate of records per training round. The default depends on the declared records; in mode `none`
-    /// it is 1.
+    /// it is 1, except for adapters and for custom networks with many records.
     #[serde(default = "not_given")]
     pub sampling_rate: f64,
     /// Noise multiplier of the statistics round, which estimates the features' means and variances before training. The
@@ -137,7 +137,8 @@ pub struct PrivacySpec {
     #[schemars(default = "not_given")]
     pub statistics_noise_multiplier: f64,
     /// Adaptive clipping. The clip norm starts at `clip_norm` and then tracks a quantile of the privacy units' gradient
-    /// or update norms.
+    /// or update norms. Mode `none` allows only `{ quantile = 1.0 }`, which raises the clip norm after every round that
+    /// clips a gradient. That needs manifest version 16, and is the default of a custom network with `defaults = 2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adaptive_clip: Option<AdaptiveClip>,
     /// Compact encoding (`compact = { resolution = 4 }`), which sends fewer bits per parameter at the cost of slightly
@@ -152,7 +153,7 @@ pub struct PrivacySpec {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AdaptiveClip {
-    /// Target fraction of privacy units that are not clipped, in (0, 1).
+    /// Target fraction of privacy units that are not clipped: in (0, 1) with noise, and 1 without.
     pub quantile: f64,
     /// The clip norm's learning rate. Each round multiplies the norm by `1 - learning_rate * (b - quantile)`, where b
     /// is the noisy fraction of unclipped privacy units.
@@ -178,6 +179,11 @@ pub(super) fn default_statistics_noise() -> f64 {
 }
 
 impl PrivacySpec {
+    /// Whether the job has no noise, and raises its clip norm until no gradient is clipped.
+    pub(crate) fn widens_clip_norm(&self) -> bool {
+        self.adaptive_clip.is_some() && !self.mode.is_private()
+    }
+
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let positive = |v: f64| v.is_finite() && v > 0.0;
         let mut errors = ErrorCollector::default();
@@ -238,13 +244,20 @@ impl PrivacySpec {
 }
 
 impl AdaptiveClip {
+    /// Returns the only rule of mode `none`.
+    pub(super) fn widening() -> Self {
+        Self { quantile: 1.0, ..Self::default() }
+    }
+
     fn validate(&self, mode: PrivacyMode) -> Result<(), SpecError> {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
-        let problem = "mode \"none\" does not support adaptive clipping: remove `adaptive_clip`";
-        require(mode.is_private(), "privacy.adaptive_clip", problem)?;
+        if !mode.is_private() {
+            let problem = "mode \"none\" supports only { quantile = 1.0 }: write that, or remove `adaptive_clip`";
+            return require(*self == Self::widening(), "privacy.adaptive_clip", problem);
+        }
         let mut errors = ErrorCollector::default();
         let quantile_is_valid = self.quantile > 0.0 && self.quantile < 1.0;
-        errors.require(quantile_is_valid, &field("quantile"), "must be in (0, 1)");
+        errors.require(quantile_is_valid, &field("quantile"), "must be in (0, 1) with noise");
         let rate_is_valid = self.learning_rate > 0.0 && self.learning_rate <= 1.0;
         errors.require(rate_is_valid, &field("learning_rate"), "must be in (0, 1]");
         let noise_is_valid = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));

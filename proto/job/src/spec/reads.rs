@@ -119,6 +119,7 @@ impl JobSpec {
             continuation: _,
             base_stages: _,
             passes: _,
+            defaults: _,
             open: _,
         } = self;
         let mut columns = data.columns_read();

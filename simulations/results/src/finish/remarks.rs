@@ -44,6 +44,10 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     if job.spec().model.tunes_language_model() {
         file.insert("passes".to_owned(), "auto".into());
     }
+    // The resolved job states its optimiser, which in edition 1 would get the default for a constant learning rate.
+    if job.spec().training.final_learning_rate.is_some() {
+        file.extend(JobSpec::NEWEST_DEFAULTS.parse::<Table>().ok()?);
+    }
     let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
     spec.resolve_defaults(&[job.declared_records()]);
     Some(spec.training)

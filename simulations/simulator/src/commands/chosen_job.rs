@@ -21,6 +21,10 @@ pub(super) fn text(path: &Path, written: &JobSpec, chosen: &JobSpec) -> Result<S
         (written.to_toml()?.parse()?, chosen.to_full_toml()?.parse()?);
     let (mut changed, mut removed) = (Vec::new(), Vec::new());
     compare("", (&before, &after), &mut changed, &mut removed);
+    if written.privacy.adaptive_clip.is_none() && chosen.privacy.adaptive_clip.is_some() {
+        // The run has found its clip norm, and the value from which it started is no default to copy.
+        changed.retain(|setting| setting.key != "privacy.clip_norm");
+    }
     let text = text.trim_start_matches('\u{feff}');
     let file: Table = text.parse()?;
     let adapter_keys = ADAPTER_KEYS.iter().filter(|_| written.passes.is_some());

@@ -103,6 +103,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
         centring: None,
         recount: None,
         ignores_zero_gradients: false,
+        counts_only_clipped: false,
         rotation_key: None,
         attempts: 1,
         local_steps: None,

@@ -241,38 +241,7 @@ fn has_shape(feature: &FeatureSpec, wanted: &[u32]) -> bool {
 mod tests {
     use crate::spec::JobSpec;
 
-    const JOB: &str = r#"
-name = "own-loss"
-description = "A network with its own loss."
-agencies = ["a", "b", "c", "d", "e"]
-dataset = "grids"
-
-[data]
-features = [
-  { kind = "array", column = "grid", shape = [2, 3], min = 0, max = 1 },
-  { kind = "array", column = "level", shape = [], min = 0, max = 1 },
-]
-
-[model]
-family = "graph"
-inputs = [{ shape = [1, 2, 3], column = "grid" }, { shape = [1], column = "level", target = true }]
-steps = [
-  { op = "linear", x = 0, weight = "w" },
-  { op = "combine", x = 2, f = "sub", y = 1 },
-  { op = "reduce", x = 3, f = "variance", dims = [1] },
-  { op = "reduce", x = 3, f = "max", dims = [1] },
-]
-tensors = [{ name = "w", shape = [1, 3], initial = { fill = 0.0 } }]
-loss = { value = 4, prediction = 2, min = 0, max = 2, metrics = [{ name = "worst", value = 5, min = -1, max = 1 }] }
-
-[privacy]
-mode = "none"
-
-[training]
-rounds = 2
-learning_rate = 0.5
-weight_decay = 0.1
-"#;
+    const JOB: &str = include_str!("samples/own-loss.toml");
 
     #[test]
     fn an_omitted_clip_norm_is_searched_for_at_any_size_of_batch() {

@@ -66,6 +66,9 @@ const MAGIC_ADAM: &[u8; 8] = b"TRBSTAT2";
 /// Magic bytes of a state with a control variate. No job has both a control variate and a second moment.
 const MAGIC_SCAFFOLD: &[u8; 8] = b"TRBSTAT3";
 
+/// The most by which a clip norm grows. The square of a gradient then still fits an `f32`.
+const MAX_CLIP_FACTOR: f64 = 1e15;
+
 /// Adam's beta2 and epsilon. They follow Reddi et al. 2021, section 5, except for a smaller epsilon that does not damp
 /// the small gradients of large models.
 const ADAM_BETA2_AND_EPSILON: (f32, f32) = (0.99, 1e-8);
@@ -215,6 +218,15 @@ impl ModelState {
         self.clip_factor = Some((self.clip_factor() * step).clamp(1e-3, 1e3));
     }
 
+    /// Raises the clip norm of a job without noise after a round that has clipped this share of its units. The norm never
+    /// falls, because such a job's sums resolve gradients of a millionth of it.
+    pub(crate) fn widen_clip(&mut self, clipped_share: f64) {
+        let steps = [(0.5, 256.0), (0.01, 16.0), (0.0, 4.0)];
+        let step = steps.into_iter().find(|(share, _)| clipped_share > *share);
+        let factor = self.clip_factor() * step.map_or(1.0, |(_, step)| step);
+        self.clip_factor = Some(factor.min(MAX_CLIP_FACTOR));
+    }
+
     /// Applies the statistics round: `sums` are integers in units of `1/scale`.
     pub fn apply_statistics(&mut self, sums: &[i64], scale: f64, noise: Noise) {
         let values: Vec<f64> = sums.iter().map(|v| *v as f64 / scale).collect();
@@ -297,7 +309,7 @@ impl ModelState {
             }
             _ => (None, rest),
         };
-        if clip_factor.is_some_and(|f| !(1e-6..=1e6).contains(&f)) {
+        if clip_factor.is_some_and(|f| !(1e-6..=MAX_CLIP_FACTOR).contains(&f)) {
             return Err(StateError("the adaptive clip norm is out of bounds".into()));
         }
         let (row_counts, rest) = ROW_COUNTS.decode(rest).ok_or_else(length_error)?;

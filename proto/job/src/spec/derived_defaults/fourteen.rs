@@ -9,6 +9,7 @@ use super::{JobSpec, ModelSpec};
 use crate::data::DEFAULT_EMBEDDING_NORM;
 use crate::family::trees::{BUCKETS, Method};
 use crate::spec::training::{centring_rounds, tail_rounds};
+use crate::spec::version::has_target_epsilon;
 
 /// A job with at least this many default calibration rounds gives some of them to its final tail rounds.
 const AMPLE_CALIBRATION_ROUNDS: u32 = 10;
@@ -18,13 +19,9 @@ const DEFAULT_FOLDS: u32 = 5;
 const MAX_COUNTS_PER_FOLD: usize = 400_000;
 
 impl JobSpec {
-    /// Whether defaults may change what a head reads. An explicit learning rate or clip norm was chosen for the encoder's own
-    /// scale.
+    /// Whether defaults may change what a head reads.
     pub(super) fn chooses_head_input(&self) -> bool {
-        self.open.optimiser
-            && self.open.clip_norm
-            && !self.open.continues_unscaled_head
-            && self.from_job.is_none()
+        self.open.may_transform_inputs() && !self.open.continues_head && self.from_job.is_none()
     }
 
     /// Whether [`Self::resolve_defaults`] will choose the defaults of manifest version 14.
@@ -46,11 +43,13 @@ pub(super) fn fill(job: &mut JobSpec) {
     if let Some(evaluation) = job.evaluation.as_mut().filter(|_| job.data.is_language_model()) {
         evaluation.per_record.get_or_insert(true);
     }
+    let derives_noise =
+        job.open.noise.evaluation || (job.open.is_independent && has_target_epsilon(job));
     let settings = &job.secure_aggregation;
     // A lost attempt is closed by a second, empty one.
     let can_lose_attempt = !settings.reserve_spare_attempts && settings.max_attempts > 1;
     if let Some(evaluation) = &mut job.evaluation
-        && job.open.noise.evaluation
+        && derives_noise
         && evaluation.every.is_none()
         && can_lose_attempt
     {
@@ -64,16 +63,17 @@ pub(super) fn fill_dependent(job: &mut JobSpec) {
     if job.only_evaluates() {
         return;
     }
-    if job.training.tail_rounds.is_none() {
-        job.training.tail_rounds = tail_rounds::default_rounds(job);
+    if job.training.tail_rounds.is_none() || job.open.is_independent {
+        let usual = tail_rounds::default_rounds(job);
+        job.training.tail_rounds = job.training.tail_rounds.or(usual);
         if job.open.calibration_rounds
             && job.training.calibration_rounds >= AMPLE_CALIBRATION_ROUNDS
         {
-            job.training.calibration_rounds -= job.training.tail_round_count();
+            job.training.calibration_rounds -=
+                job.training.tail_round_count().min(usual.unwrap_or(0));
         }
     }
-    // Centring changes the effect of a learning rate and a clip norm, so it is not added to explicit ones.
-    if job.training.centring_rounds.is_none() && job.open.optimiser && job.open.clip_norm {
+    if job.training.centring_rounds.is_none() && job.open.may_transform_inputs() {
         job.training.centring_rounds = centring_rounds::default_rounds(job);
     }
     let ModelSpec::Trees(trees) = &mut job.model else { return };

@@ -81,20 +81,22 @@ pub(super) fn adjust(
     norm: f64,
 ) -> DefaultSettings {
     let has_words = job.model.text_features().is_some();
-    let defaults = if has_words && job.open.rounds && job.privacy.mode.is_private() {
+    let may_merge = job.open.rounds || job.open.is_independent;
+    let defaults = if has_words && may_merge && job.privacy.mode.is_private() {
         merge_rounds(defaults, job.data.output_width(), signal)
     } else {
         defaults
     };
     let HeadDefaults { clip, noise, max_step, rate } =
         if job.data.label.is_number() { NUMBERS } else { CLASSES };
-    let clip_norm =
-        if job.open.clip_norm { round_to_two_digits(clip * norm) } else { job.privacy.clip_norm };
-    let momentum = if job.open.optimiser { MOMENTUM } else { job.training.momentum };
+    // Edition 2 adapts the rate to a stated clip norm later, when the default one is final.
+    let stated = job.open.explicit_clip_norm(job).filter(|_| !job.open.is_independent);
+    let clip_norm = stated.unwrap_or_else(|| round_to_two_digits(clip * norm));
+    let momentum = if job.open.momentum { MOMENTUM } else { job.training.momentum };
     let effective_rate = if job.privacy.mode.is_private() {
-        let rounds = f64::from(defaults.rounds.max(1));
+        let rounds = f64::from(job.open.explicit_rounds(job).unwrap_or(defaults.rounds).max(1));
         let mean_fraction =
-            if job.open.optimiser { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
+            if job.open.has_usual_steps { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
         // Few rounds cannot recover from a long first step.
         let recoverable = if has_words { TEXT_STEP_PER_ROUND * rounds } else { rounds };
         let step = (noise * signal / rounds / mean_fraction).min(max_step).min(recoverable);

@@ -5,6 +5,9 @@
 //! A file is read before the record counts are known. Until [`JobSpec::resolve_defaults`], the job holds the values for
 //! [`PLACEHOLDER_RECORDS`], so every setting always has a value. Manifests and older nodes see only explicit values.
 
+mod edition;
+#[cfg(test)]
+mod edition_tests;
 mod fifteen;
 mod fourteen;
 pub(super) mod heads;
@@ -47,6 +50,17 @@ pub(super) struct DefaultSettings {
 }
 
 impl DefaultSettings {
+    /// Replaces the first learning rate, and keeps the final one in proportion.
+    fn with_rate(self, learning_rate: f32) -> Self {
+        let factor = learning_rate / self.learning_rate;
+        let scale = |rate: f32| round_to_two_digits(f64::from(rate * factor)) as f32;
+        // An invalid rate is reported by itself, when the job is validated.
+        let is_scaled = factor != 1.0 && factor > 0.0 && factor.is_finite();
+        let final_learning_rate =
+            self.final_learning_rate.map(|rate| if is_scaled { scale(rate) } else { rate });
+        Self { learning_rate, final_learning_rate, ..self }
+    }
+
     /// Valid placeholder values, for validating one section of a job file alone.
     pub const PLACEHOLDER: Self = Self {
         rounds: 1,
@@ -64,16 +78,17 @@ impl DefaultSettings {
 pub struct OmittedSettings {
     rounds: bool,
     learning_rate: bool,
-    /// In a job without `passes`, the optimiser, momentum and final learning rate are open only if the file omits all
-    /// three, as well as `learning_rate`, `server` and `local`.
+    /// Whether the job has `defaults = 2`.
+    is_independent: bool,
+    /// Whether the job gets its family's optimiser and a falling learning rate. It then has neither `server` nor `local`. In
+    /// edition 1 it also omits the optimiser, the momentum and both learning rates.
+    has_usual_steps: bool,
     optimiser: bool,
     momentum: bool,
     final_learning_rate: bool,
     clip_norm: bool,
     sampling_rate: bool,
-    /// Whether the number of rounds that recalibrate predictions is open. It is open only if the file omits both it and
-    /// the clip norm. A job with an explicit clip norm is assumed to be tuned, and gets no calibration rounds by
-    /// default.
+    /// Whether the number of rounds that recalibrate predictions is open. In edition 1, a stated clip norm closes it.
     calibration_rounds: bool,
     /// Whether the job has `passes`, which must be resolved even if the file omits nothing.
     has_recipe: bool,
@@ -83,8 +98,8 @@ pub struct OmittedSettings {
     noise: OpenNoise,
     /// Whether the job omits `data.row_account`, and without it would use only the start of a person's rows or of a text.
     unit_rows: bool,
-    /// Whether the job continues a model whose embeddings were not scaled.
-    continues_unscaled_head: bool,
+    /// Whether the job continues a head, whose inputs must stay as they are.
+    continues_head: bool,
     /// The newest manifest version that the defaults may need, if a party has older software.
     version_limit: Option<Version>,
     /// Whether an earlier job has decided how records are held out. By default, the job in `from_job` has.
@@ -113,6 +128,8 @@ impl OmittedSettings {
             rounds: lacks("training", "rounds"),
             learning_rate: lacks("training", "learning_rate"),
             optimiser,
+            is_independent: false,
+            has_usual_steps: optimiser,
             momentum: optimiser,
             final_learning_rate: optimiser,
             clip_norm: lacks("privacy", "clip_norm"),
@@ -124,7 +141,7 @@ impl OmittedSettings {
             trees: forest.map(|trees| OpenTreeSettings::new(trees, &lacks)).unwrap_or_default(),
             noise: OpenNoise::default(),
             unit_rows: false,
-            continues_unscaled_head: false,
+            continues_head: false,
             version_limit: None,
             inherits_split: None,
             earlier_key: None,
@@ -139,6 +156,9 @@ impl OmittedSettings {
             has_recipe: job.passes.is_some(),
             ..Self::from_model(&job.model, &lacks)
         };
+        if job.has_independent_defaults() {
+            open.make_independent(job, &lacks);
+        }
         if recipe::passes(job).is_some() {
             // Open rounds are still 0 here.
             let trains = open.rounds || !job.only_evaluates();
@@ -178,7 +198,7 @@ impl OmittedSettings {
         let Self { rounds, learning_rate, optimiser, clip_norm, sampling_rate, trees, .. } = self;
         let training = rounds || learning_rate || optimiser || clip_norm || sampling_rate;
         let others = trees.histogram_bins || self.noise.is_pending() || self.unit_rows;
-        training || others || self.has_recipe
+        training || others || self.has_recipe || self.is_independent
     }
 
     /// Whether the learning rate is open.
@@ -243,21 +263,27 @@ impl JobSpec {
     pub fn resolve_defaults(&mut self, declared: &[u64]) -> Option<String> {
         let omits_centring = self.training.centring_rounds.is_none();
         let omits_weight = self.training.max_agency_weight.is_none();
+        let records = declared.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
+        if self.open.is_independent {
+            // The search for a clip norm depends on the rounds.
+            self.fill_open(records);
+        }
         if self.gets_defaults_of_version_14() {
             self.fill_text_features(self.default_text_features());
             fourteen::fill(self);
             fifteen::fill(self, declared);
             sixteen::allow_refreshes(self);
+            self.privacy.adaptive_clip = self.privacy.adaptive_clip.or(self.default_widening());
         }
         recipe::weight_agencies(self, declared);
-        self.fill_open(declared.iter().fold(0, |sum, records| sum.saturating_add(*records)));
+        self.fill_open(records);
         if self.gets_defaults_of_version_14() {
             fourteen::fill_dependent(self);
             self.fill_recount();
             sixteen::count_unusable_files(self);
         }
         let chosen = self.describe_defaults(omits_centring, omits_weight);
-        (self.open, self.passes) = (OmittedSettings::default(), None);
+        (self.open, self.passes, self.defaults) = (OmittedSettings::default(), None, None);
         chosen
     }
 
@@ -275,12 +301,15 @@ impl JobSpec {
         self.open.noise.leave_out(&mut file);
         // Serialisation omits `calibration_rounds = 0`. Write an explicit 0 back, or it would be read as unset and get
         // a default.
-        let was_explicit = self.open.clip_norm && !self.open.calibration_rounds;
+        let was_explicit =
+            (self.open.clip_norm || self.open.is_independent) && !self.open.calibration_rounds;
         if let Some(training) = section(&mut file, "training").filter(|_| was_explicit) {
             training.entry("calibration_rounds").or_insert(0.into());
         }
-        // The same holds for `optimiser = "sgd"`, in whose place the recipe would choose Adam.
-        let is_sgd = self.open.has_recipe && !self.open.optimiser && self.training.server.is_none();
+        // The same holds for `optimiser = "sgd"`, in whose place the defaults may choose Adam.
+        let is_sgd = (self.open.has_recipe || self.open.has_usual_steps)
+            && !self.open.optimiser
+            && self.training.server.is_none();
         if let Some(training) = section(&mut file, "training").filter(|_| is_sgd) {
             training.entry("optimiser").or_insert("sgd".into());
         }
@@ -322,7 +351,7 @@ impl JobSpec {
         self.fill_text_features(earlier.model.text_features());
         if let Some(norm) = self.model.embedding_norm_mut() {
             *norm = norm.or(earlier.model.embedding_norm());
-            self.open.continues_unscaled_head = norm.is_none();
+            self.open.continues_head = true;
         }
         if self.privacy.mode.is_private() == earlier.privacy.mode.is_private() {
             self.open.trees.inherit(&mut self.model, &earlier.model);
@@ -384,7 +413,7 @@ impl JobSpec {
             clip_norm: privacy.clip_norm,
             sampling_rate: privacy.sampling_rate,
         };
-        if self.open.clip_norm && self.model.has_own_loss() {
+        if self.open.clip_norm && (self.model.has_own_loss() || privacy.widens_clip_norm()) {
             self.privacy.adaptive_clip = self.privacy.adaptive_clip.or(privacy.adaptive_clip);
         }
         self.data.key_column =
@@ -411,7 +440,7 @@ impl JobSpec {
         }
         self.open.trees.take_from(self, resolved);
         self.open.noise.take_from(self, resolved);
-        (self.open, self.passes) = (OmittedSettings::default(), None);
+        (self.open, self.passes, self.defaults) = (OmittedSettings::default(), None, None);
     }
 
     /// Describes the chosen defaults in job file syntax.
@@ -436,18 +465,22 @@ impl JobSpec {
             }),
             _ => Some(format!("sampling_rate = {:?}", privacy.sampling_rate)),
         };
-        // Without noise, the privacy defaults are constants and not worth listing.
-        let is_listed =
-            |(section, _): &(&str, &str)| *section == "training" || privacy.mode.is_private();
+        // Without noise, most privacy defaults are constants and not worth listing.
+        let samples = self.model.family().custom_network().is_some() && privacy.sampling_rate < 1.0;
+        let is_listed = |(section, name): &(&str, &str)| {
+            *section == "training"
+                || privacy.mode.is_private()
+                || (samples && *name == "sampling_rate")
+        };
         let mut values: Vec<String> =
             self.open.names().into_iter().filter(is_listed).filter_map(value).collect();
         // The learning rate and the clip norm suit only this norm.
-        let norm = self.model.embedding_norm().filter(|_| self.open.optimiser);
+        let norm = self.model.embedding_norm().filter(|_| self.open.has_usual_steps);
         values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));
         let features = self
             .model
             .text_features()
-            .filter(|features| self.open.optimiser && *features == TextFeatures::default());
+            .filter(|features| self.open.has_usual_steps && *features == TextFeatures::default());
         values.extend(
             features
                 .map(|features| format!("text_features = {{ buckets = {} }}", features.buckets)),
@@ -475,7 +508,10 @@ impl JobSpec {
             };
             self.fill(&defaults);
             self.fill_calibration();
-            networks::widen_clip_norm(self);
+            if recipe::passes(self).is_none() {
+                let widened = networks::widen_clip_norm(self, defaults);
+                self.fill(&networks::follow_stated_settings(self, widened));
+            }
         }
         self.open.noise.fill(self);
     }

@@ -5,8 +5,7 @@
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
 //! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit on the total step length prevents overfitting on small
-//! tables. Below, a flag in `job.open` is true if the job file omits that setting. `job.open.optimiser` is true only if
-//! the file also omits the momentum, both learning rates, `server` and `local`.
+//! tables. Below, a flag in `job.open` is true if the job file omits that setting.
 
 use tributary_dp::Unit;
 
@@ -155,6 +154,16 @@ const TARGET_CLIP_NORM: f64 = 0.1;
 /// The norm of the noise on a round's mean gradient, in clip norms, at which an own loss is clipped at its median.
 const BALANCED_NOISE: f64 = 0.2;
 
+/// A custom network gets 50 rounds for each 1,000 of its records times mu, within this range. With a weak signal, further steps
+/// only add noise. `docs/reference/results.md` has the trials.
+const GRAPH_ROUNDS_RANGE: (f64, f64) = (100.0, 300.0);
+
+/// The passes of a custom network with noise, and its most passes without noise.
+const GRAPH_PASSES: (f64, f64) = (10.0, 100.0);
+
+/// The records in a round of a custom network without noise, as far as [`GRAPH_PASSES`] allows.
+const NOISELESS_BATCH_SIZE: f64 = 4000.0;
+
 /// Returns the defaults for a job whose agencies declare `records` records in total.
 pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     let (privacy, training) = (&job.privacy, &job.training);
@@ -170,7 +179,9 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     if let Some(adapters) = adapters.filter(|_| training.local.is_none()) {
         return adapter_defaults(job, records, adapters);
     }
-    let may_choose_adam = job.allows_version_15() && job.open.optimiser;
+    let may_choose_adam = job.allows_version_15()
+        && job.open.has_usual_steps
+        && (job.open.optimiser || training.has_second_moment());
     let mut defaults = match &job.model {
         ModelSpec::Mlp(model)
             if may_choose_adam
@@ -188,9 +199,7 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
                 ..table_defaults(job, records)
             }
         }
-        ModelSpec::Graph(model)
-            if may_choose_adam && !(model.trains_head_alone() && job.data.has_label()) =>
-        {
+        ModelSpec::Graph(model) if may_choose_adam && whole_network(job).is_some() => {
             graph_defaults(model)
         }
         ModelSpec::Mlp(_) => table_defaults(job, records),
@@ -207,6 +216,9 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
     if !privacy.mode.is_private() {
         (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
     }
+    if job.open.is_independent && whole_network(job).is_some() {
+        (defaults.rounds, defaults.sampling_rate) = graph_schedule(job, records);
+    }
     if training.local.is_some() {
         // A server learning rate of 1 gives plain federated averaging.
         let step =
@@ -217,9 +229,40 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
         && training.has_second_moment()
         && defaults.optimiser == OptimiserKind::Sgd
     {
-        defaults.learning_rate = ADAPTIVE_RATE;
+        defaults = DefaultSettings { momentum: MOMENTUM, ..defaults.with_rate(ADAPTIVE_RATE) };
     }
     defaults
+}
+
+/// Returns the job's custom network, unless it is a head with a label, which is trained like a model of a table.
+pub(super) fn whole_network(job: &JobSpec) -> Option<&Graph> {
+    let network = job.model.family().custom_network();
+    network.filter(|network| !(network.trains_head_alone() && job.data.has_label()))
+}
+
+/// Returns a custom network's rounds and sampling rate. More rounds are smaller ones, so that the work does not grow.
+fn graph_schedule(job: &JobSpec, records: f64) -> (u32, f64) {
+    let (fewest, most) = GRAPH_ROUNDS_RANGE;
+    let usual = (50.0 * (records * mu(job) / 1000.0).floor()).clamp(fewest, most);
+    // Stated rounds beyond these limits change the passes instead of the batches.
+    let rounds = job.open.explicit_rounds(job).map_or(usual, f64::from).clamp(fewest, usual);
+    let batch = if job.privacy.mode.is_private() { 0.0 } else { NOISELESS_BATCH_SIZE };
+    let rate = (batch / records).clamp(GRAPH_PASSES.0 / rounds, GRAPH_PASSES.1 / rounds);
+    (usual as u32, round_to_two_digits(rate))
+}
+
+/// Adapts the final learning rate to a stated first one or, in edition 2, a private head's rates to a stated clip norm.
+pub(super) fn follow_stated_settings(job: &JobSpec, defaults: DefaultSettings) -> DefaultSettings {
+    let steps_by_clip_norm = heads::input_norm(job).is_some()
+        && job.privacy.mode.is_private()
+        && !job.training.has_second_moment();
+    match job.open.explicit_clip_norm(job) {
+        _ if !job.open.learning_rate => defaults.with_rate(job.training.learning_rate),
+        Some(stated) if job.open.is_independent && steps_by_clip_norm => {
+            defaults.with_rate(defaults.learning_rate * (defaults.clip_norm / stated) as f32)
+        }
+        _ => defaults,
+    }
 }
 
 /// Raises the default clip norm of a private classifier of tables or embeddings, and lowers its learning rate by the same factor.
@@ -227,42 +270,40 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
 /// Gradients of a rare class have norms well above 1, so clipping at 1 makes the model underestimate that class's
 /// probability severalfold. Calibration rounds correct the remaining bias, so a job that has such rounds gets a smaller
 /// increase of the clip norm, and less noise. The defaults of a head on embeddings already assume such rounds.
-pub(super) fn widen_clip_norm(job: &mut JobSpec) {
-    let uses_defaults =
-        job.open.clip_norm && job.open.learning_rate && job.training.local.is_none();
+pub(super) fn widen_clip_norm(job: &JobSpec, mut defaults: DefaultSettings) -> DefaultSettings {
+    let is_open = job.open.is_independent || (job.open.clip_norm && job.open.learning_rate);
+    let uses_defaults = is_open && job.training.local.is_none();
     let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
     let is_head = heads::input_norm(job).is_some();
     let is_classifier =
         (is_head || matches!(job.model, ModelSpec::Mlp(_))) && !job.data.label.is_number();
     let is_calibrated = job.training.calibration_rounds > 0;
     if !(uses_defaults && is_clipped && is_classifier) || (is_head && is_calibrated) {
-        return;
+        return defaults;
     }
     let factor = if is_calibrated { 2.0 } else { 4.0 };
-    job.privacy.clip_norm *= f64::from(factor);
+    defaults.clip_norm *= f64::from(factor);
     // An adaptive optimiser normalises the gradient, so its learning rate need not offset the larger clip norm.
     if !job.training.has_second_moment() {
-        let final_rate = job.training.final_learning_rate.as_mut().filter(|_| job.open.optimiser);
-        final_rate.into_iter().for_each(|rate| *rate /= factor);
-        job.training.learning_rate /= factor;
+        defaults.final_learning_rate = defaults.final_learning_rate.map(|rate| rate / factor);
+        defaults.learning_rate /= factor;
     }
+    defaults
 }
 
 /// Returns the defaults for tabular models, from the total step length that the noise allows.
 fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     let training = &job.training;
     let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();
-    let rounds = if job.open.rounds {
-        (total_step / PLANNED_RATE).clamp(DEFAULT_ROUNDS_RANGE.0, DEFAULT_ROUNDS_RANGE.1).round()
-    } else {
-        f64::from(training.rounds.max(1))
-    };
+    let usual_rounds =
+        (total_step / PLANNED_RATE).clamp(DEFAULT_ROUNDS_RANGE.0, DEFAULT_ROUNDS_RANGE.1).round();
+    let rounds = if job.open.rounds { usual_rounds } else { f64::from(training.rounds.max(1)) };
     // This is the effective rate. It is scaled by `1 - momentum` below, because momentum lengthens every step.
     let mean_rate = total_step / rounds;
-    let (rate_decays, is_private) = (job.open.optimiser, job.privacy.mode.is_private());
+    let (rate_decays, is_private) = (job.open.has_usual_steps, job.privacy.mode.is_private());
     let initial_rate =
         if rate_decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
-    let momentum = match (rate_decays, is_private) {
+    let momentum = match (job.open.momentum, is_private) {
         (true, false) => MOMENTUM,
         (true, true) => 0.0,
         (false, _) => training.momentum,
@@ -277,7 +318,7 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
     };
     let initial_rate = initial_rate.min(max_rate) * f64::from(1.0 - momentum);
     DefaultSettings {
-        rounds: rounds as u32,
+        rounds: usual_rounds as u32,
         learning_rate: round_to_two_digits(initial_rate) as f32,
         final_learning_rate: rate_decays
             .then(|| round_to_two_digits(initial_rate * FINAL_RATE_FRACTION) as f32),
@@ -339,15 +380,16 @@ fn adapter_defaults(
     let AdapterDefaults { batch, passes, rounds, rate, momentum, clip } =
         if is_private { noisy } else { noiseless };
     let is_adaptive = job.open.optimiser || job.training.has_second_moment();
-    let rate = if is_adaptive { *rate } else { ADAPTER_SGD_RATE };
+    let (rate, momentum) = if is_adaptive { (*rate, *momentum) } else { (ADAPTER_SGD_RATE, 0.0) };
     let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
     // A larger corpus gets larger batches, so that every text is still read once on average.
-    let batch = if job.open.rounds { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
+    let may_grow = job.open.rounds || job.open.is_independent;
+    let batch = if may_grow { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
     DefaultSettings {
         rounds: rounds as u32,
         learning_rate: rate,
         final_learning_rate: Some(rate / 3.0),
-        momentum: *momentum,
+        momentum,
         optimiser: OptimiserKind::Adam,
         clip_norm: *clip,
         sampling_rate: round_to_two_digits((batch / records).min(1.0)),

@@ -3,6 +3,7 @@
 use super::JobSpec;
 use crate::data::TokenizerSpec;
 use crate::family::TextFeatures;
+use crate::spec::AdaptiveClip;
 
 impl JobSpec {
     /// Whether the job may get settings that need manifest version 16.
@@ -24,14 +25,24 @@ impl JobSpec {
         self.data.text_marks.or(is_default.then_some(true))
     }
 
-    /// Returns the default of `model.text_features`. A job that states or inherits `model.embedding_norm` has already described
+    /// Returns the default of `model.text_features`. In edition 1, a job that states `model.embedding_norm` has already described
     /// its head's input.
     pub(in crate::spec) fn default_text_features(&self) -> Option<TextFeatures> {
         let has_words = matches!(self.data.text.as_ref()?.tokenizer, TokenizerSpec::File { .. });
-        let is_open = self.chooses_head_input() && self.model.embedding_norm().is_none();
+        let is_open = self.chooses_head_input()
+            && (self.open.is_independent || self.model.embedding_norm().is_none());
         let is_new_head = self.model.state_shape().is_some() && !self.only_evaluates();
         (has_words && is_open && is_new_head && self.allows_version_16())
             .then(TextFeatures::default)
+    }
+
+    /// Returns the default of `privacy.adaptive_clip` without noise. A custom network's gradients can have any scale, whereas
+    /// the other families standardise their inputs and labels.
+    pub(in crate::spec) fn default_widening(&self) -> Option<AdaptiveClip> {
+        super::networks::whole_network(self)?;
+        let is_open = self.open.is_independent && self.open.clip_norm && self.allows_version_16();
+        let sums_gradients = self.training.local.is_none() && !self.only_evaluates();
+        (is_open && sums_gradients && !self.privacy.mode.is_private()).then(AdaptiveClip::widening)
     }
 
     /// Sets `model.text_features`, unless the job states it or cannot have it.

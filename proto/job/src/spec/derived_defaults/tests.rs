@@ -201,7 +201,7 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     }
 }
 
-fn text_head(classes: usize, more: &str) -> JobSpec {
+pub(super) fn text_head(classes: usize, more: &str) -> JobSpec {
     let classes: Vec<String> = (0..classes).map(|class| class.to_string()).collect();
     let hash = "0".repeat(64);
     let text = format!(

@@ -16,7 +16,7 @@ const MAX_GREEDY_ROUNDS: u32 = 400;
 /// Each field is true if the job file omits the tree setting of that name.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OpenTreeSettings {
-    method: bool,
+    pub(super) method: bool,
     depth: bool,
     trees_per_round: bool,
     candidates: bool,
@@ -33,7 +33,7 @@ impl OpenTreeSettings {
     pub(super) fn new(model: &Trees, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let (trees_per_round, candidates) = (model.trees_per_round == 0, model.candidates == 0);
         // `trees_per_round`, `candidates` and `privacy.clip_norm` have a different meaning with the methods `centred`
-        // and `greedy`, so a file that sets any of them keeps method `random`.
+        // and `greedy`, so in edition 1 a file that sets any of them keeps method `random`.
         let is_untuned = trees_per_round && candidates && lacks("privacy", "clip_norm");
         let method = lacks("model", "method") && is_untuned;
         Self {
@@ -72,8 +72,8 @@ impl OpenTreeSettings {
             }
         }
         // Method `random` is not serialised, so it must be written explicitly or it would be read back as omitted.
-        let was_explicit =
-            !self.method && self.trees_per_round && self.candidates && job.open.clip_norm;
+        let is_untuned = self.trees_per_round && self.candidates && job.open.clip_norm;
+        let was_explicit = !self.method && (is_untuned || job.open.is_independent);
         if let Some(model) = super::section(file, "model").filter(|_| was_explicit) {
             model.entry("method").or_insert("random".into());
         }
@@ -122,12 +122,18 @@ impl OpenTreeSettings {
 /// Chooses the open model settings and rounds of a tree job with this many records.
 pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
     let open = job.open.trees;
+    let Some(stated) = job.model.family().forest() else { return };
+    let can_be_greedy = (open.trees_per_round || stated.trees_per_round == 1)
+        && (open.candidates
+            || stated.candidates as usize <= Trees::column_cardinalities(&job.data).len());
     let method = if job.version_limit().predates_release_0_4() {
         Method::Random
     } else if job.privacy.mode.is_private() {
         Method::Centred
-    } else {
+    } else if can_be_greedy {
         Method::Greedy
+    } else {
+        Method::Random
     };
     let ModelSpec::Trees(model) = &mut job.model else { return };
     open.copy(&Trees { method, ..Trees::default() }, model);
@@ -140,6 +146,13 @@ pub(super) fn fill_model(job: &mut JobSpec, records: u64) {
         job.training.rounds = default_rounds(job, method, records);
     }
     tree_sizes::fill_defaults(job, records);
+    if let ModelSpec::Trees(model) = &job.model
+        && job.open.rounds
+        && job.open.is_independent
+    {
+        let capacity = model.trees / model.trees_per_round.max(1);
+        job.training.rounds = job.training.rounds.min(capacity.max(1));
+    }
 }
 
 /// Returns the training defaults of a job whose model section is complete. Every round uses all records.

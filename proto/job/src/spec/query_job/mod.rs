@@ -76,6 +76,7 @@ impl JobSpec {
             continuation: None,
             base_stages: Vec::new(),
             passes: None,
+            defaults: None,
             open: OmittedSettings::default(),
         };
         spec.validate()?;

@@ -81,6 +81,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
                 omit_text_features(before),
                 omit_unusable_files(before),
                 weight_all_records(before),
+                keep_clip_norm(before),
             ]
             .concat()
         },
@@ -183,6 +184,11 @@ fn omit_unlisted_labels(job: &mut JobSpec) -> Vec<String> {
     let loss =
         "rows whose label is none of the model's classes are left out, and do not count as errors";
     Vec::from_iter(std::mem::take(&mut job.data.score_unlisted).then(|| loss.to_owned()))
+}
+
+fn keep_clip_norm(before: &JobSpec) -> Vec<String> {
+    let loss = "gradients are clipped at 10 even without noise, which may bias the model: set a larger privacy.clip_norm";
+    Vec::from_iter(before.default_widening().map(|_| loss.to_owned()))
 }
 
 fn weight_all_records(before: &JobSpec) -> Vec<String> {

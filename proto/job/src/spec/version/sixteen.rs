@@ -92,6 +92,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot train a network that computes something else in evaluation",
     },
     Feature {
+        is_used_by: |spec| spec.privacy.widens_clip_norm(),
+        field: "privacy.adaptive_clip",
+        name: "a growing clip norm without noise",
+        outdated_message: "the installed version cannot raise the clip norm of a job without noise",
+    },
+    Feature {
         is_used_by: |spec| spec.data.score_unlisted,
         field: "data.score_unlisted",
         name: "an evaluation of rows with unlisted labels",

@@ -127,7 +127,14 @@ impl OpenNoise {
         }
         let rest = Self { fairness: self.fairness && !has_attribution, ..self };
         let budget_per_kind = if has_holdout_split(job) && !self.composes_sequentially {
-            rest.held_out_budget(job, budget)
+            // In edition 2, stating the noise of one kind of round does not enlarge the other's share.
+            let fairness = job.fairness.is_some() && !has_attribution;
+            let usual = if job.open.is_independent {
+                Self { evaluation: true, fairness, ..self }
+            } else {
+                rest
+            };
+            rest.held_out_budget(job, budget).min(usual.held_out_budget(job, budget))
         } else {
             COMPETING_SHARE * budget
         };
