@@ -129,6 +129,8 @@ class Local(unittest.TestCase):
                 ),
                 "dept",
             ),
+            (lambda: self.federation.query("SELECT COUNT(*) FROM visits", periods=2026), "remove periods='2026'"),
+            (lambda: self.federation.fit("visits", target="back", periods=["..2025", 2026]), "2025,2026"),
             (lambda: self.federation.job("../x"), "no job"),
             (lambda: tributary.local(self.root / "none"), "is not a folder"),
             (tributary.connect, "no-identity"),

@@ -22,6 +22,7 @@ DATASET_COLUMNS = {
     "unit": TEXT,
     "terms": TEXT,
     "contact": TEXT,
+    "periods": TEXT,
 }
 RANGE_COLUMNS = {
     "min": "float64",
@@ -85,6 +86,7 @@ def _dataset_row(entry: Entry) -> dict[str, Any]:
         if terms
         else None,
         "contact": card.get("contact", {}).get("email"),
+        "periods": ",".join(entry.get("periods", [])) or None,
     }
 
 

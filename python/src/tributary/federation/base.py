@@ -6,7 +6,7 @@ import copy
 import os
 import tempfile
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import date
 from enum import Enum
 from functools import partial
@@ -77,7 +77,8 @@ class Federation(ABC):
 
     Keyword arguments that a method does not list are options of its command: ``records_per_person=3`` is
     ``--records-per-person 3``, and ``again=True`` is ``--again``. All methods that submit a job take ``study`` and
-    ``project``, and choose agencies with ``agencies=[...]`` or ``without=[...]``. With ``plan=True`` they return a
+    ``project``, and choose agencies with ``agencies=[...]`` or ``without=[...]``. At real agencies, ``periods=2026`` or
+    ``periods=["..2025", "2026-Q1"]`` reads and charges only those periods. With ``plan=True`` they return a
     ``Plan`` and spend no privacy budget. Failures raise ``FederationError``.
 
     Queries and analyses take ``derive``, which defines variables that are used like columns, as in
@@ -567,11 +568,14 @@ class Federation(ABC):
     def _scoped(self, options: Mapping[str, Any]) -> dict[str, Any]:
         """The options that are given, with the study and the project of ``using`` where they name none."""
         given = {name: value for name, value in options.items() if value is not None}
-        for name in ("agencies", "without"):
+        if not isinstance(given.get("periods", ()), Iterable):
+            given["periods"] = [given["periods"]]
+        for name in ("agencies", "without", "periods"):
             if name in given:
                 given[name] = _listed(given[name])
-        if given.get("agencies") == "":
-            raise ValueError("agencies is empty: leave it out to use all agencies")
+        for name in ("agencies", "periods"):
+            if given.get(name) == "":
+                raise ValueError(f"{name} is empty: leave it out to use all {name}")
         if given.get("without") == "":
             del given["without"]
         if isinstance(given.get("study"), Study):

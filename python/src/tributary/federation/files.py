@@ -250,6 +250,8 @@ class LocalFederation(Federation):
 
 
 def _without_remote(options: Mapping[str, Any]) -> dict[str, Any]:
+    if "periods" in options:
+        raise FederationError(f"local files are not divided into periods: remove periods={options['periods']!r} to use all rows")
     return {
         name: value for name, value in options.items() if name not in REMOTE_OPTIONS
     }
