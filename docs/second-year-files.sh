@@ -54,4 +54,4 @@ for agency in $agencies; do
 done
 tributary study status "$study" --wait
 tributary job submit job.toml --study "$study" --wait
-tributary query --study "$study" --epsilon 1.2 "SELECT COUNT(*) FROM visits"
+tributary evaluate visits --model visits@1 --epsilon 1.3
