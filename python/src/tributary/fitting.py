@@ -222,6 +222,8 @@ def fit(
 
 def adapt_network(base: Any, data: Any, *, head: nn.Module, **options: Any) -> Fitted:
     """Trains a module that contains the weights of ``base`` on one agency's records, without differential privacy."""
+    # The run's headline recognises this description.
+    options["settings"] = {"description": "Adapts a shared network at one agency", **(options.get("settings") or {})}
     return fit(data, model=head, base=base, epsilon=None, **options)
 
 

@@ -50,6 +50,11 @@ impl Arrays {
         Self { width, rows_per_chunk, bounds, chunks: Vec::new(), open: Vec::new() }
     }
 
+    /// Stops clamping the elements.
+    pub(super) fn remove_bounds(&mut self) {
+        self.bounds = (f32::MIN, f32::MAX);
+    }
+
     /// Number of elements in a record.
     pub(super) fn width(&self) -> usize {
         self.width

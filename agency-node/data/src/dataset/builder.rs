@@ -11,6 +11,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scaling};
 use super::arrays::Arrays;
 use super::codes::Codes;
 use super::inputs::Inputs;
+use super::real_targets::UnclampedLabels;
 use super::row_log::{Origin, RowLog};
 use super::{CategoryCoverage, Dataset, Feature, TableId};
 use crate::chunked::ChunkedRows;
@@ -92,6 +93,7 @@ impl Builder {
             category_count,
             features,
             labels: Codes::new(spec.output_width().max(2) + unlisted_indices),
+            unclamped_labels: UnclampedLabels::default(),
             durations: ChunkedRows::new(usize::from(times_to_event)),
             numerics: ChunkedRows::new(spec.numeric_count()),
             categories: Codes::new(max_categories),
@@ -163,6 +165,8 @@ impl Builder {
         if let Some(texts) = &mut self.texts {
             texts.push(cells.continues);
         }
+        let row = data.len() as u32;
+        data.unclamped_labels.values.extend(cells.unclamped_label.map(|label| (row, label)));
         data.labels.push(Some(cells.label));
         data.durations.push([cells.duration]);
         data.numerics.push(cells.numerics.iter().map(|cell| cell.unwrap_or(f32::NAN)));
@@ -260,6 +264,7 @@ impl Dataset {
         let (by_record, categories) = (|| is_retained.iter().copied(), self.category_count);
         self.cell_hashes.retain(by_record());
         self.labels.retain(by_record());
+        self.unclamped_labels.retain(is_retained);
         self.durations.retain(by_record());
         self.numerics.retain(by_record());
         self.categories

@@ -13,6 +13,7 @@ mod features;
 mod inputs;
 mod moments;
 mod reading;
+mod real_targets;
 mod row_log;
 mod size;
 mod split;
@@ -31,6 +32,7 @@ use crate::persons::Persons;
 use arrays::Arrays;
 use codes::Codes;
 use inputs::Inputs;
+use real_targets::UnclampedLabels;
 use row_log::RowLog;
 
 pub use columns::{Columns, TableId};
@@ -45,6 +47,7 @@ pub struct Dataset {
     category_count: usize,
     /// Class per record.
     labels: Codes,
+    unclamped_labels: UnclampedLabels,
     /// The follow-up time of each record. Empty unless the label is a time to an event.
     durations: ChunkedRows<f32>,
     /// `numeric_count` cells per record, scaled by their columns' public bounds; NaN where missing.
@@ -195,13 +198,16 @@ impl Dataset {
     /// Returns the labels of the given records: 1.0 for positive, 0.0 for negative, or the class index; 0.0 if there
     /// are no labels. For a time to an event, the label is the follow-up time if the event occurred, and the negated
     /// time (possibly -0.0) if the record is censored. Numbers and counts are in the table's units, clamped to their
-    /// bounds.
+    /// bounds until [`Dataset::use_real_targets`].
     pub fn labels(&self, rows: &[u32]) -> Vec<f32> {
         rows.iter().map(|row| self.label(*row)).collect()
     }
 
     /// Returns one record's label, encoded as in [`Dataset::labels`].
     pub fn label(&self, row: u32) -> f32 {
+        if let Some(label) = self.unclamped_labels.get(row) {
+            return label;
+        }
         let row = row as usize;
         if let Some(range) = self.label_range {
             return self

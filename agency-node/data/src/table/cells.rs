@@ -8,6 +8,8 @@ pub(crate) struct TypedRow {
     /// The class index; for a binary label, 1 is positive and 0 negative. It is 0 if there is no label or the label is
     /// numeric.
     pub label: u32,
+    /// A numeric label as it was read, if it is beyond its bounds.
+    pub unclamped_label: Option<f32>,
     /// The follow-up time, or 0 if the job has no duration column.
     pub duration: f32,
     /// The person identifier. It is empty only if the job has no person column.

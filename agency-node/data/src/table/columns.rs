@@ -305,7 +305,8 @@ impl<'a> Columns<'a> {
             }
             out.categories.push(index);
         }
-        if numeric_label.is_some_and(|numeric_label| numeric_label.is_clamped) {
+        out.unclamped_label = numeric_label.and_then(|label| label.unclamped);
+        if out.unclamped_label.is_some() {
             // The label's index follows those of the features.
             out.clamped.push(self.spec.features.len() as u32);
         }

@@ -21,8 +21,8 @@ pub(crate) struct NumericLabel {
 pub(crate) struct ScaledLabel {
     pub scaled_label: f32,
     pub exposure: Option<f32>,
-    /// Whether the label was clamped to a bound.
-    pub is_clamped: bool,
+    /// The label as it was read, if it was clamped to a bound.
+    pub unclamped: Option<f32>,
 }
 
 impl NumericLabel {
@@ -45,6 +45,10 @@ impl NumericLabel {
             }
             Some(Number::Missing | Number::Invalid) => return Err(RowProblem::NoExposure),
         };
-        Ok(ScaledLabel { scaled_label, exposure, is_clamped: self.range.clamps(value) })
+        Ok(ScaledLabel {
+            scaled_label,
+            exposure,
+            unclamped: self.range.clamps(value).then_some(value as f32),
+        })
     }
 }

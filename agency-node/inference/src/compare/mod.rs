@@ -73,12 +73,15 @@ pub fn run(
     let (own, is_tested, separate) = match test {
         Test::HeldOut(rule) => {
             warnings.extend_from_slice(&rule.warnings);
-            let (own, is_held_out) = rule.select(own);
+            let (mut own, is_held_out) = rule.select(own);
+            // The split may depend on the clamped values.
+            own.use_real_targets(&spec, &model.model);
             (own, is_held_out, None)
         }
         Test::Table(path) => {
-            let separate = read(path)?;
+            let mut separate = read(path)?;
             let is_copied = rows::find_copied(&own, &separate, &mut warnings);
+            separate.use_real_targets(&spec, &model.model);
             (own, is_copied, Some(separate))
         }
     };

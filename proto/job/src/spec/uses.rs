@@ -62,21 +62,7 @@ impl JobSpec {
     /// autoencoder, all values are targets.
     #[must_use]
     pub fn target_feature_mask(&self) -> Vec<bool> {
-        let network = self.model.family().custom_network();
-        let first_target =
-            network.filter(|_| self.model.family().targets_are_features()).and_then(|network| {
-                if network.has_separate_targets() {
-                    usize::try_from(network.input_len()?).ok()
-                } else {
-                    Some(0)
-                }
-            });
-        let mut end = 0usize;
-        let is_predicted = |feature: &FeatureSpec| {
-            end = end.saturating_add(feature.width());
-            first_target.is_some_and(|first_target| end > first_target)
-        };
-        self.data.features.iter().map(is_predicted).collect()
+        self.data.target_mask(&self.model)
     }
 
     /// Returns, for each feature, whether the model learns the imputed values of its missing cells as targets.
@@ -90,6 +76,26 @@ impl JobSpec {
 }
 
 impl DataSpec {
+    /// Returns [`JobSpec::target_feature_mask`] for a model of these data.
+    #[must_use]
+    pub fn target_mask(&self, model: &ModelSpec) -> Vec<bool> {
+        let network = model.family().custom_network();
+        let first_target =
+            network.filter(|_| model.family().targets_are_features()).and_then(|network| {
+                if network.has_separate_targets() {
+                    usize::try_from(network.input_len()?).ok()
+                } else {
+                    Some(0)
+                }
+            });
+        let mut end = 0usize;
+        let is_predicted = |feature: &FeatureSpec| {
+            end = end.saturating_add(feature.width());
+            first_target.is_some_and(|first_target| end > first_target)
+        };
+        self.features.iter().map(is_predicted).collect()
+    }
+
     /// Checks that a job on an unlabelled table has a model that predicts features instead of a label, such as an
     /// autoencoder.
     pub(super) fn check_label_for(&self, model: &ModelSpec) -> Result<(), SpecError> {

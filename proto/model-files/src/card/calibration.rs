@@ -180,6 +180,10 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         loss.model,
         loss.constant
     ));
+    if matches!(kind, PredictionKind::Features | PredictionKind::OwnLoss) && !means.is_empty() {
+        let means: Vec<_> = means.iter().map(|mean| format_mean(*kind, mean)).collect();
+        return section.paragraph(format!("The means are {}.", means.join("; ")));
+    }
     if curve.is_empty() {
         return section.paragraph("The mean prediction and a calibration curve were not measured.");
     }

@@ -5,6 +5,7 @@
 //! are those of [`Calibration`].
 
 mod events;
+pub mod network;
 
 use tributary_data::Dataset;
 use tributary_job::evaluation::{

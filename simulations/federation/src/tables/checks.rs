@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use tributary_data::{Dataset, Skipped};
 use tributary_job::JobSpec;
-use tributary_job::account::{Change, Omission, RowAccount};
+use tributary_job::account::{Change, Entry, Omission, RowAccount};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 
 use crate::error::{SimulationError, join_truncated};
@@ -56,7 +56,57 @@ impl Tables {
         });
         others.changed.retain(|entry| entry.reason == Change::Sampled);
         warnings.extend(others.warnings_above(|_| 0.0, spec.max_windows_per_text));
+        warnings.extend(self.test_table_warnings(job, &account)?);
         Ok(Findings { account, warnings })
+    }
+
+    /// Returns the warnings about test tables that the user has given. Their rows are not in `training`, the account of the
+    /// other tables. A change that is about as common there is not reported twice.
+    fn test_table_warnings(
+        &self,
+        job: &JobSpec,
+        training: &RowAccount,
+    ) -> Result<Vec<String>, SimulationError> {
+        let mut agencies = job.agencies.clone();
+        agencies.retain(|agency| !self.data.held_out(agency).is_file());
+        let own = self.data.load_own_tests(&agencies, &job.data)?;
+        let own = agencies.iter().zip(&own).filter_map(|(agency, table)| {
+            Some((format!("test table of {agency}"), table.as_ref()?))
+        });
+        let common = (!self.data.is_test_held_out).then(|| ("test table".to_owned(), &self.test));
+        let min_share = |entry: &Entry<Change>| {
+            let same = training
+                .changed
+                .iter()
+                .find(|other| (other.reason, &other.column) == (entry.reason, &entry.column));
+            let known = same.map_or(0.0, |same| same.rows.count / training.used.count);
+            job.data
+                .warning_share(entry.reason, entry.column.as_deref().unwrap_or_default())
+                .max(2.0 * known)
+        };
+        let features = job.data.features.iter().zip(job.target_feature_mask());
+        let arrays = features.filter(|(feature, is_target)| *is_target && feature.is_array());
+        let targets: Vec<&str> = arrays
+            .map(|(feature, _)| feature.name())
+            .chain([job.data.label.column.as_str()])
+            .collect();
+        let mut warnings = Vec::new();
+        for (name, table) in common.into_iter().chain(own) {
+            let mut account = table.row_account(&job.data, false);
+            account
+                .changed
+                .retain(|entry| entry.rows.count >= min_share(entry) * table.len() as f64);
+            let is_target = |entry: &mut Entry<Change>| {
+                entry.reason == Change::Clamped
+                    && entry.column.as_deref().is_some_and(|column| targets.contains(&column))
+            };
+            warnings.extend(account.changed.extract_if(.., is_target).map(|entry| {
+                let (rows, column) = (entry.rows.count, entry.column.unwrap_or_default());
+                format!("{name}: {column} is beyond the bounds of training in {rows} of {} rows, and is scored with its real values", table.len())
+            }));
+            warnings.extend(account.warnings().iter().map(|warning| format!("{name}: {warning}")));
+        }
+        Ok(warnings)
     }
 
     /// Returns one warning for each reason why text rows were truncated or skipped.
@@ -396,6 +446,21 @@ mod tests {
             warnings[0].starts_with("y: no row with \"unklar\", and the model"),
             "{warnings:?}"
         );
+    }
+
+    #[test]
+    fn test_tables_are_checked_like_training_tables() {
+        let dir = tempfile::tempdir().unwrap();
+        let job = job(LabelSpec::binary("y", "1", "0"), &["red"]);
+        let (data, _) = tables(dir.path(), &job, "1,2,3,4,red,0\n1,2,3,4,red,1\n");
+        std::fs::write(data.test(), "x1,x2,x3,x4,kind,y\n9,2,3,4,red,0\n").unwrap();
+        std::fs::write(dir.path().join("east/test.csv"), "x1,x2,x3,x4,kind,y\n1,2,3,4,rot,0\n")
+            .unwrap();
+        let tables = data.load(&job.agencies, &job.data).unwrap();
+        let warnings = tables.check(&job, &data).unwrap().warnings;
+        let [common, own] = &warnings[..] else { panic!("{warnings:?}") };
+        assert!(common.starts_with("test table: ") && common.contains("x1"), "{common}");
+        assert!(own.starts_with("test table of east: ") && own.contains("kind"), "{own}");
     }
 
     #[test]

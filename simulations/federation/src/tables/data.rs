@@ -34,7 +34,7 @@ pub struct DataDir {
     /// The columns that the scenario's filter reads.
     filter_columns: Vec<String>,
     /// Whether the test rows were held out from the user's training table, and did not come as a table of their own.
-    is_test_held_out: bool,
+    pub(super) is_test_held_out: bool,
     /// Number of training rows that were dropped because the job does not list their label.
     unlisted_labels: u64,
 }

@@ -151,7 +151,8 @@ fn finish_with(
     // Only the baselines and the tree comparison need the agencies' records.
     let agencies =
         if task.with_baselines || task.with_trees { &task.job.agencies[..] } else { &[] };
-    let tables = task.data.load_with_test(loaded_test_table, agencies, &task.job.data)?;
+    let mut tables = task.data.load_with_test(loaded_test_table, agencies, &task.job.data)?;
+    tables.test.use_real_targets(&task.job.data, &task.job.model);
     let (summary, trees) = std::thread::scope(|scope| {
         // Verifying the job log uses only one core, so train the trees meanwhile.
         let trees = task.with_trees.then(|| scope.spawn(|| tree_comparison::train(task, &tables)));
@@ -234,7 +235,10 @@ fn compute_results(
     };
     progress("measuring feature importance");
     let effects = evaluator.effects(task, &replayed)?;
-    let own_tests = task.data.load_own_tests(&task.job.agencies, &task.job.data)?;
+    let mut own_tests = task.data.load_own_tests(&task.job.agencies, &task.job.data)?;
+    for test in own_tests.iter_mut().flatten() {
+        test.use_real_targets(&task.job.data, &task.job.model);
+    }
     let baselines = if task.with_baselines {
         train_baselines(task, &replayed, tables, &own_tests, progress)?
     } else {

@@ -156,9 +156,12 @@ impl<'a> ReplayEvaluator<'a> {
             self.own_metrics = metrics.filter(|(_, mean)| mean.is_finite()).collect();
             let constant = Some(scoring.constant_loss(&means))
                 .filter(|loss| loss.is_finite() && has_constant_baseline(replayed.job.spec()));
+            let means = trainers::with_all_cores(|| {
+                calibration::network::measure_means(replayed.job.spec(), &scoring, &mut network)
+            })?;
             return Ok(evaluation.log_loss.zip(constant).map(|(model, constant)| {
                 let loss = LossComparison { model, constant, margin: 0.0 };
-                Calibration::from_network(&replayed.job.spec().model, loss)
+                Calibration { means, ..Calibration::from_network(&replayed.job.spec().model, loss) }
             }));
         }
         if !self.test.has_labels() {

@@ -30,6 +30,9 @@ fn convergence_caveat(summary: &Summary) -> Option<&'static str> {
     }
 }
 
+/// The description that Python's `adapt` gives its job, whose simulated agencies are random parts of one agency's records.
+const ADAPTATION: &str = "Adapts a shared network at one agency";
+
 const NOT_BETTER: &str = "In this run it does not beat the best single-agency model.";
 
 /// The federated model's loss counts as higher than a baseline's only if the excess is more than this fraction of the
@@ -100,6 +103,9 @@ fn overall_outcome(summary: &Summary, is_compared: bool) -> String {
     } else {
         "without differential privacy".to_owned()
     };
+    if summary.description == ADAPTATION {
+        return format!("One agency adapted the model on its own records, {privacy_phrase}.");
+    }
     let opening = format!("{n} agencies trained one model together, {privacy_phrase}.");
     if is_compared || summary.pooled_quality().is_none() {
         return opening;

@@ -114,7 +114,7 @@ impl Summary {
             metrics.map(|(name, mean)| format!("test {:<5} {mean:.4} federated", printable(name))),
         );
         let is_explained = self.warning_count() > 0 && !self.less_is_better();
-        if let Some(Calibration { kind, loss, means, .. }) =
+        if let Some(Calibration { kind, loss, .. }) =
             self.calibration.as_ref().filter(|_| is_explained)
         {
             let (pooled_text, name) =
@@ -123,8 +123,16 @@ impl Summary {
                 "test loss  {:.4} federated{pooled_text}, {:.4} for a constant prediction ({name})",
                 loss.model, loss.constant
             ));
+        }
+        if let Some(Calibration { kind, means, .. }) =
+            self.calibration.as_ref().filter(|found| is_explained || !found.kind.is_probability())
+        {
             let widest = means.iter().max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()));
-            let which = if means.len() > 1 { ", the class with the largest gap" } else { "" };
+            let which = match means.len() {
+                0 | 1 => "",
+                _ if kind.is_probability() => ", the class with the largest gap",
+                _ => ", the target with the largest gap",
+            };
             lines.extend(widest.map(|mean| {
                 format!("test mean  {}{which}", printable(&calibration::format_mean(*kind, mean)))
             }));

@@ -206,9 +206,11 @@ fn prepare(
     on_status("preparing tables");
     let data = scenario.data_with_notes(out, &mut |note| remarks.push(format!("note: {note}")))?;
     on_status("counting records");
-    let tables = data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
+    let mut tables =
+        data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
     let findings = tables.check(&job, &data)?;
     tables.check_test(spec)?;
+    tables.test.use_real_targets(spec, &job.model);
     remarks.extend(tables.preview(&job)?.map(|preview| format!("note: {preview}")));
     remarks.extend(findings.warnings.iter().map(|warning| format!("warning: {warning}")));
     let precision_note = xgboost::precision_note(&scenario.job.model, spec);

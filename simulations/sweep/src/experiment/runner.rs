@@ -159,7 +159,7 @@ impl<'a> Runner<'a> {
             (sweep_cell.source.data(self.written.root())?, sweep_cell.cell.clone());
         cell.job.resolve_reading_defaults();
         let _tokenizers = TokenizerCache::enable();
-        let tables = data.load(&cell.job.agencies, &cell.job.data)?;
+        let mut tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared_records(cell.job.privacy.mode);
         sweep_cell.conditions.choose_hyperparameters(&mut cell.job, &declared);
         let (cell, job) = (&cell, &cell.job);
@@ -170,7 +170,10 @@ impl<'a> Runner<'a> {
         };
         let sites =
             job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(agency_specific);
-        let sites = sites.collect::<Result<Vec<_>, _>>()?;
+        let mut sites = sites.collect::<Result<Vec<_>, _>>()?;
+        for test in sites.iter_mut().chain([&mut tables.test]) {
+            test.use_real_targets(&job.data, &job.model);
+        }
         let tests: Vec<&Dataset> = [&tables.test].into_iter().chain(&sites).collect();
         let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
         let mut train_baselines = |groups: &[Vec<usize>]| match &cell.passes {
