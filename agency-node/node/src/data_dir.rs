@@ -9,11 +9,11 @@ use anyhow::{Context, bail};
 use tributary_daemon::data_dir::file_modes::create_private_dir;
 use tributary_daemon::data_dir::restore_marker::{RestoreMarker, is_database_lost};
 use tributary_daemon::keys::signing_key;
+use tributary_data::periods::PeriodFilter;
 use tributary_data::query::QuerySums;
 use tributary_data::query::pushdown::QueryOutcome;
 use tributary_data::{Assets, DataError};
 use tributary_dp::SecretRng;
-use tributary_job::query::{Grid, QuerySpec};
 use tributary_model_files::merged::job_of_weights;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_training::TrainerKind;
@@ -335,9 +335,9 @@ fn dataset_source(
         query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
     let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
     let split_secret = salt.to_owned();
-    let load = Box::new(move |spec: &_| {
+    let load = Box::new(move |spec: &_, periods: Option<&PeriodFilter>| {
         let records = records.as_ref().map_err(Clone::clone)?;
-        let read = records.load(spec, &assets);
+        let read = records.in_periods(periods).and_then(|records| records.load(spec, &assets));
         crate::datasets::converted::log_changes(&path);
         format_watch.check(records);
         let (data, skipped) = read.map_err(|error| dataset_problem(&path, error))?;
@@ -394,9 +394,11 @@ fn query_sum_computer(
     row_count_watch: Arc<RowCountWatch>,
     format_watch: Arc<FormatWatch>,
 ) -> QuerySumComputer {
-    Box::new(move |spec: &QuerySpec, hidden: &[String], grid: Grid, rng: &mut SecretRng| {
+    Box::new(move |spec, hidden, grid, rng, periods| {
         let records = records.as_ref().map_err(Clone::clone)?;
-        let query_sums = records.compute_sums_at_source(spec, hidden, grid, rng);
+        let query_sums = records
+            .in_periods(periods)
+            .and_then(|records| records.compute_sums_at_source(spec, hidden, grid, rng));
         format_watch.check(records);
         let QueryOutcome { sums: query_sums, covers_all_rows, received } =
             query_sums.map_err(|error| dataset_problem(records.path(), error))?;
@@ -404,7 +406,7 @@ fn query_sum_computer(
             tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
         }
         if covers_all_rows {
-            row_count_watch.record_count(query_sums.rows);
+            row_count_watch.record_read(query_sums.rows, periods.is_some());
         }
         log_unusable(records, &query_sums);
         Ok(query_sums.sums)
@@ -416,12 +418,14 @@ fn analysis_reader(
     row_count_watch: Arc<RowCountWatch>,
     format_watch: Arc<FormatWatch>,
 ) -> AnalysisReader {
-    Box::new(move |spec: &QuerySpec, hidden: &[String], rng: &mut SecretRng| {
+    Box::new(move |spec, hidden, rng, periods| {
         let records = records.as_ref().map_err(Clone::clone)?;
-        let read = records.read_analysis(spec, hidden, rng);
+        let read = records
+            .in_periods(periods)
+            .and_then(|records| records.read_analysis(spec, hidden, rng));
         format_watch.check(records);
         let (table, query_sums) = read.map_err(|error| dataset_problem(records.path(), error))?;
-        row_count_watch.record_count(query_sums.rows);
+        row_count_watch.record_read(query_sums.rows, periods.is_some());
         log_unusable(records, &query_sums);
         Ok(table)
     })
@@ -497,14 +501,19 @@ mod tests {
             dataset_source(RowCountWatch::new(dir.path(), &row), &row, &[7; 32], Assets::none());
         let spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap();
         // The row with `NaN` is kept. The rows with an unknown label and with too few cells are skipped.
-        assert_eq!((source.load)(&spec.data).unwrap().len(), 2);
+        assert_eq!((source.load)(&spec.data, None).unwrap().len(), 2);
         (source.version)().unwrap();
         let mut rng = SecretRng::danger_deterministic([1; 32]);
         let mut run_query = |hidden: &[String]| {
             let job = crate::fixtures::queries::job();
             let grid = job.plan().main().release().unwrap().grid().unwrap();
-            let sums =
-                (source.compute_sums)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng);
+            let sums = (source.compute_sums)(
+                job.spec().query.as_ref().unwrap(),
+                hidden,
+                grid,
+                &mut rng,
+                None,
+            );
             // Each group has three sums. The first is its row count, in units of grid steps.
             sums.map(|sums| {
                 sums.iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>()
@@ -518,7 +527,7 @@ mod tests {
         assert!(run_query(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
         std::fs::remove_file(&path).unwrap();
         assert!(run_query(&[]).is_err());
-        assert!((source.load)(&spec.data).is_err());
+        assert!((source.load)(&spec.data, None).is_err());
     }
 
     #[tokio::test]
@@ -528,8 +537,9 @@ mod tests {
         let (rows, salt) = (storage.datasets().await.unwrap(), storage.salt().await.unwrap());
         let mut spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;
         spec.secret_split = true;
-        let split =
-            |salt: &[u8]| (dir.sources(&rows, salt)["d"].load)(&spec).unwrap().split_keys_hash();
+        let split = |salt: &[u8]| {
+            (dir.sources(&rows, salt)["d"].load)(&spec, None).unwrap().split_keys_hash()
+        };
         assert_eq!(split(&salt), split(&salt));
         assert_ne!(split(&salt), split(&[]));
         let origin = |salt: &[u8]| (dir.sources(&rows, salt)["d"].split_origin)();

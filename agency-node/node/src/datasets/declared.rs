@@ -84,6 +84,11 @@ impl RowCountWatch {
         Self { data_dir, dataset, declared: row.declared_records }
     }
 
+    /// Records the rows that a query has read. Those of some periods can show an excess, but no shortfall.
+    pub fn record_read(&self, rows: u64, is_partial: bool) {
+        self.record_count(if is_partial { rows.max(self.declared) } else { rows });
+    }
+
     /// Records the table's current row count.
     pub fn record_count(&self, rows: u64) {
         if let Some(remark) = size_warning(&self.dataset, self.declared, rows) {

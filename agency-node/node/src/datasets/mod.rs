@@ -5,6 +5,7 @@ pub mod declared;
 pub mod duplicates;
 pub(crate) mod format_changes;
 pub mod header;
+pub(crate) mod periods;
 pub mod records;
 pub(crate) mod retired_datasets;
 pub(crate) mod usable;

@@ -7,7 +7,7 @@ use tributary_wire::DatasetName;
 
 use super::card::codebook;
 use super::table_location::TableLocationArgs;
-use super::{check, format_detection};
+use super::{check, format_detection, share};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
 use crate::clock::timestamp;
 use crate::commands::DataDirArg;
@@ -68,6 +68,10 @@ pub struct AddArgs {
             conflicts_with_all = ["epsilon_limit", "delta", "unit"]
         )]
     pub(crate) shares_budget_with: Option<String>,
+    /// State that none of the dataset's people and records is in another dataset of this node, so that it may have its
+    /// own budget. For new records of an existing dataset, use `dataset period` instead.
+    #[arg(long, conflicts_with = "shares_budget_with")]
+    pub(crate) new_records: bool,
 }
 
 impl AddArgs {
@@ -85,6 +89,7 @@ impl AddArgs {
             delta: DEFAULT_DELTA,
             unit: ProtectedUnit::default(),
             shares_budget_with: None,
+            new_records: false,
         }
     }
 
@@ -140,6 +145,13 @@ impl AddArgs {
         }
         let name = name.as_str();
         register_dataset(&dir, name, &path, &source, declared, &budget).await?;
+        if self.new_records {
+            share::state_separate(&dir, name).await?;
+        } else if let Some(warning) =
+            share::unstated_budgets(&dir.storage().await?).await?.get(name)
+        {
+            eprintln!("warning: {warning}");
+        }
         if self.declared_records.is_none() {
             println!(
                 "{name}: the public record count is {declared}, rounded with room for growth from the number of rows; \
@@ -159,7 +171,7 @@ pub(super) enum BudgetSource {
     SharedWith(String),
 }
 
-/// Registers a table with a new or shared account. Returns `false` if it is already registered on the same terms, which
+/// Registers a table with a new or shared account. Does nothing if it is already registered on the same terms, which
 /// are its file, declared record count and budget.
 pub(super) async fn register_dataset(
     dir: &DataDir,
@@ -168,7 +180,7 @@ pub(super) async fn register_dataset(
     source: &Source,
     declared_records: u64,
     budget: &BudgetSource,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     // Hash the files before taking the ledger lock, which pauses the daemon.
     let content_hash = duplicates::content_hash(path);
@@ -208,7 +220,7 @@ pub(super) async fn register_dataset(
             );
         }
         println!("{name} is already registered with the same settings");
-        return Ok(false);
+        return Ok(());
     }
     // The same records under two names must not have two budgets. Repeat the search for duplicates if the registered
     // datasets changed before the lock was taken.
@@ -260,7 +272,7 @@ pub(super) async fn register_dataset(
     if let Some(own) = ledger.accounts().get(name) {
         println!("{name}: the whole budget pays for {}", own.limit.describe_capacity());
     }
-    Ok(true)
+    Ok(())
 }
 
 /// Returns whether the ledger already has the dataset with this budget limit or shared account.

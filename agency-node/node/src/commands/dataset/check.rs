@@ -6,6 +6,7 @@ use std::time::Instant;
 use anyhow::{Context, bail};
 use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
+use tributary_data::periods::PeriodFilter;
 use tributary_data::records::{Extent, RegistrationError};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
@@ -13,7 +14,7 @@ use tributary_profile::conformance::Finding;
 
 use super::new_version::NewReading;
 use super::table_location::inherit_table_location;
-use crate::budget_ledger::ProtectedUnit;
+use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
@@ -33,6 +34,8 @@ pub(super) struct CheckOptions<'a> {
     pub(super) codes: bool,
     /// The node's store of tokenizers and base models.
     pub(super) assets: Assets,
+    /// The dataset's open periods.
+    pub(super) periods: Option<PeriodFilter>,
 }
 
 /// Fails if a dataset consists of converted texts whose documents have changed.
@@ -77,6 +80,13 @@ pub(super) fn check_dataset(
     for warning in warnings.into_iter().chain(records.picture_depth_warning()) {
         println!("warning: {warning}");
     }
+    let mut filter = check.periods.clone();
+    if let Some(filter) = &mut filter {
+        filter
+            .periods
+            .retain(|open| tributary_job::period::may_share_records(&spec.periods, &[*open]));
+    }
+    let records = records.in_periods(filter.as_ref()).with_context(error_context)?;
     let person = spec.query.as_ref().and_then(|query| Some(query.person.as_ref()?.column.as_str()));
     super::identifiers::warn_of_person_variants(
         &row,
@@ -199,6 +209,17 @@ pub(super) async fn store_mapping(
         .check_with_row_count(detected_rows, row.declared_records)
         .with_context(unchanged_context)?;
     if row.source != before.source {
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+        if let Some((filter, old)) =
+            crate::datasets::periods::open_filter(&ledger, name).zip(before.records().ok())
+        {
+            let moved = old.count_moved_rows(&records, &filter).with_context(unchanged_context)?;
+            anyhow::ensure!(
+                moved == 0,
+                "the new mapping would move {moved} rows out of their period, and give them a second budget: read {} as before",
+                filter.rule
+            );
+        }
         let content = duplicates::content_hash(Path::new(&row.path));
         let content = content.with_context(|| row.path.clone()).with_context(unchanged_context)?;
         let _ledger_lock =
@@ -308,6 +329,7 @@ mod tests {
             unit: ProtectedUnit::Record,
             codes: false,
             assets: Assets::none(),
+            periods: None,
         };
         let verdict = |text: &str| {
             std::fs::write(&table, text).unwrap();
@@ -344,6 +366,7 @@ mod tests {
             unit: ProtectedUnit::Record,
             codes: true,
             assets: Assets::none(),
+            periods: None,
         };
         assert!(check_dataset(&rows, &options_with(None)).is_err());
         check_dataset(&rows, &options_with(Some(&file))).unwrap();

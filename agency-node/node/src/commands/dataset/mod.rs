@@ -15,8 +15,9 @@ pub(crate) mod identifiers;
 pub(super) mod key;
 mod list;
 mod new_version;
+mod period;
 mod retire;
-mod share;
+pub(crate) mod share;
 pub(super) mod table_location;
 pub(super) mod unit;
 mod withdraw;
@@ -27,7 +28,7 @@ use clap::Subcommand;
 
 use self::fit::Confirmation;
 use super::{DataDirArg, ListingArgs};
-use crate::budget_ledger::ProtectedUnit;
+use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::commands::support::context::find_dataset;
 use crate::commands::support::names::DatasetArgument;
 use crate::commands::support::terminal::Terminal;
@@ -133,6 +134,16 @@ pub enum Dataset {
         #[command(flatten)]
         action: key::KeyAction,
     },
+    /// Open a period of a growing dataset, so that its new records have their own budget. The daemon may keep running.
+    ///
+    /// The first time, name the date of first entry and confirm that it never changes. From then on, jobs use no undated
+    /// row and no row of an unopened period. Without --open and --confirm, the command only counts each period's rows.
+    Period {
+        #[command(flatten)]
+        dataset: DatasetArgs,
+        #[command(flatten)]
+        action: period::PeriodAction,
+    },
     /// Correct the declared number of records after a mistake. The daemon may keep running.
     ///
     /// Refused while a job that uses the old number is running or pending; finished jobs keep the declared number with
@@ -186,6 +197,11 @@ pub enum Dataset {
         #[arg(long)]
         leave_nothing: bool,
     },
+    /// State that a dataset's people and records are in no other budget of this node. The daemon may keep running.
+    ///
+    /// Use this for a further dataset that was registered with neither `--new-records` nor `--shares-budget-with`. The
+    /// budget ledger keeps the statement.
+    SeparateBudget(DatasetArgs),
     /// Publish a dataset card: a description that you write and the node signs, so that researchers can find the
     /// dataset.
     ///
@@ -225,7 +241,15 @@ impl Dataset {
                 let (name, mapping) = (name.as_str(), mapping.as_deref());
                 let unit = format_detection::protected_unit(&dir, name).await?;
                 check::check_conversion(find_dataset(&storage.datasets().await?, name)?)?;
+                let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+                let periods = crate::datasets::periods::open_filter(&ledger, name);
                 if mapping.is_none() {
+                    if let Some(filter) = &periods {
+                        period::print_counts(
+                            find_dataset(&storage.datasets().await?, name)?,
+                            filter,
+                        )?;
+                    }
                     key::KeyedDataset::load(&dir, name).await?.print_counts(None);
                 }
                 let Some(job) = job else {
@@ -236,7 +260,8 @@ impl Dataset {
                     let person = unit::person_column(&dir, &row.name).await?;
                     return fit::check_card(&dir, &row, person, codes).await;
                 };
-                let check = check::CheckOptions { name, job: &job, mapping, unit, codes, assets };
+                let check =
+                    check::CheckOptions { name, job: &job, mapping, unit, codes, assets, periods };
                 check::check_dataset(&storage.datasets().await?, &check)
             }
             Self::Map { dataset: DatasetArgs { dir, name }, redetect: true, .. } => {
@@ -259,6 +284,12 @@ impl Dataset {
             }
             Self::Key { dataset: DatasetArgs { dir, name }, action } => {
                 action.run(&dir.open()?, name.as_str()).await
+            }
+            Self::Period { dataset: DatasetArgs { dir, name }, action } => {
+                action.run(&dir.open()?, name.as_str(), Terminal::open()).await
+            }
+            Self::SeparateBudget(DatasetArgs { dir, name }) => {
+                share::state_separate(&dir.open()?, name.as_str()).await
             }
             Self::Declare { dataset: DatasetArgs { dir, name }, declared_records } => {
                 declare::declare(&dir.open()?, name.as_str(), declared_records).await

@@ -1,12 +1,65 @@
-//! The `tributary node dataset share-budget` command, which merges the budgets of two datasets about the same people.
+//! The commands `dataset share-budget` and `dataset separate-budget`, by which an agency says whether two datasets are about
+//! the same people. No comparison of rows could tell, so this module reads none.
+
+use std::collections::BTreeMap;
 
 use anyhow::ensure;
 
-use crate::budget_ledger::{BudgetLedger, BudgetStatus};
+use crate::budget_ledger::{BudgetEntry, BudgetLedger, BudgetStatus};
 use crate::clock::timestamp;
 use crate::commands::budget::ledger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
+use crate::state::audit;
+use crate::state::ledger_handover::lock_ledger;
+use crate::state::storage::Storage;
+
+/// Returns a warning for each dataset that got a further budget at this node without the statement that its records are new.
+pub(crate) async fn unstated_budgets(
+    storage: &Storage,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let entries = storage.ledger_entries().await?;
+    let ledger = BudgetLedger::replay(&entries)?;
+    let mut registered =
+        entries.iter().filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
+            Ok(BudgetEntry::Registered { dataset, .. }) => Some(dataset),
+            _ => None,
+        });
+    let first = registered.next().unwrap_or_default();
+    let is_unstated = |name: &String| {
+        ledger.account_name(name) != ledger.account_name(&first) && !ledger.is_stated_separate(name)
+    };
+    let with_warning = |name: String| {
+        let warning = format!(
+            "{name} has its own budget, so the same people or records in another dataset, such as {first}, would have two. If \
+             there may be any, merge the budgets (`tributary node dataset share-budget {name} --with OTHER`). Otherwise state \
+             that all are new (`tributary node dataset separate-budget {name}`)"
+        );
+        (name, warning)
+    };
+    Ok(registered.filter(is_unstated).map(with_warning).collect())
+}
+
+/// Records the statement that a dataset's people and records are in no other budget of this node.
+pub(super) async fn state_separate(dir: &DataDir, name: &str) -> anyhow::Result<()> {
+    let storage = dir.storage().await?;
+    let _ledger_lock = lock_ledger(dir.path(), "dataset separate-budget").await?;
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let outcome =
+        format!("{name}: the agency states that its people and records are in no other budget");
+    if !ledger.is_stated_separate(name) {
+        let entry = ledger.state_separate(
+            name,
+            &audit::describe_account(),
+            &timestamp(),
+            &dir.identity()?,
+        )?;
+        storage.append_all(&[entry]).await?;
+        context::audit_command(&storage, "dataset separate-budget", &outcome).await?;
+    }
+    println!("{outcome}");
+    Ok(())
+}
 
 /// Merges two datasets' privacy budgets (accounts) and their spending. With `allow_exhausted`, it does so even if the
 /// combined spending exhausts the merged budget.
@@ -62,6 +115,23 @@ mod tests {
 
     async fn load_ledger(dir: &DataDir) -> BudgetLedger {
         BudgetLedger::replay(&dir.storage().await.unwrap().ledger_entries().await.unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_further_budget_is_warned_of_until_it_is_merged_or_stated_to_be_separate() {
+        let (root, dir) = enrolled_data_dir();
+        for name in ["c", "b", "a"] {
+            register(&dir, root.path(), name, 2.0).await;
+        }
+        let storage = dir.storage().await.unwrap();
+        let unstated =
+            async || Vec::from_iter(unstated_budgets(&storage).await.unwrap().into_keys());
+        assert_eq!(unstated().await, ["a", "b"]);
+        share_budget(&dir, ("c", "b"), false).await.unwrap();
+        assert_eq!(unstated().await, ["a"]);
+        state_separate(&dir, "a").await.unwrap();
+        assert!(unstated().await.is_empty());
+        assert!(state_separate(&dir, "unknown").await.is_err());
     }
 
     #[tokio::test]

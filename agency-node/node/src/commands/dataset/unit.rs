@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use tributary_data::periods::DateRule;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
 
@@ -106,7 +107,19 @@ pub(crate) async fn change(
     let names = Vec::from_iter(rows.iter().map(|row| row.name.as_str())).join(", ");
     if is_change {
         let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-        storage.append_all(&[ledger.change_unit(name, unit, &timestamp(), &identity)?]).await?;
+        let (at, by) = (timestamp(), crate::state::audit::describe_account());
+        let mut entries = vec![ledger.change_unit(name, unit, &at, &identity)?];
+        for Member { row, person } in &members {
+            if let Some(earlier) = ledger.date_rule(&row.name) {
+                let rule = DateRule { person: person.clone(), ..earlier.clone() };
+                println!(
+                    "{}: {rule} now dates each {unit}; check that with `tributary node dataset period`",
+                    row.name
+                );
+                entries.push(ledger.declare_date(&row.name, rule, &by, &at, &identity)?);
+            }
+        }
+        storage.append_all(&entries).await?;
         let outcome = format!("{names}: the privacy unit is the {unit}; it was the {old_unit}");
         context::audit_command(&storage, "dataset unit", &outcome).await?;
         println!("{outcome}");
@@ -123,7 +136,10 @@ pub(crate) async fn change(
 }
 
 /// Returns the datasets that are charged to a dataset's budget and are not withdrawn.
-async fn rows_of_budget(storage: &Storage, name: &str) -> anyhow::Result<Vec<DatasetRow>> {
+pub(super) async fn rows_of_budget(
+    storage: &Storage,
+    name: &str,
+) -> anyhow::Result<Vec<DatasetRow>> {
     let (mut rows, withdrawn) = (storage.datasets().await?, storage.withdrawn().await?);
     find_dataset(&rows, name)?;
     ensure!(!withdrawn.contains_key(name), "{name} is withdrawn: no job can use it again");

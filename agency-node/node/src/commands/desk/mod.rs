@@ -32,6 +32,7 @@ use tributary_daemon::web::{
     self, IdleTimeout, NOTICE_PATH, Notice, PageContent, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH,
     Session, Sessions, Tls,
 };
+use tributary_data::periods::{PeriodCounts, PeriodFilter};
 use tributary_job::catalogue::{Codebook, MAX_CARD_BYTES};
 use tributary_profile::conformance::Conformance;
 use tributary_render::{SITE_STYLE, STYLE_PATH};
@@ -62,8 +63,8 @@ struct Desk {
     authentication: Authentication,
     /// The verified prefix of the audit log.
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
-    /// How the tables fit their cards.
-    fits: TableCache<Codebook, Conformance>,
+    /// How the tables fit their cards and their periods.
+    fits: TableCache<(Codebook, Option<PeriodFilter>), (Conformance, Option<PeriodCounts>)>,
     /// What jobs mean for the tables' texts, by the job's hash and the dataset's card.
     texts: TableCache<(String, Option<String>), TextFacts>,
     /// The sections on the texts that studies may read.

@@ -420,7 +420,7 @@ pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspect
             crate::commands::model::base::missing_model_note(context, job).into_iter().collect(),
         );
     }
-    let records = match context.records(&row.name) {
+    let records = match context.records_of(job) {
         Ok(records) => records,
         Err(problem) => {
             return with_row_count(vec![format!("the table cannot be read: {problem}")]);
@@ -433,7 +433,13 @@ pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspect
     match inspection {
         Ok(Inspection { rows, report, changed_columns: changed_formats }) => {
             let report = if spec.query.is_some() { report } else { report.with_job_targets(spec) };
-            let size_warning = declared::size_warning(&row.name, row.declared_records, report.rows);
+            // Some periods may have far fewer rows than the whole dataset declares.
+            let compare = if records.mapping().has_periods() {
+                declared::excess_warning
+            } else {
+                declared::size_warning
+            };
+            let size_warning = compare(&row.name, row.declared_records, report.rows);
             let format_warning =
                 crate::datasets::format_changes::warning(&row.name, &changed_formats);
             TableInspection {

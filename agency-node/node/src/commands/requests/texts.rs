@@ -146,7 +146,7 @@ pub(super) fn print(context: &CommandContext, job: &Job, options: Options) {
         if is_terminal {
             eprintln!("\nnote: reading the texts, which --no-texts skips");
         }
-        reader.read(&context.records(&job.spec().dataset)?)
+        reader.read(&context.records_of(job)?)
     });
     let (facts, problem) = match read.transpose() {
         Ok(facts) => (facts, None),

@@ -74,6 +74,10 @@ pub(super) struct Answers {
     /// Charge the new dataset to the budget of the dataset NAME, because both may be about the same people.
     #[arg(long, value_name = "NAME")]
     pub(super) shares_budget_with: Option<String>,
+    /// State that none of the dataset's people and records is in another dataset of this node, so that it may have its
+    /// own budget. For new records of an existing dataset, use `dataset period` instead.
+    #[arg(long)]
+    pub(super) new_records: bool,
     /// Copy the budget ledger, as it is written, to this folder on another disk, so that a lost disk loses no budget.
     /// `budget copy` does the same later, and also takes a bucket.
     #[arg(long, value_name = "FOLDER")]
@@ -156,6 +160,7 @@ impl Answers {
             dataset: file.dataset,
             file_format: self.file_format.or(file.file_format),
             shares_budget_with: self.shares_budget_with.or(file.shares_budget_with),
+            new_records: self.new_records || file.new_records,
             min_survivors: self.min_survivors.or(file.min_survivors),
             fetch_bases: self.fetch_bases.or(file.fetch_bases),
             widen_policy: self.widen_policy || file.widen_policy,
@@ -224,6 +229,10 @@ impl Answers {
         ensure!(
             self.epsilon_limit.is_none() || self.shares_budget_with.is_none(),
             "give --epsilon-limit or --shares-budget-with, not both"
+        );
+        ensure!(
+            !self.new_records || self.shares_budget_with.is_none(),
+            "give --new-records or --shares-budget-with, not both"
         );
         ensure!(
             self.min_survivors.is_none_or(|count| count >= MIN_AGENCIES),

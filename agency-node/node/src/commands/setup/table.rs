@@ -219,6 +219,7 @@ impl Steps {
         (add_args.declared_records, add_args.unit) = (self.answers.declared_records, unit);
         add_args.format = Some(kind.to_owned());
         add_args.shares_budget_with.clone_from(&self.answers.shares_budget_with);
+        add_args.new_records = self.answers.new_records;
         add_args.run_with(Some(mapping).filter(|text| !text.is_empty())).await
     }
 }

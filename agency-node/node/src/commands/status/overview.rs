@@ -56,6 +56,8 @@ pub(crate) struct DatasetState {
     pub(crate) row: DatasetRow,
     /// The status of the dataset's privacy budget, if it has one.
     pub(crate) budget: Option<BudgetStatus>,
+    /// The status of each open period.
+    pub(crate) periods: Vec<(tributary_job::period::Period, BudgetStatus)>,
     /// When the dataset was retired (closed to new jobs, which can be undone), in RFC 3339 format.
     pub(crate) retired: Option<String>,
     /// Time of withdrawal, in RFC 3339 format.
@@ -154,10 +156,12 @@ impl DatasetState {
         let state = |row: DatasetRow| {
             let withdrawn = withdrawn.get(&row.name).map(WithdrawnRow::since);
             let retired = retired.remove(&row.name);
+            let accounts = ledger.period_accounts(&row.name).into_iter();
             let rows =
                 row_counts.get(&row.name).filter(|_| withdrawn.is_none() && retired.is_none());
             Self {
                 budget: ledger.status(&row.name),
+                periods: accounts.map(|(period, account)| (period, account.status())).collect(),
                 excess_rows: rows.and_then(|rows| {
                     declared::excess_warning(&row.name, row.declared_records, *rows)
                 }),

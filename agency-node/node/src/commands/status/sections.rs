@@ -102,26 +102,35 @@ impl Overview {
     }
 
     fn budget_section(&self) -> Section {
-        let line = |DatasetState { row, budget, withdrawn, retired, .. }: &DatasetState| {
-            let spent = match budget {
-                Some(s) if s.unprotected => {
-                    "privacy loss is unbounded: exact sums were released (mode none)".to_owned()
-                }
-                Some(s) => {
-                    format!("{} (epsilon {:.3} committed)", s.describe_shares(), s.committed)
-                }
-                None => "no budget is registered".to_owned(),
+        let line =
+            |DatasetState { row, budget, periods, withdrawn, retired, .. }: &DatasetState| {
+                let describe = |budget: Option<&crate::budget_ledger::BudgetStatus>| match budget {
+                    Some(s) if s.unprotected => {
+                        "privacy loss is unbounded: exact sums were released (mode none)".to_owned()
+                    }
+                    Some(s) => {
+                        format!("{} (epsilon {:.3} committed)", s.describe_shares(), s.committed)
+                    }
+                    None => "no budget is registered".to_owned(),
+                };
+                let by_period = periods
+                    .iter()
+                    .map(|(period, status)| format!("in {period}, {}", describe(Some(status))));
+                let spent = if periods.is_empty() {
+                    describe(budget.as_ref())
+                } else {
+                    Vec::from_iter(by_period).join("; ")
+                };
+                let since = match (withdrawn, retired) {
+                    (Some(since), _) => format!("; withdrawn since {since}"),
+                    (None, Some(since)) => format!("; retired since {since}"),
+                    (None, None) => String::new(),
+                };
+                format!(
+                    "dataset {}: {} records declared, {spent}{since}",
+                    row.name, row.declared_records
+                )
             };
-            let since = match (withdrawn, retired) {
-                (Some(since), _) => format!("; withdrawn since {since}"),
-                (None, Some(since)) => format!("; retired since {since}"),
-                (None, None) => String::new(),
-            };
-            format!(
-                "dataset {}: {} records declared, {spent}{since}",
-                row.name, row.declared_records
-            )
-        };
         let no_dataset_text = || {
             Text::from_markdown(
                 "No dataset is registered: `tributary node dataset add` registers one.",

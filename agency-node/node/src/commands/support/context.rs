@@ -167,6 +167,14 @@ impl CommandContext {
         table.or_insert_with(read).clone()
     }
 
+    /// Returns the records of the periods that a job reads.
+    pub fn records_of(&self, job: &Job) -> Result<Records, String> {
+        let filter = self.ledger.period_filter(job).map_err(|error| error.to_string())?;
+        self.records(&job.spec().dataset)?
+            .in_periods(filter.as_ref())
+            .map_err(|error| error.to_string())
+    }
+
     fn row(&self, dataset: &str) -> Result<&DatasetRow, String> {
         find_dataset(&self.datasets, dataset).map_err(|error| error.to_string())
     }

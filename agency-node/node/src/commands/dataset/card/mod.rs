@@ -241,6 +241,9 @@ pub(super) async fn store_card(
     card: &DatasetCard,
     now: &Now,
 ) -> anyhow::Result<String> {
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let periods = crate::datasets::periods::offered(&ledger, &card.facts.dataset);
+    let card = &DatasetCard { periods, ..card.clone() };
     let (name, version, text) = (&card.facts.dataset, card.facts.version, card.to_canonical()?);
     let key_change = confirmed_key::describe_change(storage, name, card.key.as_deref()).await?;
     let outcome = format!("{name}: card {version} is published, {}{key_change}", short_hash(&text));

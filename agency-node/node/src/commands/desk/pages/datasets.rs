@@ -8,6 +8,7 @@ use tributary_value::number::format_thousands;
 
 use super::{PageResult, RequestContext, run_blocking};
 use crate::budget_ledger::BudgetLedger;
+use crate::commands::dataset::share::unstated_budgets;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::failure_page;
 use crate::commands::status::DatasetState;
@@ -28,6 +29,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let offered = datasets.iter().filter(|dataset| dataset.is_offered());
         let offered = Vec::from_iter(offered.map(|dataset| &dataset.row));
         let fits = super::fit::sections(&desk_request, &storage, &offered, "/datasets").await?;
+        let unstated = unstated_budgets(&storage).await.map_err(failure_page)?;
         let main = html! {
             @if datasets.is_empty() {
                 p { (message("No dataset is registered: `tributary node dataset add` registers one.")) }
@@ -35,6 +37,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
                 (Table { numeric_columns: 1..2, ..table })
                 p.note { "File paths and formats are not shared with other parties." }
                 @for problem in datasets.iter().filter_map(|dataset| dataset.problem.as_ref()) { (operator_note(problem)) }
+                @for warning in offered.iter().filter_map(|row| unstated.get(&row.name)) { p.problem { (message(warning)) "." } }
                 (fits)
             }
         };

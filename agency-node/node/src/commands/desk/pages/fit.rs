@@ -5,15 +5,18 @@
 use std::time::Instant;
 
 use maud::{Markup, html};
+use tributary_data::periods::PeriodCounts;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_profile::conformance::{Conformance, compare};
 use tributary_render::{Table, message};
 
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::dataset::fit::needs_mapping;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
 use crate::commands::desk::service::unlock;
 use crate::commands::desk::table_cache::WAIT;
+use crate::datasets::periods;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Renders a section for each of these datasets that has a card. `address` is the page's own address.
@@ -25,6 +28,8 @@ pub(super) async fn sections(
 ) -> Result<Markup, PageContent> {
     let cards = storage.cards().await.map_err(failure_page)?;
     let salt = storage.salt().await.map_err(failure_page)?;
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await.map_err(failure_page)?)
+        .map_err(failure_page)?;
     let context = match desk_request.steward {
         Some(_) => Some(desk_request.context().await?),
         None => None,
@@ -35,8 +40,12 @@ pub(super) async fn sections(
             unlock::access_denied_notice(desk_request, context, &row.name, address)
         });
         let start = || {
-            desk_request.desk.fits.request(row, &salt, codebook.clone(), |records, codebook| {
-                compare(records, codebook).map_err(|error| error.to_string())
+            let key = (codebook.clone(), periods::open_filter(&ledger, &row.name));
+            desk_request.desk.fits.request(row, &salt, key, |records, (codebook, filter)| {
+                let conformance = compare(records, codebook).map_err(|error| error.to_string())?;
+                let counts =
+                    filter.as_ref().map(|filter| records.count_periods(filter)).transpose();
+                Ok((conformance, counts.map_err(|error| error.to_string())?))
             })
         };
         let pending = notice.map_or_else(|| Ok(start()), Err);
@@ -50,7 +59,7 @@ pub(super) async fn sections(
                 h2 { "Values of " (name) }
                 @match pending.as_ref().map(|fit| fit.recv_timeout(deadline.saturating_duration_since(Instant::now()))) {
                     Err(notice) => { (notice) },
-                    Ok(Ok(Ok(conformance))) => { (render(name, &conformance, codebook)) },
+                    Ok(Ok(Ok(fit))) => { (render(name, &fit, codebook)) },
                     Ok(Ok(Err(problem))) => { p.problem { "The table cannot be read now: " (message(&problem)) } },
                     Ok(Err(_)) => { p { "The table is being read. " a href=(address) { "Load this page again" } " in a moment." } },
                 }
@@ -59,7 +68,11 @@ pub(super) async fn sections(
     })
 }
 
-fn render(name: &str, conformance: &Conformance, codebook: &Codebook) -> Markup {
+fn render(
+    name: &str,
+    (conformance, counts): &(Conformance, Option<PeriodCounts>),
+    codebook: &Codebook,
+) -> Markup {
     let table = Table::new_text(format!("Shares of the rows of {name}"), Conformance::HEADINGS);
     let table = Table { numeric_columns: 1..4, ..table.rows(conformance.shares()) };
     html! {
@@ -70,6 +83,11 @@ fn render(name: &str, conformance: &Conformance, codebook: &Codebook) -> Markup 
             p { (message(&format!("Your node's operator can have a mapping proposed (`tributary node dataset map {name} --propose`)."))) }
         }
         @if !table.rows.is_empty() { (table) }
+        @if let Some(counts) = counts {
+            @let by_period = Table::new_text(format!("Periods of {name}"), ["period", "rows"]);
+            (Table { numeric_columns: 1..2, ..by_period.rows(periods::label_counts(counts)) })
+            @if let Some(warning) = periods::conflict_warning(counts) { p.problem { (warning) "." } }
+        }
         p.note { "These figures describe the current table as jobs read it. They are not shared with other parties." }
     }
 }

@@ -69,6 +69,7 @@ impl NodeDiagnostics<'_> {
                 dataset: name,
                 declared_records: row.declared_records,
                 unit: status.unit,
+                period: crate::datasets::periods::offered(engine.ledger(), name).pop(),
                 card: card.as_ref(),
                 policy,
                 agencies: &agencies,
@@ -169,7 +170,8 @@ impl NodeDiagnostics<'_> {
             ),
             Some(Err(_)) => {
                 let message = format!(
-                    "the privacy budget of {name} has no room for a default query, and cannot be raised"
+                    "the privacy budget of {name} has no room for a default query, and cannot be raised. New records can have \
+                     their own (`tributary node dataset period --help`)"
                 );
                 report.problem("budget", message, self.command(&format!("dataset retire {name}")))
             }

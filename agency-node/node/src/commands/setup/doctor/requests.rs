@@ -6,6 +6,7 @@ use anyhow::Context;
 use toml::{Table, Value};
 use tributary_job::analyses::Methods;
 use tributary_job::catalogue::{DatasetCard, Purpose, pixel_feature};
+use tributary_job::period::Period;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::{DEFAULT_DELTA, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};
 use tributary_job::{Job, JobSpec, Manifest, RosterEntry, Version};
@@ -21,6 +22,8 @@ pub(super) struct DefaultRequests<'a> {
     pub(super) dataset: &'a str,
     pub(super) declared_records: u64,
     pub(super) unit: ProtectedUnit,
+    /// The newest open period. That older ones are spent is no problem.
+    pub(super) period: Option<Period>,
     pub(super) card: Option<&'a DatasetCard>,
     pub(super) policy: &'a Policy,
     /// The agencies of the requests, sorted by name.
@@ -168,6 +171,9 @@ impl DefaultRequests<'_> {
     }
 
     fn offered(&self, mut spec: JobSpec) -> anyhow::Result<Job> {
+        if let Some(period) = self.period {
+            spec = spec.in_periods(&[period])?;
+        }
         let (policy, agencies) = (self.policy, self.agencies.len());
         // The aggregator meets the policy's limits only if it can see them.
         if policy.publish_limits {

@@ -13,6 +13,7 @@ use tributary_process::shell::quoted;
 use super::{NodeDiagnostics, edit_command};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::commands::dataset::card::{codebook, draft_path};
+use crate::commands::dataset::share::unstated_budgets;
 use crate::commands::dataset::unit::mode_of;
 use crate::commands::policy::document::has_distributed_mode;
 use crate::commands::status::DatasetState;
@@ -34,6 +35,7 @@ impl NodeDiagnostics<'_> {
             (DatasetState::load_all(self.dir, storage, ledger).await?, storage.cards().await?);
         datasets.retain(DatasetState::is_offered);
         let removed_stewards = removed_stewards(storage).await?;
+        let unstated = unstated_budgets(storage).await?;
         if datasets.is_empty() {
             let fix = self.command("dataset add NAME --path FILE");
             report.problem("dataset", "no dataset is available to jobs", fix);
@@ -47,7 +49,11 @@ impl NodeDiagnostics<'_> {
                 None => {
                     let codebook = card.as_ref().map(DatasetCard::codebook).unwrap_or_default();
                     self.check_values(report, row, &codebook);
+                    self.check_periods(report, row, ledger, card.as_ref());
                 }
+            }
+            if let Some(warning) = unstated.get(name) {
+                report.note("separate-budget", warning).with_subject(name);
             }
             super::tables::check_conversion(report, row);
             let suspicious =

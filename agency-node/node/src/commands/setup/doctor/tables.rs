@@ -5,17 +5,18 @@
 use std::path::Path;
 
 use tributary_daemon::doctor::Report;
-use tributary_job::catalogue::Codebook;
+use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_process::shell::quoted;
 use tributary_profile::conformance;
 
 use super::{NodeDiagnostics, edit_command};
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::dataset::fit;
 use crate::commands::dataset::identifiers;
 use crate::datasets::converted::Conversion;
-use crate::datasets::header;
 use crate::datasets::records::Kind;
 use crate::datasets::records::postgres::Review;
+use crate::datasets::{header, periods};
 use crate::state::storage::DatasetRow;
 
 impl NodeDiagnostics<'_> {
@@ -57,6 +58,53 @@ impl NodeDiagnostics<'_> {
         let show = self.command(&format!("dataset card {name} --show"));
         let publish = self.command(&format!("dataset card {name} --set {}", quoted(&file)));
         format!("{show} > {} && {} && {publish}", quoted(&file), edit_command(&file))
+    }
+
+    /// Reports the rows in and outside a dataset's periods, and a card that lists other periods.
+    pub(super) fn check_periods(
+        &self,
+        report: &mut Report,
+        row: &DatasetRow,
+        ledger: &BudgetLedger,
+        card: Option<&DatasetCard>,
+    ) {
+        let name = &row.name;
+        let Some((filter, records)) = periods::open_filter(ledger, name).zip(row.records().ok())
+        else {
+            return;
+        };
+        if card.is_some_and(|card| card.periods != filter.periods) {
+            let message = format!("the card of {name} does not list its open periods");
+            report
+                .problem(
+                    "periods",
+                    message,
+                    self.command(&format!("dataset period {name} --confirm")),
+                )
+                .with_subject(name);
+        }
+        match records.count_periods(&filter) {
+            Ok(counts) => {
+                report
+                    .note("periods", periods::describe(name, &filter, &counts))
+                    .with_subject(name);
+                if let Some(warning) = periods::conflict_warning(&counts) {
+                    report
+                        .problem(
+                            "periods",
+                            format!("dataset {name}: {warning}"),
+                            replace_command(row),
+                        )
+                        .with_subject(name);
+                }
+            }
+            // The check of the values has reported a table that cannot be opened.
+            Err(_) if records.open().is_err() => {}
+            Err(error) => {
+                let message = format!("the dates of {name} cannot be read: {error}");
+                report.problem("periods", message, self.edit_mapping(name)).with_subject(name);
+            }
+        }
     }
 
     /// Reads the whole table, and reports each column's shares of missing, unlisted and out-of-bounds values.
