@@ -192,12 +192,22 @@ fn a_folder_of_pictures_is_simulated_without_its_other_files() {
     let predicted = predict(folder, "scans");
     assert!(predicted[0] < 0.5 && predicted[399] > 0.5 && predicted[400].is_nan());
 
-    // Without the setting, the pictures would have four of the job's nine pixels.
     fs::write(
         folder.join("job/bare.toml"),
         "job = \"job.toml\"\nseed = 1\n[partition]\ntable = \"../scans\"\n",
     )
     .unwrap();
+    call(folder, "check-config job/bare.toml").unwrap();
+
+    // A job of release 0.6.0 has one column for each pixel, and takes the size from its scenario.
+    let job = fs::read_to_string(folder.join("job/job.toml")).unwrap();
+    let array = r#"kind = "array", column = "picture", shape = [1, 3, 3]"#;
+    assert!(job.contains(array), "{job}");
+    let released = job
+        .replace(array, r#"kind = "block", prefix = "p", count = 9"#)
+        .replace("arrays_as_pixels = true", "");
+    fs::write(folder.join("job/job.toml"), released).unwrap();
+    call(folder, "run job/scenario.toml --rounds 2 --no-comparisons --out released").unwrap();
     let error = call(folder, "check-config job/bare.toml").unwrap_err();
     assert!(error.contains("read as 2x2x1") && error.contains("picture = "), "{error}");
 }

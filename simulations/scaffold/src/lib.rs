@@ -19,12 +19,16 @@ mod tuning;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use tributary_data::source::Format;
 use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_classifier};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
-use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, with_options};
+use tributary_federation::tables::user_tables::{
+    NumberColumns, PictureReader, TableFormat, with_options,
+};
 use tributary_hub_client::{HubError, is_encoder};
 use tributary_process::events;
 use tributary_process::shell::quoted;
+use tributary_scenario_loader::pretrained::published_picture_size;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_settings::edit;
 use tributary_value::terminal::printable;
@@ -157,7 +161,7 @@ fn draft(
     job: &JobOptions,
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
-    with_source(options, job, &NumberColumns::every(), |source| {
+    with_source(&with_picture_size(options, job), job, &NumberColumns::every(), |source| {
         let contents = match (&options.network, &options.base) {
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
@@ -167,6 +171,33 @@ fn draft(
         source.check_encoding(&contents.job)?;
         Ok(contents)
     })
+}
+
+/// Returns the descriptions of the table's columns as a network reads them, as JSON.
+///
+/// # Errors
+/// If the table cannot be read.
+pub fn describe(options: &Options) -> Result<String, SimulationError> {
+    let job = options.for_job();
+    with_source(&with_picture_size(options, &job), &job, &NumberColumns::every(), |source| {
+        Ok(serde_json::json!(network::propose(source, source.names.clone())?.codebook.columns)
+            .to_string())
+    })
+}
+
+/// Lets the model decide the default size of a folder's pictures.
+fn with_picture_size(options: &Options, job: &JobOptions) -> Options {
+    let mut tables = options.tables.clone();
+    if tables.describe(&options.table).is_ok_and(|found| found.format == Format::Images) {
+        let encoder = options.base.as_deref().filter(|_| job.tuning.is_encoder);
+        if let Some(published) = encoder.and_then(published_picture_size) {
+            tables.picture_reader = PictureReader::Encoder(published);
+        } else if options.describe {
+            tables.picture_reader = PictureReader::Network;
+        }
+        tables = tables.or_picture(options.network.as_deref().and_then(network::picture_size));
+    }
+    Options { tables, ..options.clone() }
 }
 
 /// Opens the table, in which the columns `numbers` may hold numbers, and passes it to `work`.

@@ -1,11 +1,17 @@
 //! `tributary new --network`: drafts the job of a researcher's own network, and proposes the shapes and bounds that the
 //! table's card does not state.
 
-use tributary_drafting::{ProposedColumn, TableHints, network_columns};
+use std::collections::BTreeSet;
+
+use tributary_data::source::LABEL;
+use tributary_drafting::{Decision, ProposedColumn, TableHints, Topic, network_columns};
 use tributary_federation::error::SimulationError;
-use tributary_job::catalogue::ColumnCard;
+use tributary_federation::tables::text_table::TextTable;
+use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, PICTURE};
+use tributary_job::spec::ImageShape;
+use tributary_profile::conformance::ColumnCounter;
 use tributary_profile::training::TrainingProposal;
-use tributary_profile::{Proposals, propose_codebook};
+use tributary_profile::{Proposals, Ranges, propose_codebook};
 
 use crate::DraftContents;
 use crate::source::Source;
@@ -15,13 +21,65 @@ use crate::source::Source;
 /// # Errors
 /// If the table cannot be read, or a column of the network is absent or holds no numbers.
 pub(super) fn draft(source: &Source<'_>, model: &str) -> Result<DraftContents, SimulationError> {
-    let mut names = network_columns(model).map_err(SimulationError::Settings)?;
+    let names = network_columns(model).map_err(SimulationError::Settings)?;
+    let mut proposal = propose(source, names.clone())?;
+    let notes = describe_ranges(source, names, &proposal.codebook)?;
+    proposal.hints.decisions.extend(notes);
+    let job = source.draft(&mut proposal, &source.count_sites()?, &mut |_| None)?;
+    DraftContents::new(source, &job)
+}
+
+/// Returns the size in which a network reads a folder's pictures.
+pub(super) fn picture_size(model: &str) -> Option<ImageShape> {
+    let file: toml::Table = model.parse().ok()?;
+    let mut inputs = file.get("model")?.get("inputs")?.as_array()?.iter();
+    let input =
+        inputs.find(|input| input.get("column").and_then(toml::Value::as_str) == Some(PICTURE))?;
+    let shape: Vec<u32> = input.get("shape")?.clone().try_into().ok()?;
+    ImageShape::of_array(shape.get(1..)?)
+}
+
+/// Returns a note with the ranges of the numbers and elements in these columns. Those of a folder's pictures are known.
+fn describe_ranges(
+    source: &Source<'_>,
+    mut names: Vec<String>,
+    codebook: &Codebook,
+) -> Result<Option<Decision>, SimulationError> {
+    names.retain(|name| name != PICTURE || source.file.picture().is_none());
+    let (names, cards): (Vec<&str>, Vec<&ColumnCard>) =
+        names.iter().filter_map(|name| codebook.column(name)).unzip();
+    let mut counters: Vec<_> =
+        names.iter().zip(&cards).map(|(name, card)| ColumnCounter::new(name, card)).collect();
+    let mut table = TextTable::open_columns(source.file, &names)?;
+    let (zone, mut ranges) = (table.table().zone(), Ranges::default());
+    while let Some(row) = table.next()? {
+        counters.iter_mut().enumerate().for_each(|(at, counter)| counter.observe(row, at, &zone));
+    }
+    for (counts, card) in counters.into_iter().map(ColumnCounter::finish).zip(cards) {
+        ranges.add(&counts.name, card, counts.range);
+    }
+    Ok(ranges.to_note().map(|text| Decision::about_job(Topic::Ranges, &text)))
+}
+
+/// Completes the table's card for the columns `names`.
+///
+/// # Errors
+/// If the table cannot be read.
+pub(super) fn propose(
+    source: &Source<'_>,
+    mut names: Vec<String>,
+) -> Result<TrainingProposal, SimulationError> {
     let mut card = source.card.clone();
     // Vectors have no bounds.
     card.columns.retain(|_, column| column.vector.is_none());
     names.retain(|name| card.column(name).is_none_or(|(_, column)| !column.has_type()));
-    let proposals =
-        source.file.open().and_then(|mut table| propose_codebook(&mut *table, &card, &names));
+    if source.file.picture().is_some() && names.iter().any(|name| name == LABEL) {
+        card.columns.entry(LABEL.to_owned()).or_default().category = read_classes(source)?;
+    }
+    let proposals = source
+        .file
+        .open()
+        .and_then(|table| propose_codebook(&mut source.file.apply_mapping(table), &card, &names));
     let Proposals { mut codebook, arrays, .. } =
         proposals.map_err(|error| source.error(&error.to_string()))?;
     for (name, array) in arrays {
@@ -35,7 +93,15 @@ pub(super) fn draft(source: &Source<'_>, model: &str) -> Result<DraftContents, S
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
         ..TableHints::default()
     };
-    let mut proposal = TrainingProposal { codebook, hints, ..TrainingProposal::default() };
-    let job = source.draft(&mut proposal, &source.count_sites()?, &mut |_| None)?;
-    DraftContents::new(source, &job)
+    Ok(TrainingProposal { codebook, hints, ..TrainingProposal::default() })
+}
+
+/// Returns the names of a folder's classes in the order of torchvision's `ImageFolder`. Each is a class, even `None`.
+fn read_classes(source: &Source<'_>) -> Result<Option<CategoryCard>, SimulationError> {
+    let (mut table, mut names) = (TextTable::open_columns(source.file, &[LABEL])?, BTreeSet::new());
+    while let Some(row) = table.next()? {
+        names.insert(String::from_utf8_lossy(row.cell(0).text(&mut Vec::new())).into_owned());
+    }
+    names.remove("");
+    Ok((!names.is_empty()).then(|| CategoryCard::from_values(names.into_iter().collect())))
 }

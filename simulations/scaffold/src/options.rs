@@ -18,7 +18,7 @@ pub struct Options {
     pub table: PathBuf,
     /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
     /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
-    #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
+    #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network", "describe"])]
     pub target: Option<String>,
     /// Train your own network: FILE is what `tributary.export(...).save(FILE)` writes in Python for a module and
     /// its loss. The network names the columns that it reads.
@@ -27,6 +27,9 @@ pub struct Options {
         "number",
     ])]
     pub network: Option<String>,
+    /// Print the columns as a network reads them, as JSON, and write nothing. The Python package uses this before it exports.
+    #[arg(long, hide = true)]
+    pub describe: bool,
     /// The pretrained model: its name on the Hugging Face hub, or the local folder that contains it. A language model is
     /// fine-tuned, and an encoder of texts or pictures gets a classifier. With this option, TABLE may also be a folder of
     /// documents. MODEL may also be the folder of an earlier run or release, whose model is then trained further.

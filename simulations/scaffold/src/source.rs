@@ -11,8 +11,8 @@ use tributary_drafting::{
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_federation::tables::user_tables::{FIRST_PIXEL, TableFile};
-use tributary_job::catalogue::{Codebook, pixel_feature};
+use tributary_federation::tables::user_tables::TableFile;
+use tributary_job::catalogue::{Codebook, PICTURE, pixel_feature};
 use tributary_job::spec::ImageShape;
 use tributary_profile::counts::{Column, Columns, ColumnsBuilder};
 use tributary_profile::training::{TextSample, TrainingProposal};
@@ -58,9 +58,7 @@ impl<'a> Source<'a> {
     ) -> Result<Self, SimulationError> {
         let table = TextTable::open(file)?;
         let mut card = file.card().map(|found| found.codebook.clone()).unwrap_or_default();
-        if let Some(shape) = file.picture() {
-            card.columns.entry(FIRST_PIXEL.to_owned()).or_default().picture = Some(shape);
-        }
+        file.describe_pictures(&mut card);
         if file.pattern().is_some_and(|pattern| pattern.has(PERSON)) {
             card.person = Some(PERSON.to_owned());
         }
@@ -291,8 +289,10 @@ fn later_pixels(card: &Codebook) -> HashSet<String> {
 
 fn picture_note(ImageShape { height, width, channels }: ImageShape) -> Decision {
     let colours = if channels == 1 { "greyscale" } else { "colour" };
-    let text = format!("Every picture is converted to {width} by {height} pixels in {colours}.");
-    Decision::new(Topic::Kind, FIRST_PIXEL, text)
+    let text = format!(
+        "Every picture is converted to {width} by {height} pixels in {colours}, with values from 0 to 255."
+    );
+    Decision::new(Topic::Kind, PICTURE, text)
         .with_option("--picture", &format!("{width}x{height}x{channels}"))
 }
 
@@ -301,6 +301,7 @@ fn picture_note(ImageShape { height, width, channels }: ImageShape) -> Decision 
 fn unreadable_columns(file: &TableFile, readable: &[String]) -> Vec<String> {
     let mut names = file.open().ok().and_then(|table| table.names()).unwrap_or_default();
     let mut known: HashSet<String> = readable.iter().cloned().collect();
+    known.extend(file.picture().map(|_| PICTURE.to_owned()));
     names.retain(|name| known.insert(name.clone()));
     names
 }

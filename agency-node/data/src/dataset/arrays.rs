@@ -4,6 +4,7 @@
 use half::f16;
 
 use super::Dataset;
+use crate::source::exact_bytes;
 
 /// Elements per chunk, unless one record has more.
 const ELEMENTS_PER_CHUNK: usize = 1 << 16;
@@ -14,6 +15,8 @@ pub(super) struct Arrays {
     rows_per_chunk: usize,
     /// Elements are clamped when they are read, because a bound may not fit the chunk's type.
     bounds: (f32, f32),
+    /// The number of channels, if the model reads the arrays as pixels.
+    channels: Option<usize>,
     chunks: Vec<Chunk>,
     /// The records after the last full chunk.
     open: Vec<f32>,
@@ -45,9 +48,9 @@ impl Dataset {
 
 impl Arrays {
     /// Creates empty storage. `bounds` must be in ascending order.
-    pub(super) fn new(width: usize, bounds: (f32, f32)) -> Self {
+    pub(super) fn new(width: usize, bounds: (f32, f32), channels: Option<usize>) -> Self {
         let rows_per_chunk = (ELEMENTS_PER_CHUNK / width.max(1)).max(1);
-        Self { width, rows_per_chunk, bounds, chunks: Vec::new(), open: Vec::new() }
+        Self { width, rows_per_chunk, bounds, channels, chunks: Vec::new(), open: Vec::new() }
     }
 
     /// Stops clamping the elements.
@@ -69,7 +72,8 @@ impl Arrays {
         }
     }
 
-    /// Appends a record's elements to `out`, clamped to the bounds and NaN where missing.
+    /// Appends a record's elements to `out`, clamped to the bounds and NaN where missing. Pixels are then converted
+    /// as `data.arrays_as_pixels` describes.
     ///
     /// # Panics
     /// If there is no such record.
@@ -81,6 +85,16 @@ impl Arrays {
         }
         let (min, max) = self.bounds;
         out[start..].iter_mut().for_each(|element| *element = element.clamp(min, max));
+        if let Some(channels) = self.channels {
+            let (planes, span) = (out[start..].to_vec(), f64::from(max) - f64::from(min));
+            for (channel, plane) in planes.chunks((self.width / channels).max(1)).enumerate() {
+                for (pixel, element) in out[start..].chunks_exact_mut(channels).zip(plane) {
+                    // The maximum turns NaN into 0.
+                    pixel[channel] =
+                        ((f64::from(*element) - f64::from(min)) / span).max(0.0) as f32;
+                }
+            }
+        }
     }
 
     /// Keeps the records for which `is_retained` is true. Each chunk is freed once it has been copied.
@@ -100,6 +114,9 @@ impl Arrays {
 
 impl Chunk {
     fn new(elements: &[f32]) -> Self {
+        if let Some(codes) = exact_bytes(elements) {
+            return Self::Bytes(Whole { lowest: 0.0, missing: None, codes });
+        }
         let halves = || {
             let is_half = |v: &f32| v.is_nan() || f16::from_f32(*v).to_f32() == *v;
             elements
@@ -164,7 +181,7 @@ mod tests {
         ] {
             let (width, rows) = (1000, 200);
             let record = |row: usize| Vec::from_iter((0..width).map(|at| pattern[(row + at) % 3]));
-            let mut arrays = Arrays::new(width, (-1e6, 200.5));
+            let mut arrays = Arrays::new(width, (-1e6, 200.5), None);
             (0..rows).for_each(|row| arrays.push(&record(row)));
             let bytes = match arrays.chunks[0] {
                 Chunk::Bytes(_) => 1,

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use tributary_job::LabelRange;
 use tributary_job::account::{Change, Omission};
 use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
-use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scaling};
+use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape, RowCause, RowOutcome, Scaling};
 
 use super::arrays::Arrays;
 use super::codes::Codes;
@@ -33,6 +33,8 @@ pub(super) struct Builder {
     /// The index among all features of each category feature.
     category_features: Vec<u32>,
     feature_count: u32,
+    /// The outcomes of the features whose missing cells become the lower bound.
+    filled: Vec<RowOutcome>,
     /// Whether a round samples the records of a large person or document.
     samples_large_units: bool,
     /// The number of windows that a round samples from a large document.
@@ -60,7 +62,9 @@ impl Builder {
         };
         let arrays = spec.features.iter().filter_map(|f| match *f {
             FeatureSpec::Array { min, max, .. } => {
-                Some(Arrays::new(f.width(), (min as f32, max as f32)))
+                let pictures = ImageShape::of_feature(f).filter(|_| spec.arrays_as_pixels);
+                let channels = pictures.map(|shape| shape.channels as usize);
+                Some(Arrays::new(f.width(), (min as f32, max as f32), channels))
             }
             _ => None,
         });
@@ -140,6 +144,7 @@ impl Builder {
             texts,
             origin_indices: BTreeMap::new(),
             category_features: categories.map(|(index, _)| index).collect(),
+            filled: spec.filled_outcomes().collect(),
             feature_count: spec.features.len() as u32,
             samples_large_units: spec.row_account || spec.max_windows_per_text.is_some(),
             windows_per_text: spec.windows_per_text() as usize,
@@ -211,6 +216,9 @@ impl Builder {
         let unlisted = unlisted.map(|at| RowOutcome::changed(Change::Unlisted, cause(*at)));
         let mut changes: Vec<_> =
             clamped.chain(unlisted).chain(cells.changes.iter().copied()).collect();
+        let has_gap =
+            |outcome: &&RowOutcome| cells.missing.iter().any(|at| cause(*at) == outcome.cause);
+        changes.extend(self.filled.iter().filter(has_gap));
         changes.sort_unstable();
         changes.dedup();
         let rows = cells.joined_rows.unwrap_or(u32::from(!cells.continues));

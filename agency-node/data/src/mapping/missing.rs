@@ -72,6 +72,17 @@ impl MissingCodes {
             && matches!(row.number(at), Number::Finite(number) if self.numbers.contains(&number))
     }
 
+    /// Replaces the elements that equal a code by NaN, and returns whether there were any.
+    pub(super) fn clear_elements(&self, elements: &mut [f32]) -> bool {
+        let mut has_cleared = false;
+        for code in &self.numbers {
+            for element in elements.iter_mut().filter(|element| **element == *code as f32) {
+                (*element, has_cleared) = (f32::NAN, true);
+            }
+        }
+        has_cleared
+    }
+
     /// Clears the cells whose text is a code.
     pub(super) fn clear_matching_texts(&self, row: &mut Row) {
         if self.is_empty() {

@@ -8,6 +8,7 @@
 
 mod card_rules;
 mod declared;
+mod elements;
 mod expression;
 mod fields;
 mod missing;

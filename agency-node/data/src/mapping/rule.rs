@@ -238,9 +238,7 @@ impl Rule {
                         number_override
                             .into_iter()
                             .for_each(|number| out.override_number(at, number));
-                        // An array is passed on only if the rule merely renames the column. A code table or a
-                        // format cannot be applied to an array, so passing the array on under any other rule would
-                        // expose values that the rule hides from jobs.
+                        // Passing a list on unchanged under any other rule would expose values that the rule hides.
                         if let Some(position) = positions.first().filter(|_| self.only_renames()) {
                             out.copy_list(at, row, *position);
                         }
@@ -266,6 +264,27 @@ impl Rule {
                 },
             },
         }
+    }
+
+    /// Whether the rule does something that can be done to each number of an array.
+    pub(super) fn converts_elements(&self) -> bool {
+        let has_numeric_codes =
+            |codes: &CodeTable| codes.values.keys().all(|code| code.parse::<f64>().is_ok());
+        let is_idle = self.only_renames() && self.missing.is_empty();
+        !is_idle
+            && self.date.is_none()
+            && !self.has_decimal_comma()
+            && self.codes.iter().all(has_numeric_codes)
+    }
+
+    /// Applies a rule without an expression or a code table to an array's elements. Returns whether it may have changed them.
+    pub(super) fn scale_elements(&self, elements: &mut [f32]) -> bool {
+        let has_cleared = self.missing.clear_elements(elements);
+        let Some((scale, offset)) = self.linear else { return has_cleared };
+        for element in elements {
+            *element = (f64::from(*element) * scale + offset) as f32;
+        }
+        true
     }
 
     fn is_missing(&self, cell: Cell<'_>) -> bool {

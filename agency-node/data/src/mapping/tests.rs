@@ -268,3 +268,28 @@ fn missing_time_zone_is_detected_when_a_rule_reads_timestamps() {
         assert!(!lacks(&named), "{zone}");
     }
 }
+
+#[test]
+fn rules_convert_each_element_of_an_array() {
+    for (rule, expected) in [
+        ("columns.a = { scale = 0.5, offset = 1, missing = ['-9'] }", "[[2,3],[null,null]]"),
+        ("columns.a.values = { 2 = '0', 4 = '1' }", "[[0,1],[null,null]]"),
+        ("columns.a.expr = 'a * gain'", "[[20,40],[-90,null]]"),
+        ("missing = ['-9', 'a=4']", "[[2,null],[null,null]]"),
+    ] {
+        for cell in ["[[2,4],[-9,null]]", "\"[[2 4] [-9 nan]]\""] {
+            let (mapping, line) =
+                (Mapping::parse(rule).unwrap(), format!("{{\"a\": {cell}, \"gain\": 10}}\n"));
+            let mut table = MappedTable::new(Box::new(JsonLines::new(line.as_bytes())), &mapping);
+            let mut row = Row::default();
+            table.select(&["a".to_owned()]).unwrap();
+            assert!(table.next(&mut row).unwrap());
+            assert_eq!(
+                String::from_utf8_lossy(&row.list_text(0).unwrap_or_default()),
+                expected,
+                "{rule}: {cell}"
+            );
+        }
+    }
+    assert_eq!(mapped("missing = ['99']", "a,b\n[90 99],1\n", &["a"]).unwrap(), ["[90 99]"]);
+}

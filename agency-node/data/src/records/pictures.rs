@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use tributary_job::spec::{DataSpec, FeatureSpec};
+use tributary_job::catalogue::{ArrayCard, PICTURE};
+use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape};
 
 use super::Records;
 use crate::mapping::MappingError;
@@ -13,6 +14,12 @@ impl Records {
     pub fn picture_shape(&self) -> Option<Shape> {
         let options = self.read_options();
         options.shape.filter(|_| options.format == Format::Images && !self.is_external())
+    }
+
+    /// Returns the description of a column, if it holds a folder's pictures and no rule changes it.
+    pub fn describe_pictures(&self, column: &str) -> Option<ArrayCard> {
+        let is_plain = column == PICTURE && self.mapping.mapped_name(column).is_none();
+        self.picture_shape().filter(|_| is_plain).map(|shape| ArrayCard::of_pictures(shape.into()))
     }
 
     /// Whether the records are pictures that are read as viewers show them.
@@ -51,16 +58,27 @@ impl Records {
     /// Checks that a job reads all of a picture's pixels, and not its top rows. Only jobs of manifest version 14 have
     /// `row_account`, so earlier ones run as they did.
     pub(super) fn check_pixel_count(&self, spec: &DataSpec) -> Result<(), MappingError> {
-        let Some(shape) = self.picture_shape().filter(|_| spec.row_account) else { return Ok(()) };
-        let reads_other_count = |feature: &&FeatureSpec| {
-            let is_pixels = matches!(feature, FeatureSpec::Block { prefix, .. } if prefix.eq_ignore_ascii_case("p"));
-            is_pixels && feature.width() != shape.value_count()
+        let Some(shape) = self.picture_shape() else { return Ok(()) };
+        let reads_other_count = |feature: &&FeatureSpec| match feature {
+            FeatureSpec::Block { prefix, .. }
+                if spec.row_account && prefix.eq_ignore_ascii_case("p") =>
+            {
+                feature.width() != shape.value_count()
+            }
+            FeatureSpec::Array { column, .. } if self.mapping.inputs(column) == [PICTURE] => {
+                ImageShape::of_feature(feature) != Some(shape.into())
+            }
+            _ => false,
         };
         let Some(pixels) = spec.features.iter().find(reads_other_count) else { return Ok(()) };
         let Shape { width, height, channels } = shape;
         let problem = format!(
-            "the pictures are read as {width}x{height}x{channels}, but the job reads {} pixel values: state the job's size",
-            pixels.width()
+            "the pictures are read as {width}x{height}x{channels}, but the job reads {}: state the job's size",
+            match pixels {
+                FeatureSpec::Array { shape, .. } =>
+                    format!("the shape {shape:?} (channels, height, width)"),
+                _ => format!("{} pixel values", pixels.width()),
+            }
         );
         Err(MappingError::new("file.picture", problem))
     }

@@ -150,7 +150,8 @@ impl Report {
             usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
-        let mut features = feature_counters(&spec.features, first_feature_position);
+        let counted = with_classes_as_categories(spec);
+        let mut features = feature_counters(&counted, first_feature_position);
         features.extend(feature_counters(label.as_slice(), 0));
         // A random sample of a person's rows has as many rows as the first ones, which are easier to count.
         let limit = spec.person_limit().unwrap_or(u32::MAX);
@@ -270,6 +271,16 @@ fn feature_counters<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<Featur
         FeatureCounter { spec, positions, listed, report }
     };
     specs.iter().map(feature).collect()
+}
+
+fn with_classes_as_categories(spec: &DataSpec) -> Vec<FeatureSpec> {
+    let convert = |feature: &FeatureSpec| match spec.class_names.get(feature.name()) {
+        Some(names) => {
+            FeatureSpec::Category { column: feature.name().to_owned(), values: names.clone() }
+        }
+        None => feature.clone(),
+    };
+    spec.features.iter().map(convert).collect()
 }
 
 fn label_as_feature(label: &LabelSpec) -> Option<FeatureSpec> {

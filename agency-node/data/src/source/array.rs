@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::io::Write as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tributary_job::spec::{MAX_ARRAY_DIMENSIONS, count_elements};
 use tributary_value::matching::is_missing;
 
@@ -43,6 +44,9 @@ impl Row {
             _ => return Err(ArrayProblem::Invalid),
         };
         let text = std::str::from_utf8(text).map_err(|_| ArrayProblem::Invalid)?;
+        if let Some(packed) = text.strip_prefix(PACKED) {
+            return unpack(packed, out).ok_or(ArrayProblem::Invalid);
+        }
         match parse_list(text, MAX_ARRAY_DIMENSIONS, out) {
             Some((shape, "")) if shape == [0] => Err(ArrayProblem::Missing),
             Some((shape, "")) if !shape.contains(&0) => Ok(shape),
@@ -105,6 +109,42 @@ impl Row {
         }
         Some(text.into())
     }
+
+    /// Returns an array of bytes as a text such as `[base64 1x2x2 AP8A/w==]`, which [`Row::read_array`] reads much faster
+    /// than a list. Returns `None` for any other cell.
+    pub fn packed_text(&self, at: usize) -> Option<Vec<u8>> {
+        let (shape, elements) =
+            self.array(at).filter(|(shape, elements)| shape.len() > 1 && !elements.is_empty())?;
+        let sizes: Vec<String> = shape.iter().map(u32::to_string).collect();
+        let encoded = BASE64_STANDARD.encode(exact_bytes(elements)?);
+        Some(format!("{PACKED}{} {encoded}]", sizes.join("x")).into_bytes())
+    }
+}
+
+/// The start of [`Row::packed_text`].
+const PACKED: &str = "[base64 ";
+
+fn unpack(text: &str, out: &mut Vec<f32>) -> Option<Vec<u32>> {
+    let (sizes, encoded) = text.strip_suffix(']')?.split_once(' ')?;
+    let shape: Vec<u32> = sizes
+        .splitn(MAX_ARRAY_DIMENSIONS, 'x')
+        .map(|size| size.parse().ok())
+        .collect::<Option<_>>()?;
+    let bytes = BASE64_STANDARD.decode(encoded).ok()?;
+    out.extend(bytes.iter().copied().map(f32::from));
+    (!bytes.is_empty() && bytes.len() == count_elements(&shape)).then_some(shape)
+}
+
+/// Returns the elements as bytes, if that changes none of them.
+pub(crate) fn exact_bytes(elements: &[f32]) -> Option<Vec<u8>> {
+    /// Adding 2^23 moves a small whole number into the lowest bits, which is faster than a saturating cast.
+    const SHIFT: f32 = 8_388_608.0;
+    let (mut bytes, mut changed_bits) = (vec![0; elements.len()], 0);
+    for (byte, element) in bytes.iter_mut().zip(elements) {
+        *byte = (element + SHIFT).to_bits() as u8;
+        changed_bits |= f32::from(*byte).to_bits() ^ element.to_bits();
+    }
+    (changed_bits == 0).then_some(bytes)
 }
 
 /// The text that stands for lists of unequal lengths, whose elements a row does not keep.
@@ -231,6 +271,20 @@ mod tests {
         for text in ["[[1,2],[3,4],[5,6]]", "[[1,2],[3,4,5,6]]", "[[1,2,3],[4,5,6]]]", "7", &deep] {
             assert!(!fits(text), "{text}");
         }
+    }
+
+    #[test]
+    fn only_exact_bytes_are_packed() {
+        let pack = |last: f32| {
+            let mut source = row("");
+            source.set_array(0, &[1, 2, 2], &[0.0, 255.0, 0.0, last]);
+            source.packed_text(0).map(|text| String::from_utf8(text).unwrap())
+        };
+        assert!([256.0, -1.0, 0.5, -0.0, f32::NAN].into_iter().all(|last| pack(last).is_none()));
+        let (text, mut back) = (pack(7.0).unwrap(), Vec::new());
+        assert_eq!(row(&text).read_array(0, &mut back), Ok(vec![1, 2, 2]));
+        assert_eq!(back, [0.0, 255.0, 0.0, 7.0]);
+        assert!(row(&text.replace("1x", "3x")).read_array(0, &mut back).is_err());
     }
 
     #[test]

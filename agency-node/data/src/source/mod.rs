@@ -46,6 +46,7 @@ pub use self::table::{Notes, SkippedRows, Structure, Table, UnmappedCodes, Whole
 pub use self::text_file::detected_part;
 pub use self::zone::Zone;
 use crate::error::{DataError, MappingError};
+pub(crate) use array::exact_bytes;
 pub use format::container::{Container, Unpacked, open_unpacked};
 pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, TextRule};
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};

@@ -96,6 +96,9 @@ struct ArrayColumn<'a> {
     feature: u32,
     shape: &'a [u32],
     bounds: (f32, f32),
+    /// The names that stand for the numbers from 0, if the cells are classes.
+    classes: Option<ValueIndex>,
+    is_pixels: bool,
 }
 
 impl<'a> ArrayColumn<'a> {
@@ -107,8 +110,25 @@ impl<'a> ArrayColumn<'a> {
         bad: &mut BadNumbers<'a>,
     ) -> Result<(), RowProblem> {
         let (start, feature, (min, max)) = (out.elements.len(), self.feature, self.bounds);
+        if let Some(classes) = &self.classes {
+            let mut scratch = Vec::new();
+            let text = row.cell(self.at).text(&mut scratch);
+            out.elements.push(match classes.find(text) {
+                Some(index) => index as f32,
+                None if text.is_empty() || is_missing(text) => f32::NAN,
+                None => return Err(RowProblem::Array { feature, problem: ArrayProblem::Invalid }),
+            });
+            return Ok(());
+        }
         let read = row.read_shaped(self.at, self.shape, &mut out.elements);
         read.map_err(|problem| RowProblem::Array { feature, problem })?;
+        let elements = &out.elements[start..];
+        if elements.iter().all(|element| (min..=max).contains(element)) {
+            return Ok(());
+        }
+        if self.is_pixels && elements.iter().any(|element| element.is_nan()) {
+            out.missing.push(feature);
+        }
         let (mut is_clamped, mut is_unparsable) = (false, false);
         for element in &mut out.elements[start..] {
             is_unparsable |= element.is_infinite();
@@ -143,7 +163,12 @@ impl<'a> Columns<'a> {
                 if bounds.0.partial_cmp(&bounds.1).is_none_or(Ordering::is_ge) {
                     return Err(DataError::Bounds { column: name.clone() });
                 }
-                arrays.push(ArrayColumn { name, at, feature: feature_index, shape, bounds });
+                let classes = spec
+                    .class_names
+                    .get(name)
+                    .map(|names| ValueIndex::new((0..).zip(names.iter().map(String::as_str))));
+                let (feature, is_pixels) = (feature_index, spec.arrays_as_pixels);
+                arrays.push(ArrayColumn { name, at, feature, shape, bounds, classes, is_pixels });
                 continue;
             }
             for column in feature.columns() {
@@ -327,6 +352,12 @@ impl<'a> Columns<'a> {
                 let array = self.arrays.iter().find(|array| array.feature == *feature);
                 let array = array.filter(|_| *problem == ArrayProblem::Invalid)?;
                 let (column, shape) = (array.name.to_owned(), array.shape.to_vec());
+                if array.classes.is_some() {
+                    let problem =
+                        "none of the classes in data.class_names: correct it, or list it there"
+                            .to_owned();
+                    return Some(DataError::Label { line, column, problem });
+                }
                 let found = row.read_array(array.at, &mut Vec::new()).ok();
                 Some(DataError::Array { line, column, shape, found })
             }

@@ -212,3 +212,14 @@ fn a_wrong_shape_stops_a_local_reader_and_costs_a_node_one_row() {
     );
     assert_eq!(format!("{inputs:?}"), "[1.0, 2.0, NaN, 300.0, 7.0, -1.0, NaN, 0.5, 4.0, NaN]");
 }
+
+#[test]
+fn gaps_in_a_block_are_counted_only_by_plans_that_have_an_entry_for_them() {
+    let block = FeatureSpec::Block { prefix: "t".into(), count: 2, min: 0.0, max: 1.0 };
+    let spec = DataSpec { features: vec![block], ..DataSpec::default() };
+    let data = crate::Dataset::read_csv("t0,t1\n1,1\n1,\n,1\n".as_bytes(), &spec).unwrap();
+    let mut outcomes = vec![tributary_job::spec::RowOutcome::USED];
+    assert_eq!(data.count_rows(&outcomes, 3), [3.0]);
+    outcomes.extend(spec.filled_outcomes());
+    assert_eq!(data.count_rows(&outcomes, 3), [1.0, 2.0]);
+}

@@ -33,7 +33,7 @@ pub struct ColumnCounts {
     pub spellings: BTreeMap<String, u64>,
     /// The positions of the listed values that occur.
     pub levels: BTreeSet<u32>,
-    /// The smallest and the largest number of a numeric column, or day since 1970-01-01 of a column of dates.
+    /// The smallest and the largest number, element of an array, or day since 1970-01-01 of a column of dates.
     pub range: Option<(f64, f64)>,
     /// Whether some date has a time of day other than midnight.
     pub has_times: bool,
@@ -129,8 +129,14 @@ impl ColumnCounter {
                     Err(ArrayProblem::Invalid) => counts.unlisted += 1,
                     _ if elements.iter().all(|element| element.is_nan()) => counts.missing += 1,
                     _ => {
-                        counts.out_of_bounds +=
-                            u64::from(elements.iter().any(|v| *v < min || *v > max))
+                        let widen = |(low, high): (f32, f32), element: &f32| {
+                            (low.min(*element), high.max(*element))
+                        };
+                        let (low, high) =
+                            elements.iter().fold((f32::INFINITY, f32::NEG_INFINITY), widen);
+                        counts.out_of_bounds += u64::from(low < min || high > max);
+                        counts.widen_range(f64::from(low));
+                        counts.widen_range(f64::from(high));
                     }
                 }
             }

@@ -134,6 +134,9 @@ impl PersonCounts {
     }
 }
 
+/// Arrays that span less of their bounds may have other units, as 8 bits have within 12, or 0 to 1 within 0 to 255.
+const MIN_USED_SPAN: f64 = 0.07;
+
 impl ColumnCounts {
     /// Returns the column's mismatches with its description in the codebook.
     #[must_use]
@@ -213,6 +216,16 @@ impl ColumnCounts {
                     card.describe_range()
                 ),
             );
+        }
+        if let Some((array, (low, high))) = card.array.as_ref().zip(self.range)
+            && (are_many_beyond || high - low < MIN_USED_SPAN * (array.max - array.min))
+        {
+            let problem = format!(
+                "the elements range from {} to {}, but the card describes {array}. If their units differ, convert \
+                 them with the mapping's `scale` and `offset`",
+                low as f32, high as f32
+            );
+            add(false, problem);
         }
         if self.has_times && card.date.as_ref().is_some_and(|date| !date.time) {
             let problem = "the time of day is ignored, so durations are whole days. To keep it, set `time = true` \

@@ -16,8 +16,10 @@ mod tests;
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
-use tributary_data::source::{FILE_NAME, Inventory, Names, Notes, Row, SkippedRows, Table as _};
-use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_data::source::{
+    FILE_NAME, Inventory, Names, Notes, Row, Shape, SkippedRows, Table as _,
+};
+use tributary_job::catalogue::{Codebook, ColumnCard, PICTURE, pixel_index};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
 pub use self::findings::{Finding, format_share};
@@ -82,16 +84,22 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     let assumed = lengths::assume_missing(&records, codebook, &mut described);
     let is_counted = |name: &str, card: &ColumnCard| {
         card.number.is_some()
-            || card.array.is_some()
+            // Pictures fit their own description, and the inventory has already decoded them.
+            || (card.array.is_some() && card.array != records.describe_pictures(name))
             || card.date.is_some()
             || card.category.is_some()
             || (card.characters.is_some() && !card.hidden)
             || person == Some(name)
     };
     let mapped = table.names().map(with_file_name);
+    let pixels = records.picture_shape().map_or(0, Shape::value_count);
+    let has = |names: Option<&[String]>, name: &str| {
+        let is_pixel = pixel_index(name).is_some_and(|index| index < pixels);
+        has_name(names, name) || (is_pixel && has_name(names, PICTURE))
+    };
     let has_column = |name: &str| {
-        has_name(mapped.as_deref(), name)
-            && records.source_columns(name).iter().all(|input| has_name(header.as_deref(), input))
+        has(mapped.as_deref(), name)
+            && records.source_columns(name).iter().all(|input| has(header.as_deref(), input))
     };
     let mut conformance = Conformance {
         files,

@@ -15,6 +15,10 @@ impl Profile {
     /// Returns the smallest and the largest value as `card` reads them, unless the column holds mostly words. Dates are days
     /// since 1970-01-01.
     pub fn range(&self, card: &ColumnCard) -> Option<(f64, f64)> {
+        if card.array.is_some() {
+            let (min, max) = self.element_range;
+            return (min <= max).then_some((f64::from(min), f64::from(max)));
+        }
         if card.date.is_some() {
             return self
                 .all_dates()

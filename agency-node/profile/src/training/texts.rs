@@ -81,8 +81,8 @@ impl TextSample {
             let proposed = profile.propose(&name).card;
             (column.messages, column.vector) = (proposed.messages, proposed.vector);
             column.array = proposed.array;
-            // An array is no text, so neither a prompt nor an encoder can read it.
-            if profile.vector_arrays > profile.cells {
+            // An array is no text, so only an encoder of pictures can read it.
+            if profile.vector_arrays > profile.cells && column.as_pictures(&name).is_none() {
                 proposal.hints.left_out.push(LeftOut::new(&name, Reason::Nested));
             }
             if column.messages && card.columns.contains_key(&name) {

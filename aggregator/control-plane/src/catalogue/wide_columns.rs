@@ -3,7 +3,7 @@
 //! Both are read as plain numbers, so a node cannot tell that they mean something else than the model expects.
 
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Codebook, ColumnCard, pixel_feature};
+use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::{FeatureSpec, ImageShape, printable};
 
 use super::Entry;
@@ -68,10 +68,11 @@ fn other_picture_size(
     card: &Codebook,
 ) -> Option<ImageShape> {
     features.iter().find_map(|feature| {
-        wide_column(feature, card)?.picture.filter(|shape| {
-            pixel_feature(feature.name(), *shape).width() != feature.width()
-                || image.is_some_and(|image| image != *shape)
-        })
+        let column =
+            wide_column(feature, card).filter(|column| column.holds_pictures(feature.name()))?;
+        let (shape, own) = column.as_pictures(feature.name())?;
+        let read = ImageShape::of_feature(feature).or(image);
+        (own.width() != feature.width() || read.is_some_and(|read| read != shape)).then_some(shape)
     })
 }
 
@@ -89,7 +90,7 @@ fn wide_column<'a>(feature: &FeatureSpec, card: &'a Codebook) -> Option<&'a Colu
 
 #[cfg(test)]
 mod tests {
-    use tributary_job::catalogue::VectorCard;
+    use tributary_job::catalogue::{VectorCard, pixel_feature};
 
     use super::*;
 

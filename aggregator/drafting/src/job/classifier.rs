@@ -4,28 +4,28 @@
 use tributary_decisions::{
     Ask, Decision, JobOptions, Kind, LeftOut, Reason, TableHints, Topic, find_name,
 };
-use tributary_job::catalogue::pixel_feature;
 use tributary_job::catalogue::purpose::PLAIN;
 use tributary_job::spec::text_length::TextKind;
-use tributary_job::spec::{BoundsFrom, ImageShape};
+use tributary_job::spec::{BoundsFrom, FeatureSpec, ImageShape};
 
 use super::layout::{exclusion, may_be_text, text_column};
 use super::prediction::{
-    TABLE_BOUNDS_COMMENT, feature_to_toml, left_out_comment, list_to_toml, privacy_section, quoted,
+    AS_PIXELS, TABLE_BOUNDS_COMMENT, feature_to_toml, left_out_comment, list_to_toml,
+    privacy_section, quoted,
 };
 use super::target::Target;
 use super::{JobSettings, RecordLength, label, shared_card};
 use crate::columns::{Columns, MergedColumn};
 
 /// What the encoder reads.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum EncoderInput {
     /// The texts in this column.
     Texts(String),
     /// Pictures.
     Pictures {
-        /// The first column of the pixels.
-        column: String,
+        /// The feature that reads them.
+        feature: FeatureSpec,
         /// The size of the pictures in the table.
         shape: ImageShape,
     },
@@ -74,12 +74,12 @@ pub(super) fn derive(
         columns.iter().filter(|other| other.name() != column).collect();
     let chosen = choose_input(&others, options, hints)?;
     let name = chosen.name();
-    let (input, text) = if let Some(shape) = chosen.card().picture {
+    let (input, text) = if let Some((shape, feature)) = chosen.card().as_pictures(name) {
         shared_card(chosen, hints).map_err(|why| format!("column {name:?}: {why}"))?;
         if options.tuning.context.is_some() {
             return Err("--context limits texts, but the encoder reads pictures: remove it".into());
         }
-        (EncoderInput::Pictures { column: name.to_owned(), shape }, chosen.card().describe_range())
+        (EncoderInput::Pictures { feature, shape }, chosen.card().describe_range())
     } else {
         (EncoderInput::Texts(name.to_owned()), format!("the texts in column {name:?}"))
     };
@@ -104,7 +104,9 @@ pub(super) fn derive(
     });
     let mut left_out: Vec<LeftOut> = unused.collect();
     left_out.sort_by_cached_key(|left_out| left_out.column.to_lowercase());
-    let is_from_table = hints.is_card_from_records || hints.is_proposed(&column);
+    let is_from_table = hints.is_card_from_records
+        || hints.is_proposed(&column)
+        || (chosen.card().array.is_some() && hints.is_proposed(name));
     let draft = ClassifierDraft {
         settings,
         base: options.tuning.base.clone().unwrap_or_default(),
@@ -144,16 +146,17 @@ fn choose_input<'a>(
         exclusion(column, options, hints).is_none()
             && !card.messages
             && card.vector.is_none()
-            && card.array.is_none()
+            && (card.array.is_none() || card.as_pictures(column.name()).is_some())
     });
     let names: Vec<&str> = usable.iter().map(|column| column.name()).collect();
     let conventional = PLAIN.iter().find_map(|name| find_name(&names, name));
     let is_named = others.iter().any(|column| options.keeps(column.name()));
-    let rules: [&dyn Fn(&MergedColumn) -> bool; 5] = [
+    let rules: [&dyn Fn(&MergedColumn) -> bool; 6] = [
         &|column| options.keeps(column.name()),
-        &|column| column.card().picture.is_some(),
+        &|column| column.card().holds_pictures(column.name()),
         &|column| Some(column.name()) == conventional,
         &|column| may_be_text(column, hints),
+        &|column| column.card().array.is_some(),
         &|column| !column.card().has_type(),
     ];
     let matching = |rule: &&dyn Fn(&MergedColumn) -> bool| -> Vec<&'a MergedColumn> {
@@ -187,11 +190,9 @@ impl ClassifierDraft {
                 data.push(format!("\n[data.text]\ncolumn = {}", quoted(column)));
                 data.extend(self.length.to_toml_lines());
             }
-            EncoderInput::Pictures { column, shape } => {
-                data.push(format!(
-                    "features = [{}]",
-                    feature_to_toml(&pixel_feature(column, *shape))
-                ));
+            EncoderInput::Pictures { feature, shape } => {
+                data.extend(feature.is_array().then(|| AS_PIXELS.to_owned()));
+                data.push(format!("features = [{}]", feature_to_toml(feature)));
                 let ImageShape { height, width, channels } = shape;
                 image = format!(
                     "image = {{ height = {height}, width = {width}, channels = {channels} }}\n"

@@ -1,7 +1,6 @@
 //! Derives the features of a job from the cards, and finds the reason for every column that is left out.
 
 use tributary_decisions::{JobOptions, LeftOut, Reading, Reason, TableHints};
-use tributary_job::catalogue::pixel_feature;
 use tributary_job::spec::{FeatureSpec, Transform};
 
 use super::shared_card;
@@ -86,14 +85,16 @@ fn features(
         Ok(card) => card,
         Err(problem) => return Ok(Err(Reason::Cards(problem))),
     };
+    if let Some((_, pictures)) = card.as_pictures(name).filter(|_| card.holds_pictures(name)) {
+        return Ok(Ok(vec![pictures]));
+    }
     if let Some(array) = &card.array {
         return Ok(Err(Reason::Cards(format!(
             "it holds {array}, which only your own network can read"
         ))));
     }
-    let vector = card.vector.as_ref().map(|vector| vector.feature(name));
-    if let Some(wide) = vector.or(card.picture.map(|shape| pixel_feature(name, shape))) {
-        return Ok(Ok(vec![wide]));
+    if let Some(vector) = &card.vector {
+        return Ok(Ok(vec![vector.feature(name)]));
     }
     Ok(Ok(match (&card.date, &card.number) {
         (Some(_), _) if reading == Reading::Automatic => return Ok(Err(Reason::Dates)),

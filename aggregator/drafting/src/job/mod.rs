@@ -142,8 +142,9 @@ pub fn draft_job(
 /// and no column of texts to learn.
 #[must_use]
 pub fn classifies_pictures(columns: &Columns, options: &JobOptions) -> bool {
-    let has_pictures =
-        columns.iter().any(|column| column.card().picture.is_some() && !column.card().hidden);
+    let has_pictures = columns
+        .iter()
+        .any(|column| column.card().holds_pictures(column.name()) && !column.card().hidden);
     let learns_text = text_column(columns, options).is_ok_and(|target| {
         columns
             .find(&target)

@@ -22,6 +22,8 @@ pub struct NetworkDraft {
     pub model: String,
     /// One array for each input of the network.
     pub features: Vec<FeatureSpec>,
+    /// The setting `data.class_names`.
+    class_names: Table,
     /// The source of the arrays' bounds.
     pub bounds_from: BoundsFrom,
     /// The column that identifies persons, if the privacy unit is a person.
@@ -54,6 +56,7 @@ pub(super) fn derive(
     settings: JobSettings,
 ) -> Result<NetworkDraft, String> {
     let (mut features, mut is_from_table) = (Vec::new(), hints.is_card_from_records);
+    let mut class_names = Table::new();
     for name in network_columns(model)? {
         let problem = |problem: &str| format!("the network reads column {name:?}: {problem}");
         let column = columns.find(&name).ok_or_else(|| problem("no dataset card describes it"))?;
@@ -62,14 +65,20 @@ pub(super) fn derive(
         }
         let card = shared_card(column, hints).map_err(|reason| problem(&reason))?;
         let feature = card.array_feature(&name).or_else(|| numeral_feature(&name, card));
+        let feature = feature.or_else(|| {
+            let names =
+                &card.category.as_ref().filter(|category| category.values.len() > 1)?.values;
+            class_names.insert(name.clone(), names.clone().into());
+            Some(FeatureSpec::class_index(&name, names.len()))
+        });
         features.push(feature.ok_or_else(|| {
-            problem("its card must describe an `array` or a `number` with bounds. Classes must be numbers from 0")
+            problem("its card must describe an `array`, a `number` with bounds, or a `category` with several values")
         })?);
         is_from_table |= hints.is_proposed(column.name());
     }
     let bounds_from = if is_from_table { BoundsFrom::Table } else { BoundsFrom::Public };
     let (model, person) = (model.to_owned(), options.person.clone());
-    Ok(NetworkDraft { settings, model, features, bounds_from, person })
+    Ok(NetworkDraft { settings, model, features, class_names, bounds_from, person })
 }
 
 /// Reads a category whose values are all numbers or truth values, such as the indices of classes, as numbers.
@@ -100,6 +109,9 @@ impl NetworkDraft {
         data.extend(self.person.iter().map(|name| format!("person_column = {}\n", quoted(name))));
         if self.bounds_from == BoundsFrom::Table {
             data += &format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\"\n");
+        }
+        if !self.class_names.is_empty() {
+            data += &format!("class_names = {}\n", Value::Table(self.class_names.clone()));
         }
         data += "features = [\n";
         data.extend(

@@ -11,6 +11,9 @@ use super::JobSettings;
 use super::features::Input;
 use super::target::Target;
 
+/// The setting with which a built-in family reads arrays as pictures.
+pub(super) const AS_PIXELS: &str = "arrays_as_pixels = true";
+
 /// The tabular model families that a draft can use. `mlp` supports every label except time to event, and `cox` supports
 /// only time to event.
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
@@ -106,7 +109,7 @@ impl Draft {
             )
         } else {
             format!(
-                "Column {column:?} begins the pixels of pictures, from which a pretrained encoder (--base) learns more."
+                "Column {column:?} holds pictures, from which a pretrained encoder (--base) learns more."
             )
         };
         let column = column.clone();
@@ -122,7 +125,10 @@ impl Draft {
     /// Returns the first input that consists of vectors or pixels.
     fn wide_input(&self) -> Option<&Input> {
         let is_wide = |feature: &FeatureSpec| {
-            matches!(feature, FeatureSpec::Vector { .. } | FeatureSpec::Block { .. })
+            matches!(
+                feature,
+                FeatureSpec::Vector { .. } | FeatureSpec::Block { .. } | FeatureSpec::Array { .. }
+            )
         };
         self.inputs.iter().find(|input| input.features.iter().any(is_wide))
     }
@@ -197,8 +203,11 @@ impl Draft {
         if !dates.is_empty() {
             line(format!("dates = {}", list_to_toml(&dates)));
         }
-        line("features = [".into());
         let features = self.inputs.iter().flat_map(|input| &input.features);
+        if features.clone().any(FeatureSpec::is_array) {
+            line(AS_PIXELS.into());
+        }
+        line("features = [".into());
         features.for_each(|feature| line(format!("  {},", feature_to_toml(feature))));
         line("]".into());
         out + &left_out_comment(&self.left_out)

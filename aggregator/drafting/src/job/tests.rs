@@ -291,9 +291,9 @@ fn a_network_reads_its_columns_in_its_own_order_within_all_agencies_bounds() {
     assert_eq!(job.data.features, [array("scan", &[2], 4095.0), array("class", &[], 2.0)]);
 
     let words = card(255, "['cat', 'dog']");
-    assert!(
-        draft([&words; 3].map(String::as_str), &options).unwrap_err().contains("numbers from 0")
-    );
+    let job = spec(&draft([words.as_str(); 3], &options).unwrap());
+    assert_eq!(job.data.class_names["class"], ["cat", "dog"]);
+    assert_eq!(job.data.features[1], array("class", &[], 1.0));
     assert!(draft([&narrow, &narrow, TARGET], &options).unwrap_err().contains("card of c"));
     assert!(network_columns("[model]\nfamily = 'trees'").unwrap_err().contains("--network"));
 }

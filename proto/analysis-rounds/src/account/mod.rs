@@ -148,6 +148,8 @@ pub enum Change {
     Capped,
     /// A derived variable has no value, as after a division by zero, and was treated as missing.
     Undefined,
+    /// Missing cells of a block, or missing pixels, were replaced by the lower bound.
+    Filled,
 }
 
 impl Omission {

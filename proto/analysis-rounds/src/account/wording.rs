@@ -292,6 +292,7 @@ impl Change {
             Self::Placeholder => "too frequent",
             Self::OutOfBounds => "out of bounds, not clamped",
             Self::Capped => "sums capped",
+            Self::Filled => "gaps filled",
             Self::Undefined => "undefined",
         }
     }
@@ -310,6 +311,10 @@ impl Change {
             Self::Unparsable => format!(
                 "{column} cannot be parsed and was treated as missing. Correct the cells, or declare their text as \
                  missing in the dataset card."
+            ),
+            Self::Filled => format!(
+                "{column} has missing cells, which were read as its lower bound. Fill them in the table, or read \
+                 them as an array with your own network, which can tell them apart."
             ),
             Self::Cut => {
                 format!("{column} is too long and was cut. Raise data.text.context to keep more.")

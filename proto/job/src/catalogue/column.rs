@@ -9,7 +9,8 @@ use tributary_value::calendar::Moment;
 use tributary_value::number::format_thousands;
 
 use super::card::{check_required_line, is_iso_date};
-use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes};
+use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes, pixel_feature};
+use crate::data::PICTURE;
 use crate::spec::{DatePart, ErrorCollector, FeatureSpec, ImageShape, check_line};
 
 /// Maximum number of columns in a card.
@@ -60,8 +61,8 @@ pub struct ColumnCard {
     /// For a column of equally long lists of numbers, such as embeddings: `{ length = 384 }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vector: Option<VectorCard>,
-    /// For the first column of a picture's pixels, such as `p0`: `{ height = 32, width = 32, channels = 3 }`. The other
-    /// pixel columns need no description. Pixel values range from 0 to 255.
+    /// For a table with one column for each pixel value from 0 to 255, on the first of them, such as `p0`:
+    /// `{ height = 32, width = 32, channels = 3 }`. Describe a folder's column `picture` with `array` instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub picture: Option<ImageShape>,
     /// Cell values that mean "missing" in this column, such as `["-9", "Unknown"]`. Empty cells are always missing, and
@@ -182,6 +183,21 @@ impl ColumnCard {
     #[must_use]
     pub fn is_wide(&self) -> bool {
         self.array.is_some() || self.vector.is_some() || self.picture.is_some()
+    }
+
+    /// Returns the size and the feature with which the column can be read as pictures.
+    #[must_use]
+    pub fn as_pictures(&self, column: &str) -> Option<(ImageShape, FeatureSpec)> {
+        match &self.array {
+            Some(array) => Some((ImageShape::of_array(&array.shape)?, array.feature(column))),
+            None => self.picture.map(|shape| (shape, pixel_feature(column, shape))),
+        }
+    }
+
+    /// Whether the column is known to hold pictures. An array with another name may be a grid or a mask.
+    #[must_use]
+    pub fn holds_pictures(&self, column: &str) -> bool {
+        self.picture.is_some() || (column == PICTURE && self.as_pictures(column).is_some())
     }
 
     /// Returns the feature with which a network reads a column of arrays or numbers in its own units.

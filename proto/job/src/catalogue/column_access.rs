@@ -7,8 +7,10 @@ use serde::Serialize;
 use tributary_value::matching::fold;
 
 use super::column_names::ColumnNames;
+use super::wide_column::pixel_index;
 use super::{DatasetCard, Study};
 use crate::JobSpec;
+use crate::data::PICTURE;
 use crate::spec::{ColumnRead, numbered, printable};
 
 /// The columns of a job or a study that a dataset card hides or does not list.
@@ -48,6 +50,8 @@ impl UnpublishedColumns {
                 &mut unpublished.hidden
             } else if shown.has_all_of(read) {
                 continue;
+            } else if other_form_of_pictures(read).is_some_and(|other| hidden.has_any_of(&other)) {
+                &mut unpublished.hidden
             } else {
                 &mut unpublished.not_on_card
             };
@@ -92,6 +96,15 @@ impl Study {
     }
 }
 
+/// A folder offers its pictures as one column and as one for each pixel, so a card that hides one form hides both.
+fn other_form_of_pictures(read: &ColumnRead<'_>) -> Option<ColumnRead<'static>> {
+    let first = fold(&read.names().next()?);
+    if first == PICTURE {
+        return Some(ColumnRead::numbered("p"));
+    }
+    pixel_index(&first).map(|_| ColumnRead::one(PICTURE))
+}
+
 fn parse_column_pattern(name: &str) -> ColumnRead<'_> {
     match name.strip_suffix('*') {
         Some(prefix) => ColumnRead::numbered(prefix),
@@ -119,7 +132,7 @@ fn shown_name(read: &ColumnRead<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::StudyRequester;
+    use super::super::{RegistrationFacts, StudyRequester};
     use super::*;
     use crate::spec::FeatureSpec;
 
@@ -170,6 +183,24 @@ mod tests {
                 covers,
                 "{pattern}"
             );
+        }
+    }
+
+    #[test]
+    fn hiding_one_form_of_pictures_hides_the_other() {
+        for (hidden, read, is_hidden) in
+            [("p0", "picture", true), ("picture", "p7", true), ("picture", "q7", false)]
+        {
+            let text = format!(
+                "title = 't'\ndescription = 'd'\ncontact = {{ name = 'n', email = 'a@b.example' }}\n\
+                 terms.permission = 'GRU'\ncolumns.{hidden}.hidden = true"
+            );
+            let [agency, dataset, unit, date] =
+                ["a", "d", "record", "2026-01-01"].map(str::to_owned);
+            let facts = RegistrationFacts { agency, dataset, records: 1, unit, version: 1, date };
+            let sample = DatasetCard::from_toml(&text, facts).unwrap();
+            let found = UnpublishedColumns::from_columns(&[ColumnRead::one(read)], Some(&sample));
+            assert_eq!(found.hidden == [read], is_hidden, "{read}");
         }
     }
 

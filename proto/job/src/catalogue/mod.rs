@@ -39,7 +39,9 @@ pub use purpose::Purpose;
 pub use shared_codebook::SharedCodebook;
 pub use study::{Research, Study, StudyRequester, study_digest};
 pub use terms::{Terms, UseTerm};
-pub use wide_column::{ArrayCard, VectorCard, pixel_feature};
+pub use wide_column::{ArrayCard, VectorCard, pixel_feature, pixel_index};
+
+pub use crate::data::PICTURE;
 
 /// All validation errors of a dataset card or study.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

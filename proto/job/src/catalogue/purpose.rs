@@ -40,7 +40,7 @@ impl Codebook {
                 || (!card.has_type() && conventional.any(|known| known.eq_ignore_ascii_case(name)))
         };
         let has_no_types = !usable.is_empty() && usable.iter().all(|(_, card)| !card.has_type());
-        if usable.iter().any(|(_, card)| card.picture.is_some()) {
+        if usable.iter().any(|(name, card)| card.holds_pictures(name)) {
             Purpose::Pictures
         } else if has_no_types || usable.iter().any(is_learned) {
             Purpose::Texts
@@ -66,6 +66,11 @@ mod tests {
             (format!("{AGE}\nremark = {{}}"), Purpose::Table),
             (format!("{AGE}\ntext.hidden = true"), Purpose::Table),
             ("response.category.values = ['no', 'yes']".to_owned(), Purpose::Table),
+            (
+                "picture.array = { shape = [3, 8, 8], min = 0, max = 255 }".to_owned(),
+                Purpose::Pictures,
+            ),
+            ("grid.array = { shape = [3, 8, 8], min = 0, max = 255 }".to_owned(), Purpose::Table),
             ("id = {}".to_owned(), Purpose::Table),
         ] {
             let codebook = Codebook::from_toml(&format!("person = 'id'\n[columns]\n{columns}"));

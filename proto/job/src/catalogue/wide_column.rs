@@ -31,6 +31,12 @@ pub struct ArrayCard {
 }
 
 impl ArrayCard {
+    /// Describes a folder's pictures.
+    #[must_use]
+    pub fn of_pictures(ImageShape { height, width, channels }: ImageShape) -> Self {
+        Self { shape: vec![channels, height, width], min: 0.0, max: 255.0 }
+    }
+
     /// Returns the feature that reads the column.
     #[must_use]
     pub fn feature(&self, column: &str) -> FeatureSpec {
@@ -100,6 +106,13 @@ impl fmt::Display for VectorCard {
         write!(f, "vectors of {} numbers", self.length)?;
         if self.encoder.is_empty() { Ok(()) } else { write!(f, " from {}", self.encoder) }
     }
+}
+
+/// Returns the number in `p0`, `p1` and so on, the columns in which jobs up to release 0.6.0 read a folder's pictures.
+#[must_use]
+pub fn pixel_index(column: &str) -> Option<usize> {
+    let digits = column.strip_prefix('p')?;
+    digits.parse().ok().filter(|index: &usize| index.to_string() == digits)
 }
 
 /// Returns the feature that reads the pixels of pictures, whose first column is `first_column`.

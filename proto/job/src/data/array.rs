@@ -4,6 +4,9 @@
 
 use crate::validation::{SpecError, require};
 
+/// The column of a folder's pictures. Its arrays have the shape `[channels, height, width]`, and values from 0 to 255.
+pub const PICTURE: &str = "picture";
+
 /// Maximum number of elements in all arrays of one record. Below it, a node's policy limits the memory of a job.
 pub const MAX_ARRAY_ELEMENTS: usize = 1 << 26;
 

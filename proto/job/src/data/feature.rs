@@ -149,6 +149,16 @@ impl FeatureSpec {
         }
     }
 
+    /// Creates the feature with which a network reads the position of a class among `count` classes.
+    pub fn class_index(column: &str, count: usize) -> Self {
+        Self::Array {
+            column: column.to_owned(),
+            shape: Vec::new(),
+            min: 0.0,
+            max: count as f64 - 1.0,
+        }
+    }
+
     /// Whether the feature is a column of vectors.
     pub fn is_vector(&self) -> bool {
         matches!(self, Self::Vector { .. })

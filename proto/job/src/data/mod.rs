@@ -19,7 +19,7 @@ mod text;
 pub mod text_length;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ use crate::serde_defaults::is_default;
 use crate::validation::{ErrorCollector, SpecError};
 
 pub(crate) use array::check_array;
-pub use array::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};
+pub use array::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, PICTURE, count_elements};
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use dates::DatePart;
 pub(crate) use embedding::check_norm;
@@ -132,6 +132,14 @@ pub struct DataSpec {
     /// counts as an error. Otherwise it is left out. `tributary evaluate` sets it if all parties have version 0.7.0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub score_unlisted: bool,
+    /// Whether the arrays are pictures of the shape `[channels, height, width]` for an encoder or a built-in network. The model
+    /// then reads them as it reads a block: row by row, scaled to `[0, 1]`, and 0 where missing. Needs version 0.7.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub arrays_as_pixels: bool,
+    /// For your own network: the names of the classes in columns that are arrays of the shape `[]`, as in
+    /// `{ label = ["cat", "dog"] }`. The network reads a name's position in its list. Needs version 0.7.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub class_names: BTreeMap<String, Vec<String>>,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.
@@ -280,6 +288,20 @@ impl DataSpec {
         self.features.iter().any(FeatureSpec::is_array)
     }
 
+    fn check_class_names(&self, errors: &mut ErrorCollector) {
+        for (column, names) in &self.class_names {
+            let is_name = |name: &&str| {
+                !name.is_empty() && name.len() <= MAX_NAME_BYTES && !name.contains(char::is_control)
+            };
+            let distinct: BTreeSet<&str> =
+                names.iter().map(|name| name.trim()).filter(is_name).collect();
+            let is_valid = distinct.len() == names.len()
+                && self.features.contains(&FeatureSpec::class_index(column, names.len()));
+            let problem = "each column needs distinct names, and an array of the shape [] from 0 to the last name's position";
+            errors.require(is_valid, "data.class_names", problem);
+        }
+    }
+
     /// Returns the number of elements in all arrays of a record.
     pub fn array_elements(&self) -> usize {
         let arrays = self.features.iter().filter(|feature| feature.is_array());
@@ -426,6 +448,7 @@ impl DataSpec {
             errors.report("data.features", "must produce between 1 and 160,000 model inputs");
             return errors.into_result();
         }
+        self.check_class_names(&mut errors);
         let mut columns = BTreeSet::new();
         for feature in &self.features {
             errors.check(feature.validate());

@@ -3,6 +3,7 @@
 
 use tributary_analysis_rounds::account::{Change, Fate, Item, Omission};
 
+use super::array::PICTURE;
 use super::{DataSpec, FeatureSpec, LabelValues};
 
 /// The part of the job's data section whose column caused a row's fate.
@@ -141,6 +142,16 @@ impl DataSpec {
     pub(crate) fn may_read_files(&self) -> bool {
         self.text.is_some()
             || self.features.iter().any(|feature| matches!(feature, FeatureSpec::Block { .. }))
+            || self.features.iter().any(|feature| feature.is_array() && feature.name() == PICTURE)
+    }
+
+    /// Returns an outcome for each feature whose missing cells become its lower bound.
+    pub fn filled_outcomes(&self) -> impl Iterator<Item = RowOutcome> {
+        let filled = (0..).zip(&self.features).filter(|(_, feature)| match feature {
+            FeatureSpec::Block { .. } => !self.skip_missing_targets,
+            other => other.is_array() && self.arrays_as_pixels,
+        });
+        filled.map(|(index, _)| RowOutcome::changed(Change::Filled, RowCause::Feature(index)))
     }
 
     /// Returns the key column, unless it is the person's. A row without a key is left out: on either side of the held-out

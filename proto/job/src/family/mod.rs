@@ -422,11 +422,31 @@ impl ModelSpec {
         let problem = format!("family {name:?} does not read vectors; \"mlp\" and \"cox\" do");
         let reads_vectors = matches!(self, Self::Mlp(_) | Self::Cox(_));
         require(reads_vectors || !data.has_vectors(), "model.family", problem)?;
-        let problem = format!(
-            "family {name:?} does not read arrays; your own network does, as family \"graph\""
-        );
-        require(matches!(self, Self::Graph(_)) || !data.has_arrays(), "model.family", problem)?;
+        self.check_arrays(data)?;
         family.validate_for(data)
+    }
+
+    fn check_arrays(&self, data: &DataSpec) -> Result<(), SpecError> {
+        if !data.arrays_as_pixels {
+            let problem = format!(
+                "family {:?} does not read arrays; your own network does, as family \"graph\". If they are pictures, set \
+                 data.arrays_as_pixels = true",
+                self.family().name()
+            );
+            return require(
+                matches!(self, Self::Graph(_)) || !data.has_arrays(),
+                "model.family",
+                problem,
+            );
+        }
+        let field = "data.arrays_as_pixels";
+        let reads_pixels = self.image().is_some() || matches!(self, Self::Mlp(_) | Self::Cox(_));
+        require(reads_pixels, field, "needs model.image, or the family \"mlp\" or \"cox\"")?;
+        let arrays = data.features.iter().filter(|feature| feature.is_array());
+        let fits = |shape: ImageShape| self.image().is_none_or(|image| image == shape);
+        let are_pictures = arrays.map(ImageShape::of_feature).all(|shape| shape.is_some_and(fits));
+        let problem = "needs arrays of the shape [channels, height, width], with 1 or 3 channels and the size of model.image";
+        require(data.has_arrays() && are_pictures, field, problem)
     }
 }
 

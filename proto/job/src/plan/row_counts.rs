@@ -56,8 +56,11 @@ impl RowCountPlan {
         let is_wanted = spec.training.count_unusable_files != Some(false);
         if is_wanted && version.counts_unusable_files() && spec.data.may_read_files() {
             outcomes.push(RowOutcome::UNUSABLE_FILE);
-            outcomes.sort_unstable();
         }
+        if version.counts_filled_cells() {
+            outcomes.extend(spec.data.filled_outcomes());
+        }
+        outcomes.sort_unstable();
         spec.counts_rows().then_some(Self {
             statistics_len,
             statistics_norm,

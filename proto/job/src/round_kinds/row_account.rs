@@ -232,7 +232,7 @@ impl DataSpec {
         match (change, self.bounds_from) {
             (Change::Clamped, BoundsFrom::Table) => DRAFTED_CLAMPED_SHARE,
             (Change::Clamped, _) if column == self.label.column => CLAMPED_LABEL_SHARE,
-            (Change::Clamped | Change::Unparsable, _) => CLAMPED_SHARE,
+            (Change::Clamped | Change::Unparsable | Change::Filled, _) => CLAMPED_SHARE,
             (Change::Unlisted, BoundsFrom::Table) => DRAFTED_UNLISTED_SHARE,
             (Change::Unlisted, BoundsFrom::Public) => UNLISTED_SHARE,
             _ => 0.0,

@@ -148,6 +148,8 @@ impl DataSpec {
             skip_missing_targets: _,
             text_marks: _,
             score_unlisted: _,
+            arrays_as_pixels: _,
+            class_names: _,
             balance_exposures: _,
             groups,
             bounds_from: _,

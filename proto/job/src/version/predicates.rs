@@ -17,6 +17,12 @@ impl Version {
         self >= Self::SIXTEEN
     }
 
+    /// Whether the row account counts the rows in which missing cells became the lower bound.
+    #[must_use]
+    pub fn counts_filled_cells(self) -> bool {
+        self >= Self::SIXTEEN
+    }
+
     /// Whether a job with too many empty rounds is held instead of ended. Earlier verifiers refuse more of them.
     #[must_use]
     pub fn resumes_after_empty_rounds(self) -> bool {

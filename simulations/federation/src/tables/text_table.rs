@@ -51,7 +51,7 @@ impl<'a> TextTable<'a> {
     pub fn open(file: &'a TableFile) -> Result<Self, SimulationError> {
         let mut table = file.open().map_err(|e| file.explain_error(&e))?;
         let JsonFields { names, nested } = match table.names() {
-            Some(names) => JsonFields { names, nested: Vec::new() },
+            Some(names) => JsonFields { names: file.with_pixel_names(names), nested: Vec::new() },
             None => JsonFields::from_parts(file)?,
         };
         let mut names = select_all(table.as_mut(), names).map_err(|e| file.explain_error(&e))?;
@@ -220,16 +220,20 @@ fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
 /// Returns a row's cells as text, including surrounding white space. Formatted numbers become plain numbers, and a list
 /// becomes its JSON text.
 pub fn cells(row: &Row) -> Vec<Vec<u8>> {
+    (0..row.len()).map(|at| cell(row, at)).collect()
+}
+
+/// Returns one of [`cells`].
+pub(crate) fn cell(row: &Row, at: usize) -> Vec<u8> {
     let mut scratch = Vec::new();
-    let cell = |at: usize| match (row.number_override(at), row.cell(at)) {
+    match (row.number_override(at), row.cell(at)) {
         (Some(Number::Missing), _) => Vec::new(),
         (Some(Number::Finite(number)), _) => Cell::Real(number).text(&mut scratch).to_owned(),
         (_, Cell::Text(_)) => row.untrimmed_text(at).to_owned(),
         (_, other) => {
             row.list_text(at).map_or_else(|| other.text(&mut scratch).to_owned(), Cow::into_owned)
         }
-    };
-    (0..row.len()).map(cell).collect()
+    }
 }
 
 /// Adds cells as a line of CSV.

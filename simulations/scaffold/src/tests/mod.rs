@@ -49,6 +49,7 @@ fn options(table: &Path, target: &str) -> Options {
         table: table.to_owned(),
         target: Some(target.to_owned()),
         network: None,
+        describe: false,
         base: None,
         prompt: None,
         context: None,

@@ -31,6 +31,7 @@ use tributary_hub_client::{
 };
 use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, Resolved};
 use tributary_job::family::transformers::Task;
+use tributary_job::spec::ImageShape;
 use tributary_job::spec::recipe::BaseSize;
 
 use self::adapters::AdapterDefaults;
@@ -158,6 +159,22 @@ pub fn base_folder(base: BaseFiles<'_>) -> Result<PathBuf, String> {
         eprintln!("note: {text}")
     });
     found.map(|model| model.folder).map_err(|error| error.to_string())
+}
+
+/// Returns the size of the pictures for which an encoder was published. It is `None` for a model that is unavailable or
+/// states no size, which resolving its job reports.
+pub fn published_picture_size(name: &str) -> Option<ImageShape> {
+    let mut on_note = |text: &str| eprintln!("note: {text}");
+    let model =
+        tributary_hub_client::find((name, None), &download_folder(), &|_| Ok(()), &mut on_note)
+            .ok()?;
+    let pixels =
+        transformers::pixels(&model.folder, &read_json(&model.folder.join(CONFIG)).ok()?).ok()?;
+    Some(ImageShape {
+        height: pixels.height,
+        width: pixels.width,
+        channels: pixels.mean.len() as u32,
+    })
 }
 
 /// Returns the job's `model.base`, or `None` if that setting is absent or is a hash.

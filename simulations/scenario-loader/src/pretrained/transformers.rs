@@ -190,7 +190,7 @@ pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
 }
 
 /// The size and normalisation of the images that a base model expects.
-fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
+pub(super) fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
     let settings = read_json(&folder.join(PREPROCESSOR_CONFIG)).map_err(|e| e.to_string())?;
     let side = |key: &str| {
         let sizes = ["crop_size", "size"].iter().filter_map(|name| settings.get(name));

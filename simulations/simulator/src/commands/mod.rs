@@ -64,6 +64,10 @@ pub fn answer(question: LocalQuestion<'_>, files: &LocalFiles) -> Result<()> {
 fn run_top_level(command: Command) -> Result<()> {
     match command {
         Command::Run(args) => run::run(&args),
+        Command::New(options) if options.describe => {
+            println!("{}", tributary_scaffold::describe(&options)?);
+            Ok(())
+        }
         Command::New(options) => {
             let written = tributary_scaffold::write(&options, &mut |question| {
                 tributary_process::prompt::choose(&question.text, &question.choices)

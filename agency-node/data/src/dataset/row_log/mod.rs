@@ -220,16 +220,22 @@ fn shares(
     divisor: u64,
     counted: &[RowOutcome],
 ) -> impl Iterator<Item = (usize, u64)> {
-    let outcomes =
-        if group.outcomes.is_empty() { &[RowOutcome::USED][..] } else { &group.outcomes };
+    // A plan without entries for filled cells counts their rows as if nothing had been filled.
+    let mut outcomes = group.outcomes.clone();
+    outcomes.retain(|outcome| {
+        outcome.fate != Fate::Changed(Change::Filled) || counted.contains(outcome)
+    });
+    if outcomes.is_empty() {
+        outcomes.push(RowOutcome::USED);
+    }
     let share = group.rows.saturating_mul(ONE) / (divisor.max(1) * outcomes.len() as u64);
-    outcomes.iter().filter_map(move |outcome| {
+    outcomes.into_iter().filter_map(move |outcome| {
         // A plan without an entry for unusable files counts them as it counts malformed lines.
         let malformed = RowOutcome::left_out(Omission::Unreadable, RowCause::Table);
         let fallback = || {
-            counted.binary_search(&malformed).ok().filter(|_| *outcome == RowOutcome::UNUSABLE_FILE)
+            counted.binary_search(&malformed).ok().filter(|_| outcome == RowOutcome::UNUSABLE_FILE)
         };
-        Some((counted.binary_search(outcome).ok().or_else(fallback)?, share))
+        Some((counted.binary_search(&outcome).ok().or_else(fallback)?, share))
     })
 }
 

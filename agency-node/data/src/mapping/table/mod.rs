@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use self::batches::Batches;
 use super::Mapping;
 use super::card_rules::CellRule;
+use super::elements;
 use super::fields::Unmapped;
 use super::missing::MissingCodes;
 use super::rule::Rule;
@@ -185,6 +186,9 @@ impl<'a> MappedTable<'a> {
         }
         self.mapping.missing.clear_matching_numbers(input);
         self.clear_column_codes(input, cells, true);
+        if !self.mapping.missing.is_empty() {
+            (0..input.len()).for_each(|at| elements::clear_codes(&self.mapping.missing, input, at));
+        }
         let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let sources_with_rules = self.sources.iter().filter(|source| source.rule.is_some());
         let input_positions =
@@ -203,6 +207,8 @@ impl<'a> MappedTable<'a> {
                     || (compares_numbers && codes.matches_number(input, at))
                 {
                     input.set_cell(at, Cell::Missing);
+                } else if compares_numbers {
+                    elements::clear_codes(codes, input, at);
                 }
             }
         }
@@ -377,11 +383,15 @@ fn write_mapped_cell(
     rule: Option<(&str, &Rule)>,
     (input, positions): (&Row, &[usize]),
     (row, at): (&mut Row, usize),
-    on_unlisted: impl FnOnce(&str),
+    mut on_unlisted: impl FnMut(&str),
 ) {
     let Some((_, rule)) = rule else {
         return positions.iter().for_each(|position| row.copy(at, input, *position));
     };
+    if let Some((shape, converted)) = elements::convert(rule, (input, positions), &mut on_unlisted)
+    {
+        return row.set_array(at, &shape, &converted);
+    }
     rule.apply(input, positions, (&mut *row, at), on_unlisted);
     if let [position] = positions {
         row.keep_precision(at, input, *position);

@@ -293,7 +293,7 @@ fn check_folder(
     let mut present = described.clone();
     present.columns.retain(|name, _| !agreement.absent.contains(name));
     let (kind, content) =
-        (&table.source.kind, if purpose == Purpose::Texts { "text" } else { "p0" });
+        (&table.source.kind, if purpose == Purpose::Texts { "text" } else { "picture" });
     ensure!(
         table.registered.is_some() || agreement.absent.is_empty() || present.purpose() == purpose,
         "{} is a folder of {kind}, with the columns {content}, label and file, but {} is described with the columns {}; \

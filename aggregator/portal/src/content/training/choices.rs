@@ -44,7 +44,7 @@ pub fn pretrained_columns<'a>(
     dataset: &str,
 ) -> Vec<(&'a str, &'a ColumnCard)> {
     columns_where(entries, dataset, |column| {
-        !column.has_type() || column.messages || column.picture.is_some()
+        !column.has_type() || column.messages || column.as_pictures("").is_some()
     })
 }
 

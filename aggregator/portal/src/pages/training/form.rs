@@ -231,7 +231,7 @@ impl Form<'_> {
 
     fn main_fields(&self) -> Markup {
         let mut targets = self.column_list("Choose a column", |column| column.date.is_none());
-        let texts = self.for_base.iter().filter(|(_, column)| column.picture.is_none());
+        let texts = self.for_base.iter().filter(|(_, column)| !column.is_wide());
         targets.extend(texts.map(|(name, _)| (*name, *name)));
         let label = |(name, column): &(&str, &ColumnCard)| {
             if column.about.is_empty() {

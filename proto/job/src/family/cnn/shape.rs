@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::data::MAX_INPUTS;
+use crate::data::{FeatureSpec, MAX_INPUTS};
 use crate::family::check_bounded;
 use crate::serde_defaults::{is_number, number};
 use crate::validation::{SpecError, require};
@@ -50,6 +50,20 @@ pub struct CnnBlock {
 }
 
 impl ImageShape {
+    /// Returns the size of the pictures that arrays of this shape can be.
+    #[must_use]
+    pub fn of_array(shape: &[u32]) -> Option<Self> {
+        let &[channels @ (1 | 3), height, width] = shape else { return None };
+        Some(Self { height, width, channels })
+    }
+
+    /// Like [`Self::of_array`], for a feature.
+    #[must_use]
+    pub fn of_feature(feature: &FeatureSpec) -> Option<Self> {
+        let FeatureSpec::Array { shape, .. } = feature else { return None };
+        Self::of_array(shape)
+    }
+
     /// Returns the number of values in an image.
     pub fn value_count(self) -> u64 {
         u64::from(self.height)

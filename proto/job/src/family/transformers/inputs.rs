@@ -94,9 +94,12 @@ fn check_images(model: &Transformers, data: &DataSpec) -> Result<(), SpecError> 
     let problem =
         "this base model reads images: give their size, such as { height = 28, width = 28 }";
     let image = model.image.ok_or_else(|| SpecError::new("model.image", problem))?;
-    let problem = "pixels must be features of kind \"block\", whose bounds scale them to [0, 1]";
-    let is_block = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { .. });
-    require(data.features.iter().all(is_block), "data.features", problem)?;
+    let problem =
+        "pixels must be features of kind \"block\" or \"array\", whose bounds scale them to [0, 1]";
+    let has_pixels = |feature: &FeatureSpec| {
+        matches!(feature, FeatureSpec::Block { .. } | FeatureSpec::Array { .. })
+    };
+    require(data.features.iter().all(has_pixels), "data.features", problem)?;
     let dimensions = [image.height, image.width, image.channels].map(u128::from);
     let (values, found) = (dimensions.iter().product::<u128>(), data.input_width() as u128);
     let problem = format!(

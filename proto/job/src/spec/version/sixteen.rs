@@ -98,6 +98,18 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot raise the clip norm of a job without noise",
     },
     Feature {
+        is_used_by: |spec| spec.data.arrays_as_pixels,
+        field: "data.arrays_as_pixels",
+        name: "pictures in one column",
+        outdated_message: "the installed version reads pictures only from one column for each pixel",
+    },
+    Feature {
+        is_used_by: |spec| !spec.data.class_names.is_empty(),
+        field: "data.class_names",
+        name: "named classes for a custom network",
+        outdated_message: "the installed version cannot give named classes to a custom network",
+    },
+    Feature {
         is_used_by: |spec| spec.data.score_unlisted,
         field: "data.score_unlisted",
         name: "an evaluation of rows with unlisted labels",

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tributary_data::source::Row;
 
 use crate::error::{SimulationError, make_folder, write_file};
-use crate::tables::text_table::{DroppedRows, TextTable, add_line, cells};
+use crate::tables::text_table::{DroppedRows, TextTable, add_line, cell};
 use crate::tables::user_tables::TableFile;
 
 /// All tables are flushed when their buffers together hold this many bytes.
@@ -40,7 +40,10 @@ impl TableWriter {
     pub(super) fn add(&mut self, table: usize, row: &Row) -> Result<(), SimulationError> {
         let Some(rows) = self.rows.get_mut(table) else { return Ok(()) };
         let before = rows.len();
-        add_line(cells(row), rows);
+        add_line(
+            (0..row.len()).map(|at| row.packed_text(at).unwrap_or_else(|| cell(row, at))),
+            rows,
+        );
         self.buffered_bytes += rows.len() - before;
         if self.buffered_bytes < MAX_BUFFERED_BYTES { Ok(()) } else { self.flush() }
     }

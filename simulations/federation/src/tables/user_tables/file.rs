@@ -12,29 +12,35 @@ use tributary_data::source::{
     self, Container, CsvDialect, Format, Pattern, ReadOptions, Table, column_key,
 };
 use tributary_data::{Assets, DataError, Dataset};
-use tributary_job::catalogue::Codebook;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
+use tributary_job::catalogue::{Codebook, PICTURE, pixel_index};
+use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape, LabelSpec};
 
 use crate::error::SimulationError;
 
 /// The numeric columns of a job, or all columns if there is no job yet.
 #[derive(Debug)]
-pub struct NumberColumns(Option<HashSet<String>>);
+pub struct NumberColumns {
+    keys: Option<HashSet<String>>,
+    /// The size in which the job reads a folder's pictures as arrays.
+    pub(super) picture: Option<ImageShape>,
+}
 
 impl NumberColumns {
     /// Selects every column.
     pub fn every() -> Self {
-        Self(None)
+        Self { keys: None, picture: None }
     }
 
     /// Selects no column.
     pub fn none() -> Self {
-        Self(Some(HashSet::new()))
+        Self { keys: Some(HashSet::new()), picture: None }
     }
 
     /// Selects a job's numeric columns.
     pub fn from_spec(spec: &DataSpec) -> Self {
-        let is_number = |feature: &&FeatureSpec| feature.has_numeric_cells();
+        let is_number = |feature: &&FeatureSpec| {
+            feature.has_numeric_cells() && !spec.class_names.contains_key(feature.name())
+        };
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
         // A fairness group column is numeric if its groups are defined by bin edges.
         let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
@@ -43,17 +49,27 @@ impl NumberColumns {
             .chain(spec.label.numeric_columns())
             .chain(&spec.dates);
         let all = features.chain(others.map(|column| Cow::Borrowed(column.as_str())));
-        Self(Some(all.map(|column| column_key(&column)).collect()))
+        let picture = spec
+            .features
+            .iter()
+            .find(|feature| feature.name() == PICTURE)
+            .and_then(ImageShape::of_feature);
+        Self { keys: Some(all.map(|column| column_key(&column)).collect()), picture }
     }
 
     /// Returns whether every column is selected, because there is no job yet.
     pub(super) fn is_every(&self) -> bool {
-        self.0.is_none()
+        self.keys.is_none()
+    }
+
+    /// Returns whether a job reads pictures from one column for each pixel.
+    pub(super) fn has_pixels(&self) -> bool {
+        self.keys.iter().flatten().any(|key| pixel_index(key).is_some())
     }
 
     /// Returns whether the column `name` is selected.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.0.as_ref().is_none_or(|all| all.contains(&column_key(name)))
+        self.keys.as_ref().is_none_or(|all| all.contains(&column_key(name)))
     }
 }
 
@@ -65,6 +81,8 @@ pub struct TableFile {
     pub(super) mapping: Mapping,
     card: Option<CardFile>,
     is_plain: bool,
+    /// Whether pictures have one column for each pixel, as jobs up to release 0.6.0 read them.
+    pub(super) has_pixel_columns: bool,
 }
 
 impl TableFile {
@@ -78,7 +96,14 @@ impl TableFile {
 
     /// Describes a file that needs the given read options and mapping.
     pub(super) fn new(path: &Path, read_options: ReadOptions, mapping: Mapping) -> Self {
-        Self { path: path.to_owned(), read_options, mapping, card: None, is_plain: false }
+        Self {
+            path: path.to_owned(),
+            read_options,
+            mapping,
+            card: None,
+            is_plain: false,
+            has_pixel_columns: false,
+        }
     }
 
     /// Replaces the mapping, and keeps the card's rules.

@@ -38,7 +38,7 @@ pub use self::folder::UserTables;
 pub use self::folder::is_table;
 pub(crate) use self::lookup::{has_table_name, tables_named};
 pub use self::model_rules::read_in_any_format;
-pub use self::pictures::FIRST_PIXEL;
+pub use self::pictures::PictureReader;
 use crate::error::SimulationError;
 
 /// Format settings that cannot be detected from the files: the `[tables]` section, or a command's options.
@@ -88,10 +88,15 @@ pub struct TableFormat {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pattern: Option<Pattern>,
     /// For a folder of pictures, the size to which each is converted, such as `28x28` for greyscale or `224x224x3` for
-    /// colour [default: the size that the model reads, or else that of the pictures, up to 96 pixels a side].
+    /// colour [default: the size that the model reads, or else that of the pictures, up to 256 pixels a side
+    /// for your own network and 96 for a regression].
     #[arg(long, value_name = "SIZE", value_parser = pictures::parse_shape)]
     #[serde(skip_serializing_if = "Option::is_none")]
     picture: Option<Shape>,
+    /// The model that decides the default of `picture`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub picture_reader: PictureReader,
     /// A row filter expression, as in an agency's mapping.
     #[arg(skip)]
     rows: Option<String>,
@@ -347,8 +352,9 @@ impl TableFormat {
         path: &Path,
         numbers: &NumberColumns,
     ) -> Result<TableFile, SimulationError> {
-        let file = self.file_from_settings(path)?;
+        let mut file = self.clone().or_picture(numbers.picture).file_from_settings(path)?;
         if let Some(shape) = file.read_options.shape {
+            file.has_pixel_columns = numbers.has_pixels();
             // Pixels have no number format to detect.
             return file.check_pixel_count(shape, numbers).map(|()| file);
         }

@@ -5,17 +5,49 @@
 use std::path::Path;
 
 use tributary_data::source::{Content, Folder, Format, ReadOptions, Shape};
-use tributary_job::catalogue::Codebook;
+use tributary_job::catalogue::{ArrayCard, Codebook, PICTURE};
 use tributary_job::spec::{ImageShape, ModelSpec};
 
 use super::{NumberColumns, TableFile, TableFormat};
 use crate::error::SimulationError;
 
-/// The first column of the pixels in a folder of pictures.
-pub const FIRST_PIXEL: &str = "p0";
+/// The first of the pixel columns, which cards up to release 0.6.0 describe.
+const FIRST_PIXEL: &str = "p0";
 
-/// Larger pictures are reduced to this side by default, because a simulation keeps every pixel in memory and on disk.
-const MAX_DEFAULT_SIDE: u32 = 96;
+/// The kind of model for which pictures are read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PictureReader {
+    /// A regression, whose noise grows with the number of pixels.
+    #[default]
+    Regression,
+    /// The researcher's own network.
+    Network,
+    /// An encoder that was published for this size.
+    Encoder(ImageShape),
+}
+
+impl PictureReader {
+    /// Chooses a size for pictures, of which `sample` has some sizes in ascending order.
+    fn choose_shape(self, sample: &[Shape]) -> Option<Shape> {
+        let channels = sample.iter().map(|shape| shape.channels).max()?;
+        let Shape { width, height, .. } = *sample.get(sample.len() / 2)?;
+        let max_side = match self {
+            Self::Regression => 96,
+            Self::Network => 256,
+            Self::Encoder(published) => {
+                // The trainer enlarges small pictures one at a time, which saves memory and loses nothing.
+                let are_alike = sample.iter().all(|own| (own.width, own.height) == (width, height));
+                let are_small = are_alike && width <= published.width && height <= published.height;
+                let (width, height) =
+                    if are_small { (width, height) } else { (published.width, published.height) };
+                return Some(Shape { width, height, channels: channels.min(published.channels) });
+            }
+        };
+        let longer = width.max(height).max(max_side);
+        let reduce = |side: u32| (side * max_side / longer).max(1);
+        Some(Shape { width: reduce(width), height: reduce(height), channels })
+    }
+}
 
 /// Parses `WIDTHxHEIGHT` or `WIDTHxHEIGHTxCHANNELS`.
 pub(super) fn parse_shape(text: &str) -> Result<Shape, String> {
@@ -28,22 +60,24 @@ pub(super) fn parse_shape(text: &str) -> Result<Shape, String> {
     shape.check().map(|()| shape)
 }
 
-fn to_shape(ImageShape { height, width, channels }: ImageShape) -> Shape {
-    Shape { width, height, channels }
-}
-
 impl TableFormat {
     /// Converts pictures to the size that a model reads, unless the settings state a size.
     #[must_use]
     pub fn with_picture_of(self, model: &ModelSpec) -> Self {
-        let of_model = model.image().map(to_shape).filter(|shape| shape.check().is_ok());
+        self.or_picture(model.image())
+    }
+
+    /// Converts pictures to `size`, unless the settings state a size.
+    #[must_use]
+    pub fn or_picture(self, size: Option<ImageShape>) -> Self {
+        let of_model = size.map(Shape::from).filter(|shape| shape.check().is_ok());
         Self { picture: self.picture.or(of_model), ..self }
     }
 
     /// Records the size with which a folder of pictures is read, so that later commands use the same.
     #[must_use]
     pub fn with_picture_of_file(self, file: &TableFile) -> Self {
-        Self { picture: file.picture().map(to_shape).or(self.picture), ..self }
+        Self { picture: file.picture().map(Shape::from).or(self.picture), ..self }
     }
 
     /// Returns the size for a folder of pictures: that of the settings, of its card, or of its typical picture.
@@ -53,13 +87,11 @@ impl TableFormat {
         options: &ReadOptions,
         card: Option<&Codebook>,
     ) -> Result<Shape, SimulationError> {
-        let of_card = || Some(to_shape(card?.column(FIRST_PIXEL)?.1.picture?));
+        let of_column = |name: &str| Some(Shape::from(card?.column(name)?.1.as_pictures(name)?.0));
+        let of_card = || of_column(PICTURE).or_else(|| of_column(FIRST_PIXEL));
         let typical = || {
-            let Shape { width, height, channels } =
-                Folder::with_options(folder, Content::Texts, options).ok()?.typical_shape()?;
-            let longer = width.max(height).max(MAX_DEFAULT_SIDE);
-            let reduce = |side: u32| (side * MAX_DEFAULT_SIDE / longer).max(1);
-            Some(Shape { width: reduce(width), height: reduce(height), channels })
+            let folder = Folder::with_options(folder, Content::Texts, options).ok()?;
+            self.picture_reader.choose_shape(&folder.sampled_shapes())
         };
         let shape = self.picture.or_else(of_card).or_else(typical);
         let shape = shape.ok_or_else(|| {
@@ -75,7 +107,27 @@ impl TableFile {
     /// Returns the size of the pictures, if the table is a folder of pictures.
     pub fn picture(&self) -> Option<ImageShape> {
         let shape = self.read_options.shape.filter(|_| self.read_options.format == Format::Images);
-        shape.map(|Shape { width, height, channels }| ImageShape { height, width, channels })
+        shape.map(ImageShape::from)
+    }
+
+    /// Describes a folder's pictures on a card, in the size and the columns in which they are read.
+    pub fn describe_pictures(&self, card: &mut Codebook) {
+        let Some(shape) = self.picture() else { return };
+        let mut column =
+            card.columns.remove(PICTURE).or(card.columns.remove(FIRST_PIXEL)).unwrap_or_default();
+        column.picture = self.has_pixel_columns.then_some(shape);
+        column.array = (!self.has_pixel_columns).then(|| ArrayCard::of_pictures(shape));
+        let name = if self.has_pixel_columns { FIRST_PIXEL } else { PICTURE };
+        card.columns.insert(name.to_owned(), column);
+    }
+
+    /// Replaces the column of pictures by those of their pixels, if the job reads these.
+    pub(crate) fn with_pixel_names(&self, mut names: Vec<String>) -> Vec<String> {
+        if let Some(shape) = self.read_options.shape.filter(|_| self.has_pixel_columns) {
+            names.retain(|name| name != PICTURE);
+            names.extend((0..shape.value_count()).map(|index| format!("p{index}")));
+        }
+        names
     }
 
     /// Returns a warning if the table is a folder of pictures that use too few of their 16 bits.
@@ -101,5 +153,21 @@ impl TableFile {
              {{ width = 28, height = 28, channels = 1 }}",
             self.path.display()
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_encoder_gets_its_published_size_unless_all_pictures_have_one_smaller_size() {
+        let square = |side| Shape { width: side, height: side, channels: 3 };
+        let encoder = PictureReader::Encoder(square(384).into());
+        for (sides, expected) in [([500, 500, 500], 384), ([32, 32, 500], 384), ([32, 32, 32], 32)]
+        {
+            assert_eq!(encoder.choose_shape(&sides.map(square)), Some(square(expected)));
+        }
+        assert_eq!(PictureReader::Network.choose_shape(&[square(224)]), Some(square(224)));
     }
 }

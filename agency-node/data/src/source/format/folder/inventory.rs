@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::file::read_file;
 use super::file_type::is_documentation;
+use super::image;
 use super::listing::{CLOSED_FOLDER, list, list_by};
 use super::parts::{DAMAGED, LINES_PER_PART};
 use super::pattern::PERSON;
@@ -36,6 +38,15 @@ impl Inventory {
         let mut damaged = BTreeMap::new();
         if options.format.has_file_per_record() || options.part.pattern.is_some() {
             damaged = find_damaged(path, options)?;
+            // Decoding shows whether a picture is usable, so none is resized.
+            let pictures = entries
+                .iter()
+                .filter(|entry| options.format == Format::Images && entry.problem.is_none());
+            for entry in pictures {
+                let decoded =
+                    read_file(&path.join(&entry.path)).and_then(|bytes| image::check(&bytes));
+                damaged.extend(decoded.err().map(|problem| (entry.number, problem)));
+            }
         } else {
             // A folder of Parquet files has its writers' conventions in place of a pattern.
             open_plain(path, options)?;
@@ -96,11 +107,7 @@ fn find_damaged(
 ) -> Result<BTreeMap<u64, &'static str>, DataError> {
     let (mut table, mut row, mut damaged) =
         (open_plain(path, options)?, Row::default(), BTreeMap::new());
-    let content = match options.format {
-        Format::Texts => vec!["text".to_owned()],
-        Format::Images => vec!["p0".to_owned()],
-        _ => Vec::new(),
-    };
+    let content = Vec::from_iter((options.format == Format::Texts).then(|| "text".to_owned()));
     table.select(&content)?;
     while table.next(&mut row)? {
         damaged.extend(match row.defect() {

@@ -1,10 +1,11 @@
 //! A folder as a table, with one file per record. Its submodules describe and list folders, and read those of table files.
 //!
 //! The columns are `file` (the relative path, with `/`), those of the [`Pattern`]'s placeholders, and the content: `text`,
-//! or an image's pixel values `p0`, `p1`, ... Without placeholders, `label` is the first subfolder. Files are read one at a
+//! or the array `picture`. Without placeholders, `label` is the first subfolder. Files are read one at a
 //! time in path order. An unusable entry gives a defective row, so that no single file can make reading the folder fail.
 
 mod comparison;
+mod file;
 mod file_type;
 mod image;
 mod inventory;
@@ -15,12 +16,11 @@ mod pattern;
 mod proposal;
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 pub use self::comparison::missing_key_warning;
 pub(crate) use self::comparison::part_encoding_problem;
+use self::file::read_file;
 pub use self::image::{Appearance, Shape};
 pub use self::inventory::Inventory;
 use self::listing::Entry;
@@ -33,14 +33,12 @@ pub use self::proposal::Description;
 use crate::error::DataError;
 use crate::source::row::{Defect, Row};
 use crate::source::{Format, ReadOptions, Table, decode};
+use tributary_job::catalogue::{PICTURE, pixel_index};
 use tributary_settings::nearest::nearest;
 
 /// The column with a file's name without its folders, which stays when the file is edited or gets another label. It serves
 /// as the key, and is not among the table's names, so that nothing proposes it as a feature.
 pub const FILE_NAME: &str = "file_name";
-
-/// Maximum file size in bytes.
-const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Number of files from which a folder's images are judged.
 const SAMPLED_IMAGES: usize = 50;
@@ -76,7 +74,8 @@ enum Column {
     FirstSubfolder,
     Placeholder(&'static str),
     Text,
-    /// The index of one pixel value.
+    Picture(Shape),
+    /// The index of one pixel value. Released jobs select such columns, which are not among the table's names.
     Pixel(usize),
 }
 
@@ -135,14 +134,12 @@ impl Folder {
         if names.len() == self.entries.len() { FILE_NAME } else { "file" }
     }
 
-    /// Returns the median size of a sample of the images, with three channels if one of them has colours. Returns `None`
-    /// if no sampled file is an image. The result depends on the records, so a node must not use it.
-    pub fn typical_shape(&self) -> Option<Shape> {
+    /// Returns the sizes of a sample of the images, smallest first. They depend on the records, so a node must not use them.
+    pub fn sampled_shapes(&self) -> Vec<Shape> {
         let shape_of = |file: &PathBuf| Shape::from_image(&read_file(&self.root.join(file)).ok()?);
         let mut shapes: Vec<Shape> = self.sample().filter_map(shape_of).collect();
-        let channels = shapes.iter().map(|shape| shape.channels).max()?;
         shapes.sort_by_key(|shape| shape.width * shape.height);
-        shapes.get(shapes.len() / 2).map(|median| Shape { channels, ..*median })
+        shapes
     }
 
     /// Returns those of a sample of the images that viewers show differently than their pixels are stored.
@@ -188,11 +185,9 @@ impl Folder {
                 .find(|column| *column == name)
                 .map(Column::Placeholder),
             ("text", Content::Texts) => Some(Column::Text),
+            (PICTURE, Content::Images(shape, _)) => Some(Column::Picture(shape)),
             (name, Content::Images(shape, _)) => {
-                let digits = name.strip_prefix('p')?;
-                let index: usize = digits.parse().ok()?;
-                let is_canonical_index = index.to_string() == digits && index < shape.value_count();
-                is_canonical_index.then_some(Column::Pixel(index))
+                pixel_index(name).filter(|index| *index < shape.value_count()).map(Column::Pixel)
             }
             _ => None,
         }
@@ -216,7 +211,7 @@ impl Folder {
                     let label = name.split_once('/').map(|(label, _)| label).unwrap_or_default();
                     row.set_text(at, label.as_bytes());
                 }
-                Column::Text | Column::Pixel(_) => {}
+                Column::Text | Column::Picture(_) | Column::Pixel(_) => {}
             }
         }
     }
@@ -226,7 +221,9 @@ impl Folder {
     /// # Errors
     /// The problem, as a phrase that follows the file name: `is ...`, `cannot ...`.
     fn fill(&self, file: &Path, row: &mut Row) -> Result<(), &'static str> {
-        let is_content_column = |column: &Column| matches!(column, Column::Text | Column::Pixel(_));
+        let is_content_column = |column: &Column| {
+            matches!(column, Column::Text | Column::Picture(_) | Column::Pixel(_))
+        };
         let (mut bytes, needs_content) = (Vec::new(), self.columns.iter().any(is_content_column));
         if needs_content {
             bytes = read_file(&self.root.join(file))?;
@@ -255,6 +252,13 @@ impl Folder {
                 | Column::FirstSubfolder
                 | Column::Placeholder(_) => {}
                 Column::Text => row.set_text(at, &bytes),
+                Column::Picture(shape) => {
+                    row.set_array(
+                        at,
+                        &[shape.channels, shape.height, shape.width],
+                        &shape.to_elements(&pixels),
+                    );
+                }
                 Column::Pixel(index) => {
                     if let Some(value) = pixels.get(*index) {
                         row.set_integer(at, i64::from(*value));
@@ -271,8 +275,7 @@ impl Table for Folder {
         let find = |column: &String| {
             self.column(column).ok_or_else(|| {
                 let names = self.names().unwrap_or_default();
-                // Only the first columns are suggested, not every pixel column.
-                let near = nearest(column.trim(), names.iter().take(3).map(String::as_str));
+                let near = nearest(column.trim(), names.iter().map(String::as_str));
                 DataError::MissingColumn {
                     column: column.clone(),
                     nearest: near.map(str::to_owned),
@@ -302,12 +305,7 @@ impl Table for Folder {
         let mut names = vec!["file".to_owned()];
         names.extend(self.placeholders.is_empty().then(|| LABEL.to_owned()));
         names.extend(self.placeholders.iter().map(|column| (*column).to_owned()));
-        match self.content {
-            Content::Texts => names.push("text".to_owned()),
-            Content::Images(shape, _) => {
-                names.extend((0..shape.value_count()).map(|index| format!("p{index}")));
-            }
-        }
+        names.push(if self.content == Content::Texts { "text" } else { PICTURE }.to_owned());
         Some(names)
     }
 }
@@ -321,16 +319,6 @@ pub(crate) fn locate_line(root: &Path, line: u64) -> Option<(String, Option<u64>
     };
     let entry = listing::list(root).ok()?.into_iter().find(|entry| entry.number == number)?;
     Some((entry.name, line))
-}
-
-fn read_file(path: &Path) -> Result<Vec<u8>, &'static str> {
-    if fs::metadata(path).is_ok_and(|meta| meta.len() > MAX_FILE_BYTES) {
-        return Err("is larger than 64 MiB");
-    }
-    fs::read(path).map_err(|error| match error.kind() {
-        ErrorKind::PermissionDenied => "cannot be read: permission denied",
-        _ => "cannot be read",
-    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Tests of folders with a pattern: its syntax, its proposal, tables in parts, and the count of unusable entries.
 
+use std::fs;
+
 use tempfile::TempDir;
 use tributary_job::spec::{DataSpec, RowOutcome};
 

@@ -1,5 +1,7 @@
 //! Tests of reading folders of texts or images, including folders that contain unusable files.
 
+use std::fs;
+
 use png::{BitDepth, ColorType, Encoder};
 use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
@@ -75,7 +77,7 @@ fn unusable_text_files_are_reported_by_name() {
     write(dir.path(), "spam/vast.txt", b"");
     // A sparse file, which uses no disk space.
     let oversized = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
-    oversized.set_len(MAX_FILE_BYTES + 1).unwrap();
+    oversized.set_len(file::MAX_FILE_BYTES + 1).unwrap();
     let bad = unusable(dir.path(), None).unwrap();
     let reported: Vec<String> =
         bad.iter().map(|(name, problem)| format!("{name} {problem}")).collect();
@@ -113,7 +115,7 @@ fn images_are_resized_and_invalid_files_are_skipped() {
     write(dir.path(), "top/e.png", &png[..png.len() / 2]);
     write(dir.path(), "top/f.png", b"");
     let table = || Folder::new(dir.path(), Content::Images(shape, Appearance::Shown)).unwrap();
-    assert_eq!(table().names().unwrap(), ["file", "label", "p0", "p1", "p2", "p3"]);
+    assert_eq!(table().names().unwrap(), ["file", "label", "picture"]);
     let found = rows(table(), &["label", "p0", "p1", "p2", "p3"]);
     assert_eq!(found[0], "left|0|255|0|255");
     assert_eq!(found[2..5], ["3 defect", "4 defect", "5 defect"]);
@@ -331,4 +333,33 @@ fn a_truncated_jpeg_is_unusable_even_with_a_whole_thumbnail() {
     let photo = [&jpeg[..2], b"\xff\xfe\0\x06\xff\xd8\xff\xd9".as_slice(), &jpeg[2..]].concat();
     assert!((0..photo.len()).all(|length| Shape::from_image(&photo[..length]).is_none()));
     assert!(Shape::from_image(&[photo.as_slice(), b"a camera's trailer"].concat()).is_some());
+}
+
+#[test]
+fn a_picture_has_its_channels_first_and_as_pixels_equals_the_released_columns() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = png((2, 1), ColorType::Rgb, BitDepth::Eight, &[1, 2, 3, 40, 50, 255]);
+    write(dir.path(), "dog/a.png", &file);
+    write(dir.path(), "fox/a.png", &file);
+    let mapping = "[file]\npicture = { width = 2, height = 1, channels = 3 }";
+    let records =
+        Records::new(dir.path().to_owned(), Source::Format(Format::Images), Some(mapping)).unwrap();
+    let read = |spec: &DataSpec| {
+        let mut table = records.open_for_job(spec).unwrap();
+        let (data, _) = Dataset::read_table_tolerant(&mut table, spec, &Assets::none()).unwrap();
+        let mut inputs = Vec::new();
+        data.features(&[0], &Normalisation::identity(0), &mut inputs);
+        (data.len(), inputs)
+    };
+    let spec = |features| DataSpec { features, ..DataSpec::default() };
+    let array = |shape| FeatureSpec::Array { column: PICTURE.into(), shape, min: 0.0, max: 255.0 };
+
+    let mut network = spec(vec![array(vec![3, 1, 2]), FeatureSpec::class_index(LABEL, 2)]);
+    network.class_names.insert(LABEL.into(), vec!["cat".into(), "dog".into()]);
+    assert_eq!(read(&network), (1, vec![1.0, 40.0, 2.0, 50.0, 3.0, 255.0, 1.0]));
+
+    let pixels = DataSpec { arrays_as_pixels: true, ..spec(vec![array(vec![3, 1, 2])]) };
+    let block = FeatureSpec::Block { prefix: "p".into(), count: 6, min: 0.0, max: 255.0 };
+    assert_eq!(read(&pixels), read(&spec(vec![block])));
+    assert!(records.open_for_job(&spec(vec![array(vec![3, 2, 2])])).is_err());
 }

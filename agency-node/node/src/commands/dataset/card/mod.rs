@@ -14,7 +14,6 @@ use anyhow::{Context, ensure};
 use tributary_data::source::Shape;
 use tributary_job::catalogue::{
     CardError, Codebook, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
-    pixel_feature,
 };
 use tributary_profile::conformance::{self, Conformance};
 use tributary_settings::SettingError;
@@ -390,17 +389,22 @@ fn wrong_picture_sizes(
     mapped: Option<Shape>,
 ) -> Vec<SettingError> {
     let mistake = |(name, column): (&String, &ColumnCard)| {
-        let picture = column.picture?;
-        let (pixels, header) = (pixel_feature(name, picture), header_columns?);
-        let is_distorted =
-            mapped.is_some_and(|own| (own.width, own.height) != (picture.width, picture.height));
+        let (picture, pixels) = column.as_pictures(name)?;
+        let header = header_columns?;
         let has = |index: usize| {
             let wanted = format!("{}{index}", pixels.name());
             header.iter().any(|found| found.eq_ignore_ascii_case(&wanted))
         };
         let count = pixels.width();
-        (is_distorted || !has(count.saturating_sub(1)) || has(count)).then(|| SettingError {
-            field: format!("columns.{name}.picture"),
+        let differs = match mapped {
+            Some(own) => own != Shape::from(picture),
+            None => !pixels.is_array() && (!has(count.saturating_sub(1)) || has(count)),
+        };
+        differs.then(|| SettingError {
+            field: format!(
+                "columns.{name}.{}",
+                if pixels.is_array() { "array" } else { "picture" }
+            ),
             problem:
                 "differs from the table's pictures: state the size that the dataset's mapping has"
                     .to_owned(),

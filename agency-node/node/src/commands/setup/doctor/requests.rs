@@ -5,7 +5,7 @@
 use anyhow::Context;
 use toml::{Table, Value};
 use tributary_job::analyses::Methods;
-use tributary_job::catalogue::{DatasetCard, Purpose, pixel_feature};
+use tributary_job::catalogue::{DatasetCard, Purpose};
 use tributary_job::period::Period;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::{DEFAULT_DELTA, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};
@@ -141,10 +141,11 @@ impl DefaultRequests<'_> {
     fn classifier(&self) -> anyhow::Result<Table> {
         let mut file: Table = include_str!("classifier.toml").parse()?;
         let mut columns = self.card.iter().flat_map(|card| &card.columns);
-        let found = columns.find_map(|(name, column)| Some((name, column.picture?)));
-        let (column, shape) = found.context("the card has no pictures")?;
+        let found = columns.find_map(|(name, column)| Some((name, column.as_pictures(name)?)));
+        let (column, (shape, feature)) = found.context("the card has no pictures")?;
         set(&mut file, "model.image", Value::try_from(shape)?);
-        set(&mut file, "data.features", Value::try_from([pixel_feature(column, shape)])?);
+        set(&mut file, "data.arrays_as_pixels", feature.is_array().into());
+        set(&mut file, "data.features", Value::try_from([feature])?);
         if let Some(label) = self.shown_columns().find(|name| *name != column) {
             set(&mut file, "data.label.column", label.as_str().into());
         }

@@ -5,12 +5,13 @@ mod orientation;
 mod resize;
 
 use serde::{Deserialize, Serialize};
+use tributary_job::spec::ImageShape;
 
 use decode::{decode, has_sixteen_bits};
 use resize::resize;
 
-/// Maximum number of values in an image, equal to a job's limit on inputs.
-const MAX_VALUES: u64 = 160_000;
+/// Maximum number of values in an image: 2,048 pixels a side, in colour.
+const MAX_VALUES: u64 = 3 << 22;
 
 /// The level as which the largest 12-bit value is read from a 16-bit image.
 const MAX_TWELVE_BIT_LEVEL: u8 = 16;
@@ -49,6 +50,23 @@ pub(super) fn uses_twelve_bits(bytes: &[u8]) -> bool {
     has_sixteen_bits(bytes) && decode(bytes, Appearance::Stored).is_ok_and(is_dark)
 }
 
+/// Returns why an image cannot be decoded.
+pub(super) fn check(bytes: &[u8]) -> Result<(), &'static str> {
+    decode(bytes, Appearance::Stored).map(drop)
+}
+
+impl From<ImageShape> for Shape {
+    fn from(ImageShape { height, width, channels }: ImageShape) -> Self {
+        Self { width, height, channels }
+    }
+}
+
+impl From<Shape> for ImageShape {
+    fn from(Shape { width, height, channels }: Shape) -> Self {
+        Self { height, width, channels }
+    }
+}
+
 fn one() -> u32 {
     1
 }
@@ -57,6 +75,18 @@ impl Shape {
     /// Number of values: width times height times channels.
     pub fn value_count(self) -> usize {
         self.width as usize * self.height as usize * self.channels as usize
+    }
+
+    /// Converts the result of [`Self::pixels`] to the elements of an array, which has its channels first.
+    pub(super) fn to_elements(self, pixels: &[u8]) -> Vec<f32> {
+        if self.channels == 1 {
+            return pixels.iter().copied().map(f32::from).collect();
+        }
+        let (colours, mut elements) = (pixels.as_chunks::<3>().0, Vec::with_capacity(pixels.len()));
+        elements.extend(colours.iter().map(|[red, _, _]| f32::from(*red)));
+        elements.extend(colours.iter().map(|[_, green, _]| f32::from(*green)));
+        elements.extend(colours.iter().map(|[_, _, blue]| f32::from(*blue)));
+        elements
     }
 
     /// Returns the shape of an image, or `None` if it cannot be decoded.

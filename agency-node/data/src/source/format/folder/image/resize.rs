@@ -30,28 +30,33 @@ fn windows(old: usize, new: usize) -> Vec<Window> {
 pub(super) fn resize(image: &Pixels, width: usize, height: usize) -> Pixels {
     let channels = image.channels;
     let row_length = image.width * channels;
-    let mut vertically_resized = vec![0.0f32; row_length * height];
-    for (out, window) in
-        vertically_resized.chunks_exact_mut(row_length).zip(windows(image.height, height))
-    {
-        for (weight, from) in window
-            .weights
-            .iter()
-            .zip(image.values[window.first * row_length..].chunks_exact(row_length))
-        {
-            out.iter_mut().zip(from).for_each(|(sum, value)| *sum += f32::from(*value) * weight);
-        }
-    }
     let horizontal_windows = windows(image.width, width);
-    let mut values = Vec::with_capacity(width * height * channels);
-    for from in vertically_resized.chunks_exact(row_length) {
-        for Window { first, weights } in &horizontal_windows {
-            for channel in 0..channels {
-                let pixels = from[first * channels + channel..].iter().step_by(channels);
-                let sum = weights.iter().zip(pixels).fold(0.0, |sum, (w, value)| sum + value * w);
-                values.push(sum.clamp(0.0, 255.0).round() as u8);
-            }
+    let (mut row, mut values) =
+        (vec![0.0f32; row_length], Vec::with_capacity(width * height * channels));
+    for Window { first, weights } in windows(image.height, height) {
+        row.fill(0.0);
+        let sources =
+            weights.into_iter().zip(image.values[first * row_length..].chunks_exact(row_length));
+        for (weight, source) in sources.filter(|(weight, _)| *weight > 0.0) {
+            row.iter_mut().zip(source).for_each(|(sum, value)| *sum += f32::from(*value) * weight);
+        }
+        if channels == 1 {
+            resize_row::<1>(&row, &horizontal_windows, &mut values);
+        } else {
+            resize_row::<3>(&row, &horizontal_windows, &mut values);
         }
     }
     Pixels { width, height, channels, values }
+}
+
+fn resize_row<const CHANNELS: usize>(row: &[f32], windows: &[Window], out: &mut Vec<u8>) {
+    let pixels = row.as_chunks::<CHANNELS>().0;
+    for Window { first, weights } in windows {
+        let mut sums = [0.0f32; CHANNELS];
+        for (weight, pixel) in weights.iter().zip(&pixels[*first..]) {
+            sums.iter_mut().zip(pixel).for_each(|(sum, value)| *sum += value * weight);
+        }
+        // This equals `round`, which is a slow library call on processors without SSE 4.1.
+        out.extend(sums.map(|sum| (f64::from(sum) + 0.5) as u8));
+    }
 }
