@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 from ._arrays import ArrayColumn
 from ._messages import warn
 from ._models import tables
-from ._models.files import BASE_FILE, FILL_VALUES_FILE
+from ._models.files import BASE_FILE, FILL_VALUES_FILE, carries_base
 from ._progress import Display
 from .export import Network, export, load
 from .model import load_model
@@ -55,6 +55,7 @@ class Program:
     base: Any = None
     loss_bounds: tuple[float, float] | None = None
     microbatch: int | None = None
+    origin: Any = None
     #: A copy of the released model of an earlier job, if that is the base.
     _stage: Path | None = field(default=None, init=False)
     #: The fill values by column: those of the earlier job, and after ``write`` those of the dataset.
@@ -65,9 +66,16 @@ class Program:
     def __post_init__(self) -> None:
         from .export.base import find_stage
 
-        self._stage = find_stage(self.module, self.base)
-        if self._stage:
-            model = load_model(self._stage)
+        names_job = self.origin not in (None, "untrained", "public")
+        if earlier := find_stage(self.module, self.origin if names_job else self.base):
+            model = load_model(earlier)
+            if names_job:
+                self.origin = model
+            elif carries_base(model.description["model"]):
+                # Its tensors are in two files, and a base is one.
+                self.origin, self.base = model, None
+            else:
+                self._stage = earlier
             self.fill_values = tables.fill_values(model._stored)
             arrays = {each["column"]: each for each in model.description["data"].get("features", []) if each["kind"] == "array"}
             self._stage_bounds = {name: (arrays[name]["min"], arrays[name]["max"]) for name in model.columns if name in arrays}
@@ -111,8 +119,9 @@ class Program:
             network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
         self.module = copy.deepcopy(self.module)
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(network.to_toml(), encoding="utf-8")
-        return path
+        for outdated in path.parent.glob("tensors-*.safetensors"):
+            outdated.unlink()
+        return network.save(path)
 
     def load(self, folder: Path) -> nn.Module:
         """Returns the trained module for the model in a folder, and puts the earlier stage beside that model."""
@@ -154,6 +163,7 @@ class Program:
             module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
         options: dict[str, Any] = {"microbatch": self.microbatch} if self.microbatch else {}
         options.update(target=self.targets, loss=loss, metrics=metrics, loss_bounds=self.loss_bounds, base=self._stage or self.base)
+        options["origin"] = self.origin
         bounds = self._compare_with_stage({name: (columns[name].min, columns[name].max) for name in inputs})
         options["missing"] = {name: (low + high) / 2 for name, (low, high) in bounds.items() if not low <= 0 <= high}
         errors: list[Exception] = []

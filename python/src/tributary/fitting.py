@@ -128,7 +128,7 @@ def fit(
         model: Your own ``torch.nn.Module``, which stays unchanged; the result's ``module`` is a trained copy. The table may
             then hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
             may be several columns or, for a self-supervised network, none. The further arguments are ``loss``, ``metrics``,
-            ``loss_bounds``, ``microbatch`` and ``base``, as in ``export``; ``inputs``, the columns that ``forward`` reads, if
+            ``loss_bounds``, ``microbatch``, ``base`` and ``origin``, as in ``export``; ``inputs``, the columns that ``forward`` reads, if
             they are ambiguous; ``bounds``, such as ``{"scan": (0, 255)}``; and ``test``, the held-out records.
         duration: The column with each row's follow-up time, if the target is an event indicator. The model then
             predicts the probability of the event.

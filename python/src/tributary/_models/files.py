@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 MODEL_FILE, CARD_FILE, CARD_JSON, README = "model.safetensors", "model-card.md", "model-card.json", "README.md"
 #: The file beside a custom network that has the weights of the earlier job's model on which it builds.
 BASE_FILE = "base.safetensors"
+#: The file beside a custom network that has the frozen tensors which travelled with its job.
+TENSOR_FILE = "tensors.safetensors"
 #: Up to release 0.6.0, these files beside a model had the rules by which its data were read.
 SUMMARY_FILE, FILL_VALUES_FILE = "summary.json", "fill-values.json"
 DOCUMENTS = (CARD_FILE, CARD_JSON, "privacy-statement.json", README)
@@ -141,12 +143,17 @@ def has_content(path: Path, content: bytes) -> bool:
         return False
 
 
+def carries_base(model: Mapping[str, Any]) -> bool:
+    """Whether the base of a job's section ``model`` is the job's own tensor file."""
+    return "tensor_file" in model and "base" in model and bool(model["tensor_file"]["file"] == model["base"]["file"])
+
+
 def _companions(description: Mapping[str, Any], find: Callable[[str], bytes | None]) -> list[str]:
     """The names of the files beside a model that belong to it. Its folder may also hold another model's export."""
     model = description["model"] if isinstance(description.get("model"), dict) else {}
     names = [] if "reading" in description else [SUMMARY_FILE, FILL_VALUES_FILE]
     if "steps" in model and "base" in model:
-        names.append(BASE_FILE)
+        names.append(TENSOR_FILE if carries_base(model) else BASE_FILE)
     try:
         if json.loads(find(CARD_JSON) or b"{}")["job_hash"] != description["job_hash"]:
             return names

@@ -36,6 +36,7 @@ def export(
     missing: Optional[Mapping[str, float]] = None,
     microbatch: int = MICROBATCH,
     base: Union[str, os.PathLike[str], None] = None,
+    origin: Any = None,
 ) -> Network:
     """Converts a module to a job's computation graph, and checks that both give the same outputs.
 
@@ -65,6 +66,9 @@ def export(
         base: The public model that the module's trained weights came from: its name on the Hugging Face hub, a folder
             or a safetensors file. Frozen parameters keep these weights, and all others are fine-tuned from them. Only
             trainable parameters are transmitted, and batch norm layers keep their running statistics.
+        origin: Where the module's other tensors come from: ``"untrained"``, ``"public"``, or the model of an earlier job,
+            which becomes a stage. Local runs start from these tensors. All parties of a real job would see them, so they
+            are submitted only with an origin.
 
     Raises:
         ExportError: The module does something that Tributary cannot train. The message says where, and what to use
@@ -79,15 +83,21 @@ def export(
     from .objective import Objective
     from .own_loss import exported_with_loss
     from .target import check_options
+    from .tensor_file import Origin, with_tensor_file
 
     if not isinstance(module, torch.nn.Module):
         raise TypeError(f"module must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
+    stated = Origin.read(origin)
+    if base is not None and stated and stated.tensors:
+        raise ExportError("an earlier job as the `origin` cannot be combined with a `base`: give one of them")
+    own = stated.as_base(module) if stated else None
     if isinstance(example, Mapping):
         if picture or text or intervals:
             raise ExportError("`picture`, `text` and `intervals` need tensors as the example, and not a dictionary")
-        objective, known = Objective.bind(module, example, target), None if base is None else find(base, module)
+        objective, known = Objective.bind(module, example, target), own if base is None else find(base, module)
         with whole_tables(module), fixed_norms(module, known is not None):
-            return exported_with_loss(objective, loss, loss_bounds, metrics or {}, missing or {}, microbatch, known)
+            network = exported_with_loss(objective, loss, loss_bounds, metrics or {}, missing or {}, microbatch, known)
+            return with_tensor_file(network, module, stated)
     if loss is not None or loss_bounds or metrics or missing or not (target is None or isinstance(target, str)):
         raise ExportError('a loss needs named columns: give an example such as {"x": zeros(7), "y": 0.0} and target="y"')
     check_options(target, text, intervals)
@@ -95,9 +105,10 @@ def export(
     if not records or not all(isinstance(record, torch.Tensor) for record in records):
         kind = type(example).__name__
         raise TypeError(f"example must be one input record, such as torch.zeros(1, 7), not this {kind}")
-    known = None if base is None else find(base, module)
+    known = own if base is None else find(base, module)
     with whole_tables(module), fixed_norms(module, known is not None):
-        return exported(module, records, picture, text, list(intervals), target, microbatch, known)
+        network = exported(module, records, picture, text, list(intervals), target, microbatch, known)
+        return with_tensor_file(network, module, stated)
 
 
 def group_norm(model: nn.Module) -> nn.Module:

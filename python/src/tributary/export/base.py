@@ -16,7 +16,7 @@ import torch
 from torch import Tensor, nn
 
 from .._scenario import temporary_folder
-from .._models.files import MAX_HEADER_BYTES
+from .._models.files import MAX_HEADER_BYTES, TENSOR_FILE, ModelFiles, carries_base
 from ..model import Model, load_model
 from .refusals import ExportError
 
@@ -59,14 +59,14 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
     path = _path(base)
     known: dict[tuple[int, ...], dict[bytes, str]] = {}
     for name, tensor in _read(path):
-        known.setdefault(tuple(tensor.shape), {}).setdefault(_content(tensor), name)
+        known.setdefault(tuple(tensor.shape), {}).setdefault(content(tensor), name)
     names, tells = {}, False
     stored = module.state_dict()
     tensors: dict[str, Tensor] = dict(module.named_parameters())
     tensors.update((name, buffer) for name, buffer in module.named_buffers() if name in stored)
     for name, tensor in tensors.items():
         if tensor.is_floating_point():
-            found = known.get(tuple(tensor.shape), {}).get(_content(tensor))
+            found = known.get(tuple(tensor.shape), {}).get(content(tensor))
             if found is not None:
                 names[name] = found
                 # Zeros and ones are in every file.
@@ -90,13 +90,30 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
 def remember(model: Model, state: Mapping[str, Tensor]) -> None:
     """Records where a released network's trained tensors came from, so that a later job lists it as a stage."""
     folder = model.save(temporary_folder())
-    _RELEASES.update((_content(state[name]), folder) for name in model.tensors if len(state[name].unique()) > 1)
+    _RELEASES.update((content(state[name]), folder) for name in model.tensors if len(state[name].unique()) > 1)
+
+
+def is_released(tensor: Tensor) -> bool:
+    """Whether this process has loaded a tensor from a job's model."""
+    return content(tensor) in _RELEASES
+
+
+def carried_tensors(model: Model) -> dict[str, Tensor]:
+    """Returns the frozen tensors that travelled with a model's job."""
+    section = model.description.get("model") or {}
+    if not carries_base(section):
+        return {}
+    stored = (model._copies or {}).get(TENSOR_FILE, b"")
+    if hashlib.sha256(stored).hexdigest() != section["base"]["file"]["sha256"]:
+        raise ValueError(f"{TENSOR_FILE} beside the model is missing or damaged: export the model again, into a folder of its own")
+    tensors = ModelFiles(Path(TENSOR_FILE), {}, {TENSOR_FILE: stored}).read_tensors()
+    return {entry["name"]: torch.tensor(tensors[entry["name"]]) for entry in section["base"]["frozen"]}
 
 
 def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
     """Returns a copy of the file of the earlier job's model that ``base`` is, or else that the module has weights of."""
     if base is None:
-        folders = {_RELEASES.get(_content(tensor)) for tensor in module.parameters()}
+        folders = {_RELEASES.get(content(tensor)) for tensor in module.parameters()}
         models = {model.description["job_hash"]: model for model in map(load_model, filter(None, folders))}
     elif hasattr(base, "save"):
         models = {"": load_model(base.save(temporary_folder()))}
@@ -104,7 +121,10 @@ def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
         models = {"": load_model(_path(base))}
     else:
         return None
-    if len(models) > 1 or any("base" in model.description["model"] for model in models.values()):
+    sections = [model.description["model"] for model in models.values()]
+    if base is None and any(map(carries_base, sections)):
+        raise ExportError("the module has the weights of a model with frozen tensors: pass that model as `origin`")
+    if len(models) > 1 or any("base" in section and not carries_base(section) for section in sections):
         raise ExportError("a network can build on only one earlier model, which must not have a base of its own")
     for model in models.values():
         # A submitted job names its base by the last part of this path.
@@ -140,7 +160,8 @@ def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None) ->
     path = Path(base).expanduser()
     if path.is_dir():
         path = path / WEIGHTS
-    if path.is_file() and path.suffix == ".safetensors":
+    # `tributary node model export` writes a model under any name.
+    if path.is_file() and (path.suffix == ".safetensors" or b'"tributary.job_hash"' in _header(path)):
         return path
     if path.exists() or path.suffix == ".safetensors" or path.parent.is_dir() and path.parent != Path("."):
         raise ExportError(f"there is no {path}. {ONE_FILE}")
@@ -181,7 +202,7 @@ def _header(path: Path) -> bytes:
         return file.read(min(int.from_bytes(file.read(8), "little"), MAX_HEADER_BYTES))
 
 
-def _content(tensor: Tensor) -> bytes:
+def content(tensor: Tensor) -> bytes:
     """Tells tensors apart, in whatever precision they are stored."""
     values = tensor.detach().to("cpu", torch.float32).contiguous()
     return hashlib.blake2b(values.numpy().tobytes(), digest_size=16).digest()

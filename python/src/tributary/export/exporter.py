@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
-import math
 import warnings
 from typing import Any, Iterator, Mapping, Optional
 
@@ -13,7 +11,7 @@ from torch import Tensor, nn
 
 from . import check
 from .base import Base
-from .initial import MAX_LISTED, initial, is_constructed, is_deliberate, is_trained, listed
+from .initial import initial
 from .network import Network
 from .refusals import ExportError
 from .steps import Steps
@@ -22,11 +20,6 @@ from .trace import steps_of
 
 #: Operators change from one version to the next.
 VERSION = "2.13"
-#: What a job may hold (``proto/job/src/family/graph``).
-MOST_STEPS = 4096
-MOST_TENSORS = 4096
-MOST_CONSTANTS = 65_536
-MOST_BYTES = 256 * 1024
 
 
 @contextlib.contextmanager
@@ -53,7 +46,7 @@ def exported(
     base: Optional[Base] = None,
 ) -> Network:
     """The module's network, after all that can be tried here."""
-    check_module(module, base)
+    check_module(module)
     known = base.names if base else {}
     given, example = example, tuple(value.detach()[:1] for value in example)
     pictures = [_is_picture(value, picture) for value in example]
@@ -87,14 +80,13 @@ def exported(
             f"forward() returns {answer.shape[1]} outputs, and there are {len(intervals)} intervals: return one output "
             "per interval"
         )
-    check_size(network)
     records = check.made_up(example, [min(to.tables.get(value, {0})) for value in to.inputs])
     check.see_each_other(module, records)
     check.same_answers(module, network, records, pictures)
     return network
 
 
-def check_module(module: nn.Module, base: Optional[Base]) -> None:
+def check_module(module: nn.Module) -> None:
     """Refuses a module whose parameters a job cannot train."""
     if not torch.__version__.startswith(f"{VERSION}."):
         warnings.warn(f"export was tested with PyTorch {VERSION}, not {torch.__version__}", stacklevel=4)
@@ -106,11 +98,6 @@ def check_module(module: nn.Module, base: Optional[Base]) -> None:
     frozen = [name for name, parameter in module.named_parameters() if not parameter.requires_grad]
     if len(frozen) == len(list(module.parameters())):
         raise ExportError("every parameter is frozen, so there is nothing to learn")
-    if frozen and base is None:
-        raise ExportError(
-            f"{frozen[0]} is frozen, and a job holds no weights: set requires_grad, or specify in `base` which public "
-            "model it is from"
-        )
 
 
 def parts_of(
@@ -118,8 +105,13 @@ def parts_of(
 ) -> tuple[list[dict[str, Any]], Optional[dict[str, Any]]]:
     """Returns the job's entries for the trained tensors and for the base."""
     used = {name for step in steps for field, name in step.items() if field.endswith(("weight", "bias"))}
-    section = {**base.section, "frozen": base.frozen(module, used)} if base else None
-    return _tensors(module, used, base.names if base else {}), section
+    base = base or Base({}, {})
+    own = [name for name, value in module.named_parameters() if name in used and name not in base.names and not value.requires_grad]
+    if own and base.section:
+        raise ExportError(f"{own[0]} is frozen, and its values are not in the file of `base`: unfreeze it, or give `origin` instead of `base`")
+    frozen = Base({}, {**base.names, **dict(zip(own, own))}).frozen(module, used)
+    section = {**base.section, "frozen": frozen} if base.section or frozen else None
+    return _tensors(module, used, base.names), section
 
 
 def _is_probability(step: dict[str, Any]) -> bool:
@@ -155,39 +147,6 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
     """The trained parameters with what they begin with, in the module's order; some are ``known`` in a base's file."""
     every = list(module.named_parameters(remove_duplicate=False))
     own = [(name, parameter) for name, parameter in module.named_parameters() if parameter.requires_grad]
-    fresh = {name: parameter for name, parameter in own if name in used and name not in known}
-    constructed = {name for name, parameter in fresh.items() if is_constructed(module, name, parameter)}
-    trained = [name for name, parameter in fresh.items() if name not in constructed and is_trained(module, name, parameter)]
-    if trained:
-        trained += sorted(constructed)
-        count = sum(module.get_parameter(name).numel() for name in trained)
-        others = f" and {len(trained) - 1} others" if len(trained) > 1 else ""
-        warnings.warn(
-            f"trained weights are lost: {trained[0]}{others}, {count:,} values in all. A job holds a network without "
-            f"weights: {'save the module as it is, and pass that file as' if known else 'specify in'} `base`"
-            f"{'' if known else ' which public model they are from'}, or these parameters are trained from scratch",
-            stacklevel=5,
-        )
-    # Trained values may tell of the records that they were trained on. Pruned or quantised ones look constructed, so a job lists
-    # nothing of a module that looks trained.
-    deliberate = [name for name in fresh if not trained and (name in constructed or is_deliberate(module, name, fresh[name]))]
-    kept, room = set(), MAX_LISTED
-    for name in sorted(deliberate, key=lambda name: fresh[name].numel()):
-        room -= fresh[name].numel()
-        if room >= 0:
-            kept.add(name)
-        else:
-            warnings.warn(
-                f"the initial values of {name} are lost and drawn anew, because a job lists at most {MAX_LISTED:,} values: "
-                "save the module as it is, and pass that file as `base`",
-                stacklevel=4,
-            )
-    if kept:
-        warnings.warn(
-            f"the job lists the initial values of {', '.join(sorted(kept))}. They become public, and no epsilon covers them: "
-            "if they were trained on private records, initialise them anew",
-            stacklevel=5,
-        )
     tensors: list[dict[str, Any]] = []
     for name, parameter in own:
         if name not in used:
@@ -198,27 +157,8 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
             # What is learned is the difference from the file.
             tensors[-1].update(initial={"fill": 0.0}, base=known[name])
             continue
-        tensors[-1]["initial"] = listed(parameter) if name in kept else initial(module, name, parameter)
+        tensors[-1]["initial"] = initial(module, name, parameter)
         also = [other for other, same in every if same is parameter and other != name]
         if also:
             tensors[-1]["also"] = also
     return tensors
-
-
-def check_size(network: Network) -> None:
-    """What a job may not hold, agencies refuse; here it can be said what makes it large."""
-    constants = [step for step in network.steps if step["op"] == "constant"]
-    numbers = sum(len(step["values"]) for step in constants)
-    size = len(json.dumps(network.to_dict(), separators=(",", ":")))
-    if len(network.steps) > MOST_STEPS or len(network.tensors) > MOST_TENSORS:
-        found = f"{len(network.steps):,} steps and {len(network.tensors):,} tensors"
-        raise ExportError(
-            f"the network has {found}: a job allows at most {MOST_STEPS:,} steps and {MOST_TENSORS:,} tensors"
-        )
-    if numbers > MOST_CONSTANTS or size > MOST_BYTES:
-        largest: list[int] = max((step["shape"] for step in constants), key=math.prod, default=[])
-        raise ExportError(
-            f"the network takes {size:,} bytes with {numbers:,} constant numbers: a job allows at most {MOST_BYTES:,} "
-            f"bytes and {MOST_CONSTANTS:,} constants. The largest buffer has the shape {largest}: compute it in "
-            "forward() from smaller ones"
-        )

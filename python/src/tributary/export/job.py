@@ -25,7 +25,7 @@ MODEL_KEY = re.compile(r"""\s*(["']?)model\1\s*[=.]""")
 
 
 def write_job(path: Union[str, os.PathLike[str]], base: Union[str, os.PathLike[str]], model: Network) -> None:
-    """Writes a copy of the job file ``base`` to ``path``, with its model replaced by ``model``.
+    """Writes a copy of the job file ``base`` to ``path``, with its model replaced by ``model``, and the tensor file beside it.
 
     All other sections stay as they are, with their comments. ``tributary check-config`` and every agency check that
     the network fits the job's data.
@@ -33,7 +33,7 @@ def write_job(path: Union[str, os.PathLike[str]], base: Union[str, os.PathLike[s
     if not isinstance(model, Network):
         raise TypeError(f"model must be what tributary.export(module, example) returns, and not a {type(model).__name__}")
     text = Path(base).read_text(encoding="utf-8")
-    Path(path).write_text(_with_model(text, model.to_toml()), encoding="utf-8")
+    Path(path).write_text(_with_model(text, model.to_toml(Path(path).parent)), encoding="utf-8")
 
 
 def _with_model(text: str, section: str) -> str:

@@ -12,8 +12,9 @@ from .._scenario import temporary_folder
 from .._models.files import BASE_FILE
 from ..model import Model, load_model
 from ..results import Run
-from .base import complete, remember
+from .base import carried_tensors, complete, remember
 from .released import refuse_another
+from .tensor_file import with_constants
 
 if TYPE_CHECKING:
     import os
@@ -71,7 +72,11 @@ def loaded(
     section = model.description.get("model")
     if base is None and section and section.get("base") and BASE_FILE in (model._copies or {}):
         base = model.save(temporary_folder()) / BASE_FILE
-    state = complete(section or {}, model.state_dict(), base)
+    if section and (frozen := carried_tensors(model)):
+        state = {**frozen, **model.state_dict()}
+        section = with_constants(section, state)
+    else:
+        state = complete(section or {}, model.state_dict(), base)
     own = module.state_dict()
     parameters = dict(module.named_parameters(remove_duplicate=False))
     # A tensor is there by any of its names.

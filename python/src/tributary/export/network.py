@@ -8,7 +8,12 @@ from __future__ import annotations
 import json
 import math
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Optional
+
+from .._messages import warn
+from .._models.files import TENSOR_FILE
+from .._scenario import AnyPath, temporary_folder
 
 #: Records that a node computes at a time where the job does not say it.
 MICROBATCH = 32
@@ -34,6 +39,10 @@ class Network:
     base: Optional[dict[str, Any]] = None
     #: The values that are the prediction, the loss and the metrics, with their bounds.
     loss: Optional[dict[str, Any]] = None
+    #: The hash, the origin and the trained tensors of the file with the module's own tensors.
+    tensor_file: Optional[dict[str, Any]] = None
+    #: The contents of that file, and of an earlier job's model that is its origin, by their paths beside the job file.
+    files: dict[str, bytes] = field(default_factory=dict)
 
     @property
     def columns(self) -> list[str]:
@@ -49,7 +58,7 @@ class Network:
         return f"<a network of {len(self.steps)} steps and {self.parameters:,} parameters>"
 
     def to_dict(self) -> dict[str, Any]:
-        """The section ``model`` of a job, as a JSON-compatible dictionary."""
+        """The section ``model`` of a job, as a JSON-compatible dictionary. Its tensor file lasts until Python ends."""
         section: dict[str, Any] = {"family": "graph", "inputs": self.inputs}
         section.update(steps=self.steps, tensors=self.tensors)
         if self.target:
@@ -58,15 +67,37 @@ class Network:
             section["loss"] = self.loss
         if self.base:
             section["base"] = self.base
+        if self.tensor_file:
+            section["tensor_file"] = self._write_files(temporary_folder())
         if self.intervals:
             section["intervals"] = self.intervals
         if self.microbatch != MICROBATCH:
             section["microbatch"] = self.microbatch
         return section
 
-    def to_toml(self) -> str:
-        """The section ``[model]`` of a job file."""
+    def save(self, path: AnyPath) -> Path:
+        """Writes the file that ``--network`` takes, and the tensor file beside it."""
+        file = Path(path).expanduser()
+        file.write_text(self.to_toml(file.parent), encoding="utf-8")
+        return file
+
+    def _write_files(self, folder: Path) -> dict[str, Any]:
+        """Writes the tensor file, and returns the job's entry for it."""
+        for name, content in self.files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_bytes(content)
+        return {**(self.tensor_file or {}), "folder": str(folder.absolute())}
+
+    def to_toml(self, folder: Optional[AnyPath] = None) -> str:
+        """The section ``[model]`` of a job file. It has the module's tensors only with a ``folder`` to write them into."""
         lines = ["[model]", 'family = "graph"']
+        if self.tensor_file and folder is not None:
+            lines.append(f"tensor_file = {_toml(self._write_files(Path(folder)))}")
+        elif self.tensor_file:
+            remedy = "use save(FILE) or to_toml(FOLDER), which write the tensor file"
+            if "origin" in self.tensor_file or (self.base or {}).get("name") == TENSOR_FILE:
+                raise ValueError(f"a text cannot hold this network's tensors: {remedy}")
+            warn([f"the starting values of {', '.join(self.tensor_file['trained'])} are lost and drawn anew: {remedy}"])
         if self.target:
             lines.append(f"target = {_toml(self.target)}")
         if self.loss:
@@ -95,4 +126,4 @@ def _toml(value: Any) -> str:
         return "{ " + ", ".join(f"{key} = {_toml(entry)}" for key, entry in value.items()) + " }"
     if isinstance(value, (list, tuple)):
         return "[" + ", ".join(map(_toml, value)) + "]"
-    return json.dumps(value, allow_nan=False)
+    return json.dumps(value, allow_nan=False, ensure_ascii=False)

@@ -16,7 +16,7 @@ from torch.utils import _pytree as pytree
 
 from . import check, coupling
 from .base import Base
-from .exporter import check_module, check_size, parts_of
+from .exporter import check_module, parts_of
 from .gaps import MaskedSteps
 from .interpreter import values
 from .network import Network
@@ -53,7 +53,7 @@ def exported_with_loss(
     target = examples[count if count < len(examples) else 0]
     loss = loss or default_loss(float(target.min()), float(target.max()))
     _check_options(objective, loss, bounds, metrics, missing)
-    check_module(module, base)
+    check_module(module)
     records = objective.made_up()
     each = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
     states = _states_of_other_generators()
@@ -96,7 +96,6 @@ def exported_with_loss(
         ]
     tensors, base_section = parts_of(module, steps, base)
     network = Network(entries, steps, tensors, microbatch=microbatch, base=base_section, loss=section)
-    check_size(network)
     _compare(objective, network, scores, each[0], alone[0])
     return network
 

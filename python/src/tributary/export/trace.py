@@ -98,7 +98,7 @@ class Program:
         every = [*module.named_parameters(remove_duplicate=False), *module.named_buffers(remove_duplicate=False)]
         names = {id(tensor): name for name, tensor in reversed(every)}
         first = {name: names[id(tensor)] for name, tensor in every}
-        owned = {value.data_ptr(): name for name, value in (owner or module).named_parameters() if value.requires_grad}
+        owned = {value.data_ptr(): name for name, value in (owner or module).named_parameters()}
         depends: set[fx.Node] = set()
         values: dict[fx.Node, Any] = {}
         held = {**program.state_dict, **program.constants}
@@ -109,18 +109,15 @@ class Program:
                 shape = tuple(node.meta["val"].shape) or (1,)
                 if kind == InputKind.USER_INPUT:
                     values[node] = next(inputs)
-                elif first.get(name, name) in known or (kind == InputKind.PARAMETER and held[name].requires_grad):
+                elif first.get(name, name) in known or (kind == InputKind.PARAMETER and (owner is None or held[name].requires_grad)):
                     values[node] = Weight(first.get(name, name), shape)
                 elif owner is not None and held[name].data_ptr() in owned:
                     values[node] = Weight(owned[held[name].data_ptr()], shape)
-                elif kind == InputKind.PARAMETER and node.users and owner is None:
-                    raise ExportError(
-                        f"{name} is frozen, and its values are not in the file of `base`: unfreeze it, or save the "
-                        "module as it is (safetensors.torch.save_model) and pass that file as `base`"
-                    )
                 else:
                     values[node] = held[name].detach()
-                if kind == InputKind.USER_INPUT or held[name].requires_grad:
+                # A frozen parameter must not become a constant, which would leave this machine without an origin.
+                is_own = isinstance(values[node], Weight) and values[node].name not in known
+                if kind == InputKind.USER_INPUT or held[name].requires_grad or is_own:
                     depends.add(node)
             elif node.op == "call_function":
                 if depends.intersection(node.all_input_nodes) or name_of(node) in DRAWS:

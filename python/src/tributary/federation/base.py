@@ -397,6 +397,7 @@ class Federation(ABC):
             target: The column to predict. A custom network may have several, or none.
             model: Your own ``torch.nn.Module``, with ``loss``, ``metrics`` and ``inputs`` as in ``tributary.fit``. The
                 dataset cards give the shapes and bounds. The ``module`` of the job's model is a trained copy.
+                Its tensors reach real agencies only with an ``origin``: ``"untrained"``, ``"public"`` or an earlier job.
             epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its privacy cost instead.
@@ -405,6 +406,10 @@ class Federation(ABC):
                 With ``base`` and no ``model``, the call is that of ``tune``.
         """
         if model is not None:
+            origin = options.get("origin")
+            if isinstance(origin, str) and origin not in ("untrained", "public") and not absolute(origin).exists():
+                origin = self.job(origin)
+            options["origin"] = origin.wait() if isinstance(origin, Job) else origin
             program, cards = Program.take(model, target, options), [entry.get("card") or {} for entry in self._entries(table)]
             persons = [options.get("person"), *(card.get("person") for card in cards)]
             columns = columns_of_cards((card.get("columns", {}) for card in cards), persons)

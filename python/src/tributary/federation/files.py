@@ -173,6 +173,9 @@ class LocalFederation(Federation):
         # The folder gets a copy of the records, and a model that is as confidential as those records.
         job.folder.mkdir(mode=0o700)
         try:
+            if "network" in options:
+                # The job outlives this process, and with it the temporary folder of its tensors.
+                shutil.copytree(options["network"].parent, job.folder, dirs_exist_ok=True)
             draft = self._draft(table, job.folder, options, {"name": name, "dataset": name, **settings})
             if plan:
                 return self._training_plan(
