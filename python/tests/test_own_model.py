@@ -236,6 +236,23 @@ class OwnModel(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, r"array = \{ shape = \[32\]"):
             tributary.fit("table.jsonl", "y", model=nn.Linear(32, 1))
 
+    def test_a_network_reads_a_folder_of_pictures_with_named_classes(self):
+        from PIL import Image
+
+        pictures = numpy.random.default_rng(0).integers(0, 50, (120, 4, 6, 3), "uint8")
+        for at, picture in enumerate(pictures):
+            picture[..., at // 40] += 200
+            folder = Path("scans", ["None", "mild", "severe"][at // 40])
+            folder.mkdir(parents=True, exist_ok=True)
+            Image.fromarray(picture).save(folder / f"{at:03}.png")
+        module = nn.Sequential(nn.GroupNorm(1, 3), nn.Conv2d(3, 3, (4, 6)), nn.Flatten())
+        model = tributary.fit("scans", "label", model=module, seed=1, **QUICK)
+        self.assertEqual(model.description["data"]["class_names"], {"label": ["None", "mild", "severe"]})
+        outputs = model.predict("scans")
+        self.assertEqual(outputs.argmax(1).tolist(), [at // 40 for at in range(120)])
+        expected = model.module(torch.tensor(pictures).permute(0, 3, 1, 2).float())
+        numpy.testing.assert_allclose(outputs, expected.detach().numpy(), atol=1e-3)
+
     def test_unclear_columns_are_refused(self):
         data = {"scan": self.x, "noise": self.x, "animal": ["cat", "dog"] * 300, "class": self.classes}
         with self.assertRaisesRegex(ValueError, r"inputs=\["):

@@ -37,6 +37,8 @@ class ArrayColumn:
     dtype: str
     #: The numbers that mark a missing element, according to the dataset's cards.
     fill_values: tuple[float, ...] = ()
+    #: The names that stand for the numbers from 0, if the column holds named classes.
+    classes: tuple[str, ...] = ()
 
 
 def has_arrays(data: Any) -> bool:

@@ -14,7 +14,7 @@ from ._arrays import ArrayColumn, lacks_card, write_table
 from ._cards import card_path, find_card
 from ._networks import columns_of_cards
 from ._program import call
-from ._progress import without_progress
+from ._progress import Display, without_progress
 from ._scenario import table_file
 
 
@@ -57,6 +57,8 @@ def as_file(
         raise FileNotFoundError(f"there is no file {file}")
     if bounds:
         raise TypeError(f"bounds describes records in memory: state those of this file in {find_card(file) or card_path(file)}")
+    if file.is_dir() and any(each.suffix.lower() in (".png", ".jpg", ".jpeg") for each in file.rglob("*")):
+        return file, _describe_pictures(file, formats)
     # The catalogue reads folders of agencies, so the file and its card become those of one agency.
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
         agency = Path(folder, "table")
@@ -72,6 +74,15 @@ def as_file(
         vectors = [name for card in cards for name in card if "vector" in card[name]]
         columns.update({name: _with_bounds(columns[name], file, name) for name in vectors})
     return file, columns
+
+
+def _describe_pictures(folder: Path, formats: Mapping[str, Any]) -> dict[str, ArrayColumn]:
+    """The columns of a folder of pictures. Their shape is shown before the module can fail on it."""
+    output = call("new", folder, None, {**formats, "describe": True, "progress": None}, without_progress(notes=False))
+    columns = columns_of_cards([json.loads(output.text)], ())
+    if "picture" in columns:
+        Display().say(f'The pictures in {folder.name} have the shape {[*columns["picture"].shape]}; picture="224x224x3" sets a size.')
+    return columns
 
 
 def _with_bounds(column: ArrayColumn, file: Path, name: str) -> ArrayColumn:

@@ -100,11 +100,14 @@ class Program:
 
         ``is_ordered`` says that the user chose the order of the columns, which can then stand for that of the arguments.
         """
+        named = [*_listed(self.inputs), *self.targets]
+        columns = {name: column for name, column in columns.items() if name in named or not column.classes}
         inputs = _listed(self.inputs) or self._choose_inputs(columns, is_ordered)
         for name in [*inputs, *self.targets]:
             if name not in columns:
                 raise ValueError(
-                    f"{name!r} is not among the columns of numbers or arrays, {[*columns]}. Classes must be numbers from 0"
+                    f"{name!r} is not among the columns of numbers or arrays, {[*columns]}. Classes must be numbers from 0, "
+                    "or names in a file, and a folder of pictures needs a card with `columns.picture.array`"
                 )
             if not math.isfinite(columns[name].min):
                 raise ValueError(
@@ -246,7 +249,7 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
         numbers = {float(text) for text in card.get("missing", []) if tables.NUMBER.fullmatch(text)}
         fill_values[name] = fill_values.get(name, numbers) & numbers
         levels = card.get("category", {}).get("values", [])
-        if name in found or name in ignored:
+        if (name in found and not found[name].classes) or name in ignored:
             continue
         if "vector" in card:
             found[name] = ArrayColumn((card["vector"]["length"],), -math.inf, math.inf, "float32")
@@ -257,6 +260,9 @@ def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any])
             found[name] = ArrayColumn((), min(map(int, levels)), max(map(int, levels)), "int64")
         elif levels and all(level.lower() in ("true", "false", "yes", "no") for level in levels):
             found[name] = ArrayColumn((), 0, 1, "bool")
+        elif not all(map(tables.NUMBER.fullmatch, levels)):
+            classes = tuple(dict.fromkeys([*(found[name].classes if name in found else ()), *levels]))
+            found[name] = ArrayColumn((), 0, len(classes) - 1, "int64", classes=classes)
     return {name: replace(column, fill_values=tuple(sorted(fill_values[name]))) for name, column in found.items()}
 
 

@@ -104,6 +104,7 @@ def fit(
     positions: Optional[str] = None,
     skip_rows: Optional[str] = None,
     pattern: Optional[str] = None,
+    picture: Optional[str] = None,
     class_weight: Union[Mapping[Any, float], str, None] = None,
     seed: Any = None,
     random_state: Any = None,
@@ -159,6 +160,7 @@ def fit(
         lines_above: The number of lines or rows above the header, where it is not found automatically.
         positions: Whether the positions of ``layout`` count ``"characters"`` or ``"bytes"``, if the lines do not show it.
         pattern: The files of a folder that hold its records, such as ``"*.csv"`` or ``"*/{label}/*.png"``.
+        picture: The size to which a folder's pictures are converted, such as ``"224x224x3"``.
         skip_rows: The rows to skip because they are not records, such as ``"ward=Total"``. If the table has such
             rows, the error names the value. ``"none"`` reads every row as a record.
         class_weight: Weights by label, or ``"balanced"``. Weights shift the predicted probabilities.
@@ -183,7 +185,7 @@ def fit(
         raise TypeError("seed and random_state are the same setting: give one of them")
     roles = {"target": target, "duration": duration, "site": site, "person": person, "exposure": exposure}
     part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
-    part["pattern"] = pattern
+    part.update(pattern=pattern, picture=picture)
     formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
     folder, program, network = _scenario.folder(out), None, None
     if model is not None:
@@ -249,6 +251,9 @@ def _prepare_network(
     network = program.write(columns, folder / "network.toml", is_ordered=not isinstance(data, (str, os.PathLike)))
     if test is None:
         return program, table, network, {}
+    if isinstance(test, (str, os.PathLike)) and os.path.isdir(test) and "picture" in columns:
+        # Held-out pictures are read in the size of the others.
+        return program, table, network, {"partition.test": os.path.abspath(test)}
     held_out, _ = _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats, program.fill_values)
     return program, table, network, {"partition.test": str(held_out.absolute())}
 

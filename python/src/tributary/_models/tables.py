@@ -85,7 +85,7 @@ def with_names(description: Mapping[str, Any], table: Table, layouts: Sequence[S
             return table
         if len(own) == 1:
             return {own[0]: table}
-    is_wide = "text" in data or any(feature["kind"] == "vector" for feature in data.get("features", []))
+    is_wide = "text" in data or any(feature["kind"] in ("vector", "array") for feature in data.get("features", []))
     is_series = library_of(table) in ("pandas", "polars") and not hasattr(table, "columns")
     if is_wide and len(own) == 1 and (is_series or not has_names(table)):
         return {own[0]: list(table)}
@@ -102,7 +102,7 @@ def to_file(files: ModelFiles, table: Table, folder: Path, options: Mapping[str,
     """The file of a table with named columns: its own, or a new one in ``folder``."""
     if is_language_model(files.description):
         return texts_file(table, folder, options.get("pattern"))
-    if has_own_loss(files.description):
+    if has_own_loss(files.description) or files.description["data"].get("arrays_as_pixels"):
         # The programs apply the rules in a model's file, but not the fill values beside a model of an earlier release.
         beside = files.parse(FILL_VALUES_FILE)
         if not isinstance(table, (str, os.PathLike)) or (beside and lacks_card(table)):
