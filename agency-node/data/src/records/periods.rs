@@ -2,7 +2,7 @@
 
 use super::Records;
 use crate::DataError;
-use crate::mapping::periods::{PeriodCounts, PeriodFilter};
+use crate::mapping::periods::{Month, PeriodCounts, PeriodFilter};
 
 impl Records {
     /// Confines every read to a filter's periods, if there is one. Call it again whenever the table may have changed.
@@ -25,7 +25,7 @@ impl Records {
         records.mapping.count_periods(records.open()?).map_err(|e| e.with_file(&self.path))
     }
 
-    /// Counts the rows that `other`, another mapping of this table, would move out of their period among the filter's.
+    /// Counts the rows that `other`, another mapping of this table, would move out of their period or unopened month.
     /// There are none if this mapping no longer finds the date, as after a column was renamed.
     ///
     /// # Errors
@@ -40,10 +40,14 @@ impl Records {
         let own = Self { mapping: self.mapping.clone(), ..other.clone() };
         let after = other.mapping.months(filter, other.open()?)?;
         let before = own.open().and_then(|table| own.mapping.months(filter, table));
-        let is_moved = |(line, month): &(u64, _)| {
+        let is_moved = |(line, month): &(u64, Month)| {
             let found = after.binary_search_by_key(line, |(line, _)| *line).ok();
-            let periods = filter.period_of(*month).zip(found.and_then(|at| after.get(at)));
-            periods.is_some_and(|(period, (_, new))| filter.period_of(*new) != Some(period))
+            found.and_then(|at| after.get(at)).is_some_and(|(_, new)| {
+                match filter.period_of(*month) {
+                    Some(period) => filter.period_of(*new) != Some(period),
+                    None => new != month,
+                }
+            })
         };
         Ok(before.unwrap_or_default().into_iter().filter(is_moved).count())
     }

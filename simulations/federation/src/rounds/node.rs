@@ -7,15 +7,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tributary_data::periods::{DateRule, DateSource};
 use tributary_data::source::{self, ReadOptions};
 use tributary_data::{Assets, Dataset, query};
 use tributary_dp::SecretRng;
-use tributary_engine::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
+use tributary_engine::budget_ledger::{
+    BudgetError, BudgetLedger, BudgetLimit, JobCost, ProtectedUnit,
+};
 use tributary_engine::engine::{
     AgencyModel, AnalysisReader, DatasetSource, Engine, EngineSetup, MakeTrainerError, Output,
     QuerySumComputer, StateChange, TrainerHandle,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
+use tributary_job::period::Period;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{Job, Operation};
 use tributary_secagg::{Identity, VerifyingKey};
@@ -53,6 +57,8 @@ pub struct NodeSetup {
     pub seed: u64,
     /// The dataset's privacy budget.
     pub limit: BudgetLimit,
+    /// The periods that the job names. The table has no other rows.
+    pub periods: Vec<Period>,
     /// The policy for accepting jobs.
     pub policy: Policy,
 }
@@ -118,6 +124,8 @@ impl VirtualNode {
             let entry =
                 ledger.register(dataset, self.node_setup.limit, &now, &self.node_setup.identity);
             self.disk.persist(StateChange::Ledger(entry.map_err(|e| start_error(e.to_string()))?));
+            open_periods(&self.node_setup, &mut ledger, &mut self.disk)
+                .map_err(|e| start_error(e.to_string()))?;
         }
         let mut engine = Engine::new(self.engine_setup(), ledger);
         match self.disk.job() {
@@ -232,6 +240,32 @@ impl VirtualNode {
             }),
         }
     }
+}
+
+/// Opens the job's periods. The scenario's rule has selected their rows already, so the ledger's rule names no column.
+fn open_periods(
+    setup: &NodeSetup,
+    ledger: &mut BudgetLedger,
+    disk: &mut Disk,
+) -> Result<(), BudgetError> {
+    /// A time by which every period has begun, unlike that of the virtual clock.
+    const AT: &str = "9999-12-01T00:00:00Z";
+    let NodeSetup { dataset, periods, limit, identity, .. } = setup;
+    if !periods.is_empty() {
+        let person = (limit.unit == ProtectedUnit::Person).then(String::new);
+        let rule = DateRule { date: DateSource::Column(String::new()), person };
+        disk.persist(StateChange::Ledger(ledger.declare_date(
+            dataset,
+            rule,
+            "simulation",
+            AT,
+            identity,
+        )?));
+    }
+    for period in periods {
+        disk.persist(StateChange::Ledger(ledger.open_period(dataset, *period, AT, identity)?));
+    }
+    Ok(())
 }
 
 /// Returns the callback that computes a query's sums over a table. A simulated agency has no dataset card, and so hides

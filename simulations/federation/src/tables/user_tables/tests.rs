@@ -329,3 +329,20 @@ fn a_folder_of_parts_is_found_and_each_part_keeps_its_encoding() {
         assert_eq!(towns, ["Köln", "Köln"]);
     }
 }
+
+#[test]
+fn a_job_that_names_periods_reads_only_their_rows() {
+    let (dir, mut job) = (tempfile::tempdir().unwrap(), job());
+    job.periods = vec!["2026-Q1".parse().unwrap()];
+    assert!(TableFormat::default().in_periods_of(&job).unwrap_err().contains("first_entry"));
+    let (from, to) = (dir.path().join("from.csv"), dir.path().join("to.csv"));
+    fs::write(&from, "x,entered\na,2025-12-31\nb,2026-03-31\nc,2026-04-01\nd,\n").unwrap();
+    let format: TableFormat = toml::from_str("first_entry = 'entered'").unwrap();
+    let file =
+        format.in_periods_of(&job).unwrap().detect_file_format(&from, &NumberColumns::none());
+    let dropped = crate::tables::partition::write_plain(&file.unwrap(), &to).unwrap();
+    assert_eq!(
+        (fs::read_to_string(to).unwrap().as_str(), dropped.filtered),
+        ("x,entered\nb,2026-03-31\n", 3)
+    );
+}
