@@ -103,6 +103,7 @@ impl Steps {
             );
             self.proposal.check_script(name, &self.answers, choice.unit)?;
         }
+        let was_asked = self.ask_about_sharing(dir, table).await?;
         let card = self.prepare_card(dir, table, &descriptions, &agreement, &choice)?;
         let epsilon_limit = self.choose_budget(dir, table, choice.unit).await?;
         let storage = dir.storage_unchecked().await?;
@@ -121,6 +122,10 @@ impl Steps {
                 self.register_dataset(dir, table, &agreement.edits, choice.unit, epsilon_limit)
                     .await?;
             }
+        }
+        if was_asked {
+            // The answer does not apply to the next dataset.
+            (self.answers.new_records, self.answers.shares_budget_with) = (false, None);
         }
         let is_extended = match extended {
             Some(policy) => policy.save(&storage, "setup").await?,

@@ -163,6 +163,37 @@ impl Steps {
         Ok(awaited)
     }
 
+    /// Asks whether a further dataset shares a budget, unless the options say so. Returns whether it has asked.
+    pub(super) async fn ask_about_sharing(
+        &mut self,
+        dir: &DataDir,
+        table: &ChosenTable,
+    ) -> anyhow::Result<bool> {
+        let datasets = dir.storage_unchecked().await?.datasets().await?;
+        let is_further = table.registered.is_none() && !datasets.is_empty();
+        let is_answered = self.answers.new_records || self.answers.shares_budget_with.is_some();
+        let Some(terminal) = self.terminal.filter(|_| is_further && !is_answered) else {
+            return Ok(false);
+        };
+        let names = Vec::from_iter(datasets.iter().map(|row| row.name.as_str()));
+        let question = format!(
+            "Are all people and records of {} new, so that none is in {}",
+            table.name,
+            names.join(" or ")
+        );
+        self.answers.new_records = terminal.confirm(&question, false)?;
+        if !self.answers.new_records {
+            let default = names.first().copied().unwrap_or_default();
+            let other =
+                terminal.ask("The dataset whose budget and limit it shares", default, |name| {
+                    ensure!(names.contains(&name), "choose among {}", names.join(", "));
+                    Ok(name.to_owned())
+                })?;
+            self.answers.shares_budget_with = Some(other);
+        }
+        Ok(true)
+    }
+
     /// Returns the epsilon of the dataset's budget, and asks for it if the budget is new.
     pub(super) async fn choose_budget(
         &self,
