@@ -105,7 +105,7 @@ impl Federation {
                 aggregator: aggregator.verifying_key(),
                 seed: setup.seed,
                 limit,
-                periods: setup.job.periods.clone(),
+                periods: tributary_job::period::merge(&setup.job.periods),
                 policy: policy.clone(),
             };
         let nodes = agencies.iter().zip(&keys).zip(setup.declared).map(node_setup);

@@ -28,10 +28,10 @@ pub(super) async fn sections(
     let salt = context.storage.salt().await.map_err(failure_page)?;
     let key = (job.hash().to_string(), context.cards.get(&row.name).cloned());
     let background = reader.clone();
-    let pending = desk_request
-        .desk
-        .texts
-        .request(row, &salt, key, move |records, _| background.read(records));
+    let filter = context.ledger.period_filter(job).map_err(|error| error.to_string());
+    let pending = desk_request.desk.texts.request(row, &salt, key, move |records, _| {
+        background.read(&records.in_periods(filter?.as_ref()).map_err(|error| error.to_string())?)
+    });
     let notice = match pending.recv_timeout(WAIT) {
         Ok(Ok(facts)) => {
             let cost = reader.cost_section(context, job, Some(&facts));
