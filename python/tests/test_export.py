@@ -98,42 +98,9 @@ class UsualNetworks(unittest.TestCase):
                 for tensor in network.tensors:
                     ((rule, number),) = tensor["initial"].items()
                     values = own[tensor["name"]]
-                    if rule == "values":
-                        self.assertTrue(torch.equal(torch.tensor(number), values.reshape(-1)))
-                        continue
                     spread = {"fill": abs(number), "normal": number, "uniform": number / 3**0.5}[rule]
                     apart = abs(values.square().mean().sqrt() - spread)
                     self.assertLess(apart, 0.01 + 3 * spread / values.numel() ** 0.5, tensor["name"])
-
-    def test_deliberate_initial_values_are_kept_and_random_ones_are_not(self):
-        class Scaled(nn.Module):
-            def __init__(self, values):
-                super().__init__()
-                self.values, self.head = nn.Parameter(values), nn.Linear(values.numel(), 1)
-
-            def forward(self, x):
-                return self.head(x * self.values.reshape(-1))
-
-        def rule(values):
-            return tributary.export(Scaled(values), torch.rand(1, values.numel())).tensors[0]["initial"]
-
-        torch.manual_seed(0)
-        angles = torch.arange(24.0)[:, None] * 1e-4 ** (torch.arange(8) / 8)
-        deliberate = {
-            "identity": torch.eye(16),
-            "positions": torch.stack([angles.sin(), angles.cos()], 2).flatten(1),
-            "forget gate": torch.cat([torch.rand(8) / 4, torch.ones(8), -torch.rand(16) / 4]),
-            "orthogonal": nn.init.orthogonal_(torch.empty(12, 20)),
-            "ramp": torch.linspace(-1, 1, 30),
-            "prior": torch.tensor([-2.2, 0.5, 1.1]),
-        }
-        for name, values in deliberate.items():
-            with self.subTest(name), self.assertWarnsRegex(UserWarning, "lists the initial values of values.*public"):
-                self.assertTrue(torch.equal(torch.tensor(rule(values)["values"]), values.reshape(-1)))
-        for values in [torch.randn(1, 1, 16), 0.02 * torch.randn(40, 30), torch.rand(20, 20) - 0.5, torch.ones(5)]:
-            self.assertNotIn("values", rule(values))
-        with self.assertWarnsRegex(UserWarning, "initial values of values are lost.*`base`"):
-            self.assertNotIn("values", rule(torch.eye(130)))
 
     def test_dropout_leaves_out_what_pytorch_would(self):
         module, network = exported("convolutions")

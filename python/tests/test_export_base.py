@@ -86,8 +86,6 @@ class Bases(unittest.TestCase):
         module = Tuned(self.body)
         self.body.requires_grad_(False)
         example = torch.rand(1, 3, 6, 6)
-        with self.assertRaisesRegex(tributary.ExportError, "body.conv.weight is frozen.*`base`"):
-            tributary.export(module, example)
         with self.assertRaisesRegex(tributary.ExportError, "none of the module's weights"):
             tributary.export(Tuned(Body()), example, base=self.folder)
         with self.assertRaisesRegex(tributary.ExportError, "there is no .*other.safetensors.*save_model"):

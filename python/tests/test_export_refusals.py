@@ -1,7 +1,6 @@
 """What a module may not do, and what the researcher is told. Needs torch."""
 
 import unittest
-import warnings
 from pathlib import Path
 
 import numpy
@@ -239,30 +238,8 @@ class Refusals(unittest.TestCase):
     def test_parameters_that_nothing_trains(self):
         self.check(Normed(norm=nn.Tanh(), other=nn.Linear(1, 1)), ROW, "does not use the parameter other.weight")
         self.check(nn.Flatten(), ROW, "has no parameters")
-        frozen = nn.Linear(4, 2)
-        frozen.bias.requires_grad_(False)
-        self.check(frozen, ROW, "bias is frozen, and a job holds no weights")
-
-    def test_weights_that_somebody_has_trained(self):
-        torch.manual_seed(7)
-        module = nn.Sequential(nn.Linear(20, 30), nn.ReLU(), nn.Linear(30, 1), nn.Flatten())
-        table = nn.Sequential(nn.Embedding(12, 300, padding_idx=0), nn.Flatten(), nn.Linear(600, 2))
-        with warnings.catch_warnings():
-            warnings.simplefilter("error")
-            tributary.export(module, torch.rand(1, 20))
-            tributary.export(table, torch.tensor([[1, 2]]))
-        steps, records = torch.optim.Adam(module.parameters(), 0.02), torch.randn(500, 20)
-        for _ in range(200):
-            steps.zero_grad()
-            (module(records)[:, 0] - records[:, 0] * records[:, 1]).square().mean().backward()
-            steps.step()
-        with self.assertWarnsRegex(UserWarning, "trained weights are lost: 0.weight.*are trained from scratch"):
-            tributary.export(module, torch.rand(1, 20))
 
     def test_what_no_job_holds(self):
-        large = Normed(norm=nn.Identity())
-        large.norm.forward = lambda x, numbers=torch.rand(1, 70_000): (x.sum(1, True) * numbers)[:, :4]
-        self.check(large, ROW, "70,000 constant numbers: a job allows", "[1, 70000]")
         self.check(nn.Linear(4, 2), ROW, "no input matches the image shape [2, 2, 1]", picture=(2, 2, 1))
 
     def test_a_modules_own_mistakes_are_its_own(self):

@@ -216,16 +216,6 @@ class OwnModel(unittest.TestCase):
         with self.assertWarnsRegex(tributary.TributaryWarning, "y goes up to 3"):
             tributary.fit(self.x, self.classes + 1, model=nn.Linear(4, 3), **{**QUICK, "rounds": 1})
 
-        net = nn.Sequential(nn.Linear(4, 32), nn.ReLU(), nn.Linear(32, 3))
-        optimiser = torch.optim.Adam(net.parameters(), 0.01)
-        for _ in range(60):
-            optimiser.zero_grad()
-            functional.cross_entropy(net(torch.from_numpy(self.x)), torch.from_numpy(self.classes)).backward()
-            optimiser.step()
-        with self.assertWarnsRegex(UserWarning, "trained weights are lost"):
-            network = tributary.export(net, {"x": torch.rand(4), "y": 1}, target="y")
-        self.assertFalse(any("values" in tensor["initial"] for tensor in network.tensors))
-
     def test_vectors_of_a_file_have_their_real_bounds(self):
         kelvins = 290 + numpy.random.default_rng(0).random((600, 32))
         frame = pandas.DataFrame({"x": kelvins.tolist(), "y": kelvins.mean(1)})

@@ -12,6 +12,7 @@ use tributary_coordinator::record::{
 };
 use tributary_job::{Job, ModelState, Predecessor, Summands};
 use tributary_ledger::{Entry, verify_lines};
+use tributary_model_files::tensor_file;
 use tributary_secagg::{ResultQc, VectorKind, vector_root};
 
 /// The verified evidence of one job.
@@ -39,6 +40,8 @@ impl Evidence {
     pub fn read(folder: &Path) -> Self {
         let text = fs::read_to_string(folder.join("manifest.json")).expect("a manifest");
         let job = Job::from_canonical(&text).expect("a canonical manifest with a plan");
+        let tensors = fs::read(folder.join(tensor_file::FILE)).ok();
+        let job = tensor_file::attach(job, tensors.as_deref()).expect("the job's tensor file");
         let job_log = fs::read(folder.join("rounds.jsonl")).expect("a job log");
         let mut entries = Vec::new();
         let key = &job.roster().aggregator.0;

@@ -48,6 +48,12 @@ fn library_models_run_as_shipped() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn local_runs_start_from_a_modules_own_tensors() {
+    run(&["scientific/test_tensor_file.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn simulations_report_what_networks_learned() {
     run(&["scientific/test_export_runs.py"]);
 }

@@ -16,6 +16,7 @@ mod queue;
 mod row_account;
 pub(crate) mod same_draft;
 mod stages;
+mod tensor_file;
 mod throughput;
 mod trainer;
 mod tuning;

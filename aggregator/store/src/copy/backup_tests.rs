@@ -20,6 +20,9 @@ fn round_commit(job: &str, round: u32) -> Commit {
 
 async fn train(store: &Store, job: &str, rounds: std::ops::Range<u32>) {
     if rounds.start == 0 {
+        let tensors = format!("the tensors of {job}").into_bytes();
+        store.put_tensors(job, &tensors).await.unwrap();
+        assert_eq!(store.tensors(job).await.unwrap(), Some(tensors));
         store.submit(job, "toy", "spec", "local", 1, None).await.unwrap();
     }
     for number in rounds {
