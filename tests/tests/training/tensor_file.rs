@@ -5,12 +5,12 @@
 use std::fs;
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tributary_federation::trainers::trainer_is_built;
 use tributary_model_files::provenance::sha256;
 use tributary_tests::binaries::{Program, path};
 use tributary_tests::call::{call, expect_words};
-use tributary_tests::{Federation, Outcome};
+use tributary_tests::{Federation, Outcome, SHORT_TIMEOUT};
 
 const FILE: &str = "own.safetensors";
 const BODY: [f32; 10] = [0.5, -0.5, 0.25, 0.0, 0.0, 0.1, 0.2, 0.3, 0.4, 0.5];
@@ -72,7 +72,9 @@ fn tensors_reach_the_nodes_the_release_and_later_stages() {
     let sent = fs::read(federation.root().join(FILE)).unwrap();
     fs::remove_file(federation.root().join(FILE)).unwrap();
     federation.serve_nodes();
-    federation.aggregator.wait_until(&first, "the manifest", |status| status["hash"].is_string());
+    federation
+        .aggregator
+        .wait_until(&first, "the manifest", SHORT_TIMEOUT, |status| status["hash"].is_string());
     federation.aggregator.kill();
     federation.aggregator.serve();
     federation.aggregator.wait_until_done(&first);
@@ -121,21 +123,24 @@ fn tensors_need_an_origin_an_intact_file_and_room_at_the_nodes() {
     let unstated = run(&federation, "job submit job.toml");
     expect_words("the warning", &unstated.stderr, &["values of body, head are lost"]);
     let unstated = unstated.last_line();
-    let status: Value = federation.aggregator.status(&unstated);
-    assert!(!status["specification"].as_str().unwrap().contains("tensor_file"));
-    run(&federation, &format!("job cancel {unstated}")).ok();
+    federation.serve_nodes();
+    federation.aggregator.wait_until_done(&unstated);
+    assert!(federation.evidence(&unstated).job.spec().model.tensor_file().is_none());
 
     write_job(&federation, &HEAD, false);
+    federation.nodes[0].kill();
     federation.nodes[0].require_approval();
-    federation.serve_nodes();
+    federation.nodes[0].serve();
     let job = run(&federation, "job submit job.toml --origin untrained").last_line();
-    let north = &federation.nodes[0];
+    let north = &mut federation.nodes[0];
     let page = north.call(&["requests", "show", &north.wait_for_request()]).ok();
     let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
     expect_words("the request", &page, &["origin is untrained", "epsilon excludes"]);
     let fetched = fs::read_dir(north.dir().join("assets")).into_iter().flatten().count();
     assert_eq!(fetched, 0, "nothing is fetched before the approval");
+    north.kill();
     north.edit("policy.toml", |text| format!("max_assets_mib = 0\n{text}"));
+    north.serve();
     expect_words(
         "the refusal",
         &federation.aggregator.wait_until_failed(&job),

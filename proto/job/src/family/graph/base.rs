@@ -88,7 +88,31 @@ impl Graph {
                 && step.tensors().into_iter().all(|name| frozen.contains(name));
             frozen_mask.push(is_frozen);
         }
-        frozen_mask
+        if self.carried_base().is_some() {
+            self.without_constants(&frozen_mask)
+        } else {
+            frozen_mask
+        }
+    }
+
+    /// Leaves out the frozen values that are the same for all records and that only the trained part needs. A cache would
+    /// hold a copy of each for every record.
+    fn without_constants(&self, frozen_mask: &[bool]) -> Vec<bool> {
+        let mut kept = vec![true; self.inputs.len()];
+        for (step, is_frozen) in self.steps.iter().zip(frozen_mask.iter().skip(self.inputs.len())) {
+            let reads_record =
+                step.values().into_iter().any(|value| kept.get(value as usize) == Some(&true));
+            kept.push(*is_frozen && reads_record);
+        }
+        for (number, step) in self.steps.iter().enumerate().rev() {
+            let is_kept = kept.get(self.inputs.len() + number) == Some(&true);
+            for value in step.values() {
+                if let Some(operand) = kept.get_mut(value as usize) {
+                    *operand |= is_kept;
+                }
+            }
+        }
+        kept
     }
 
     /// Whether the only trained step is a linear layer on frozen features.
@@ -185,6 +209,21 @@ mod tests {
         ));
         // While the weights file is loaded, two copies of the 48 bytes of `body` are in memory.
         assert_eq!((memory.frozen, memory.cached_per_record), (96, 16));
+    }
+
+    #[test]
+    fn a_constant_of_the_trained_part_is_not_cached_if_it_travels() {
+        let steps = json!([
+            { "op": "parameter", "weight": "body" },
+            { "op": "parameter", "weight": "body" },
+            { "op": "combine", "x": 0, "y": 1, "f": "add" },
+        ]);
+        let mut network =
+            Graph { steps: serde_json::from_value(steps).unwrap(), ..fine_tuning_network() };
+        assert_eq!(network.frozen_values(), [true; 4]);
+        let section = json!({ "file": network.base.as_ref().unwrap().file });
+        network.tensor_file = serde_json::from_value(section).unwrap();
+        assert_eq!(network.frozen_values(), [true, true, false, true]);
     }
 
     #[test]
