@@ -70,7 +70,11 @@ fn miscalibration_from_a_small_clip_norm_is_printed_and_on_the_model_card() {
     let path = dir.path().join("job/job.toml");
     let job =
         fs::read_to_string(&path).unwrap().replace("[privacy]\n", "[privacy]\nclip_norm = 0.3\n");
-    fs::write(&path, job + "\n[evaluation]\nnoise_multiplier = 2.0\n").unwrap();
+    fs::write(
+        &path,
+        job + "\n[training]\ncalibration_rounds = 0\n[evaluation]\nnoise_multiplier = 2.0\n",
+    )
+    .unwrap();
     let output_text = succeed(dir.path(), RUN);
     assert!(output_text.contains("warning    the model is miscalibrated"), "{output_text}");
     assert!(

@@ -127,6 +127,31 @@ class OwnModel(unittest.TestCase):
         self.assertLess(numpy.mean((model.predict(self.x)[:, 0] - days) ** 2), 0.5)
         self.assertGreater(model.run.model.description["model"]["loss"]["max"], 4 * days.var())
 
+    def test_a_skewed_regression_without_noise_is_unbiased_at_any_scale_of_the_loss(self):
+        rain = numpy.where(numpy.arange(600) % 20 == 0, 20, 0).astype("float32")[:, None] + self.x[:, :1]
+        records = {"x": self.x, "y": rain}
+        for scale in (1e-4, 1e7):
+            options = {**QUICK, "rounds": 80, "loss": lambda out, y, scale=scale: scale * functional.mse_loss(out, y)}
+            model = tributary.fit(records, "y", model=nn.Linear(4, 1), test=records, **options)
+            mean = model.run.summary["calibration"]["means"][0]["overall"]
+            numpy.testing.assert_allclose([mean["predicted"], mean["observed"]], [model.predict(self.x).mean(), rain.mean()], rtol=1e-3)
+            self.assertAlmostEqual(mean["predicted"], mean["observed"], delta=0.1)
+        again = tributary.simulate(model.job.with_name("scenario.toml"), no_comparisons=True, progress=False)
+        self.assertEqual(again.summary["job_hash"], model.run.summary["job_hash"])
+
+    def test_a_later_period_is_scored_against_its_real_targets(self):
+        later = {"x": 2 * self.x, "y": self.x[:, :2] + 10}
+        with self.assertWarnsRegex(tributary.TributaryWarning, "test table: y is beyond the bounds"):
+            model = tributary.fit(self.x, self.x[:, :2], model=nn.Linear(4, 2), test=later, **{**QUICK, "rounds": 3})
+        error = numpy.mean((model.predict(later["x"]) - later["y"]) ** 2)
+        self.assertAlmostEqual(model.run.summary["test_log_loss"], error, delta=0.01)
+
+    def test_a_default_classifier_gets_neither_a_mean_of_logits_nor_advice_to_use_the_defaults(self):
+        net = nn.Sequential(nn.Linear(4, 400), nn.Linear(400, 8), nn.Linear(8, 1))
+        labels = (self.x[:, :1] > 0).astype("float32")
+        summary = tributary.fit(self.x, labels, model=net, loss=nn.BCEWithLogitsLoss(), epsilon=8, progress=False).run.summary
+        self.assertEqual((summary["calibration"]["means"], summary["default_training"]), ([], True))
+
     def test_defaults_learn_a_rare_class_at_any_scale_of_the_loss(self):
         draw = numpy.random.default_rng(1)
         x = draw.normal(size=(3000, 4)).astype("float32")
@@ -178,6 +203,7 @@ class OwnModel(unittest.TestCase):
             tributary.load_model(earlier).predict("new.parquet")
         head = nn.Sequential(model.module[0].requires_grad_(False), nn.Linear(2, 1))
         heads = [model.adapt(records, head=head, target="y", rounds=3, progress=False) for records in (filled, with_gaps)]
+        self.assertIn("One agency adapted the model", heads[0].report.read_text(encoding="utf-8"))
         self.assertEqual(*(own.run.model.description["data"] for own in heads))
         self.assertEqual(*((own.run.folder / "data/test.csv").read_bytes() for own in heads))
 
