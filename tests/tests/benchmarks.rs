@@ -276,6 +276,21 @@ fn custom_networks_are_compared_with_opacus() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn a_published_table_is_reproduced() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    // The script skips the files' headers, so digits serve as headers, pixels and classes alike.
+    for (name, bytes) in [("images-idx3", 16 + 100 * 784), ("labels-idx1", 8 + 100)] {
+        for part in ["train", "t10k"] {
+            let path = scripts.path(&format!("{part}-{name}-ubyte"));
+            fs::write(&path, Vec::from_iter((0..10u8).cycle().take(bytes))).unwrap();
+            call_within(Command::new("gzip").arg(path), TIMEOUT).ok();
+        }
+    }
+    scripts.run("training/published.py . --seeds 1 --rounds 1 --alone", "| added noise |");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn a_pretrained_encoder_is_compared_with_training_from_scratch() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     let mut demo = Command::new(binaries::path(Program::Tributary));

@@ -1,0 +1,158 @@
+"""Reproduces two results of Tramèr and Boneh (2021) with five agencies: Fashion-MNIST at epsilon 3 and delta 1e-5.
+
+    python benchmarks/training/published.py /usr/share/datasets/fashion-mnist
+
+The folder is that of Debian's package dataset-fashion-mnist. Their CNN gets Tributary's defaults, and their linear model on
+ScatterNet features gets their settings. The script scores the trained modules itself, and prints a line of JSON for each run
+and then a table. Needs kymatio.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import gzip
+import json
+import math
+import statistics
+import sys
+from pathlib import Path
+from typing import Any
+
+import numpy
+import tomllib
+import torch
+import tributary
+from torch import Tensor, nn
+from torch.nn import functional
+
+AGENCIES, CLASSES = 5, 10
+#: The 81 channels of 7 x 7 coefficients are normalised in 27 groups, within each picture.
+FEATURES, GROUPS = 81 * 7 * 7, 27
+#: No standardised value can exceed the square root of its group's size.
+FEATURE_BOUND = math.ceil(math.sqrt(FEATURES / GROUPS))
+#: Their settings for the linear model: 40 passes in batches of 8,192, at a constant rate.
+LINEAR_SETTINGS = {
+    "training": {"rounds": 293, "optimiser": "sgd", "learning_rate": 16.0, "final_learning_rate": 16.0, "momentum": 0.9},
+    "privacy": {"clip_norm": 0.1, "sampling_rate": 8192 / 60000},
+}
+PASSES_ALONE = 10
+
+Records = tuple[Tensor, Tensor]
+
+
+def read_pictures(folder: Path, part: str) -> Records:
+    """Reads pictures with values from 0 to 1, and their classes, from files in the format of MNIST."""
+    pixels, classes = (
+        torch.tensor(numpy.frombuffer(gzip.decompress((folder / f"{part}-{name}-ubyte.gz").read_bytes()), "uint8", offset=offset))
+        for name, offset in (("images-idx3", 16), ("labels-idx1", 8))
+    )
+    return pixels.reshape(-1, 1, 28, 28) / 255, classes.long()
+
+
+def scatter(pictures: Tensor, cache: Path | None) -> Tensor:
+    """Returns ScatterNet features. Each depends on one picture alone, so an agency computes them at no cost in privacy."""
+    # kymatio.torch also imports the transform for volumes, which needs an old SciPy.
+    from kymatio.scattering2d.frontend.torch_frontend import ScatteringTorch2D
+
+    if cache and cache.exists():
+        return torch.from_numpy(numpy.load(cache))
+    transform = ScatteringTorch2D(J=2, shape=(28, 28))
+    features = torch.cat([functional.group_norm(transform(batch)[:, 0], GROUPS).flatten(1) for batch in pictures.split(128)])
+    if cache:
+        cache.parent.mkdir(parents=True, exist_ok=True)
+        numpy.save(cache, features.numpy())
+    return features
+
+
+def network(name: str) -> nn.Module:
+    """Returns one of the paper's two models."""
+    if name == "linear":
+        return nn.Linear(FEATURES, CLASSES)
+    return nn.Sequential(
+        nn.Conv2d(1, 16, 8, stride=2, padding=2), nn.Tanh(), nn.MaxPool2d(2, stride=1),
+        nn.Conv2d(16, 32, 4, stride=2), nn.Tanh(), nn.MaxPool2d(2, stride=1),
+        nn.Flatten(), nn.Linear(512, 32), nn.Tanh(), nn.Linear(32, CLASSES),
+    )
+
+
+def score(module: Any, test: Records) -> dict[str, float]:
+    """Scores the test records. Like the training records, they are dealt to the agencies in turn."""
+    with torch.no_grad():
+        logits, classes = torch.cat([module(batch) for batch in test[0].split(500)]), test[1]
+    hits = 100.0 * (logits.argmax(1) == classes)
+    return {
+        "accuracy": float(hits.mean()),
+        "log loss": float(functional.cross_entropy(logits, classes)),
+        "lowest recall": min(float(hits[classes == each].mean()) for each in set(classes.tolist())),
+        **{f"agency {agency + 1}": float(hits[agency::AGENCIES].mean()) for agency in range(AGENCIES)},
+    }
+
+
+def train_together(name: str, training: Records, test: Records, seed: int, rounds: int | None) -> dict[str, float]:
+    """Trains in a federation. The bounds are public, and the last round's model is scored."""
+    torch.manual_seed(seed)
+    data, held_out = (
+        {"x": x, "y": y, "site": [f"agency-{row % AGENCIES + 1}" for row in range(len(y))]} for x, y in (training, test)
+    )
+    bounds, settings = ((-FEATURE_BOUND, FEATURE_BOUND), LINEAR_SETTINGS) if name == "linear" else ((0, 1), {})
+    with contextlib.redirect_stdout(sys.stderr):
+        model = tributary.fit(
+            data, "y", model=network(name), site="site", test=held_out, bounds={"x": bounds}, epsilon=3, delta=1e-5,
+            settings=settings, rounds=rounds, seed=seed, progress=False,
+        )
+    summary, job = model.run.summary, tomllib.loads(model.job.read_text(encoding="utf-8"))
+    # The accounted multiplier counts only the noise of agencies that neither collude nor drop out. Here all add theirs.
+    added = summary["noise_multiplier"] * math.sqrt(AGENCIES / (summary["min_survivors"] - summary["colluders"]))
+    schedule = {"rounds": job["training"]["rounds"], "sampling rate": summary["sampling_rate"]}
+    return {**score(model.module, test), **schedule, "accounted noise": summary["noise_multiplier"], "added noise": added}
+
+
+def train_alone(name: str, training: Records, test: Records, agency: int) -> dict[str, float]:
+    """Trains on one agency's records in plain PyTorch, without privacy."""
+    torch.manual_seed(agency)
+    module, (x, y) = network(name), (part[agency::AGENCIES] for part in training)
+    adam = torch.optim.Adam(module.parameters())
+    for done in range(PASSES_ALONE):
+        adam.param_groups[0]["lr"] = (0.001 if name == "linear" else 0.005) * (1 - done / PASSES_ALONE)
+        for batch in torch.randperm(len(y)).split(128):
+            adam.zero_grad()
+            torch.autograd.backward(functional.cross_entropy(module(x[batch]), y[batch]))
+            adam.step()
+    return score(module, test)
+
+
+def summarise(values: list[float]) -> str:
+    """Returns the mean and the range."""
+    spread = f" ({min(values):.4g} to {max(values):.4g})" if len(set(values)) > 1 else ""
+    return f"{statistics.mean(values):.4g}{spread}" if values else ""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("--model", action="append", choices=["cnn", "linear"], help="default: both")
+    parser.add_argument("--seeds", type=int, nargs="*", default=[1, 2, 3])
+    parser.add_argument("--rounds", type=int, help="for a quick trial")
+    parser.add_argument("--alone", action="store_true", help="also train at each agency alone, without privacy")
+    parser.add_argument("--cache", type=Path, help="a folder that keeps the features of these pictures")
+    options = parser.parse_args()
+    pictures = {part: read_pictures(options.folder, part) for part in ("train", "t10k")}
+    frequencies = pictures["train"][1].bincount(minlength=CLASSES).log()
+    runs = {"class frequencies": [score(lambda batch: frequencies.expand(len(batch), -1), pictures["t10k"])]}
+    for name in options.model or ["cnn", "linear"]:
+        training, test = (
+            (scatter(x, options.cache and options.cache / f"{part}.npy") if name == "linear" else x, y) for part, (x, y) in pictures.items()
+        )
+        for seed in options.seeds:
+            runs.setdefault(name, []).append(train_together(name, training, test, seed, options.rounds))
+            print(json.dumps({"model": name, "seed": seed, **runs[name][-1]}), flush=True)
+        if options.alone:
+            runs[f"{name}, alone"] = [train_alone(name, training, test, agency) for agency in range(AGENCIES)]
+    print("| | " + " | ".join(runs) + " |\n" + "|---" * (len(runs) + 1) + "|")
+    for figure in dict.fromkeys(figure for each in runs.values() for figure in each[0]):
+        print(f"| {figure} | " + " | ".join(summarise([run[figure] for run in each if figure in run]) for each in runs.values()) + " |")
+
+
+if __name__ == "__main__":
+    main()
