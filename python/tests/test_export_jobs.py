@@ -110,11 +110,12 @@ class Modules(unittest.TestCase):
         self.assertTrue(torch.equal(other.head.weight, trained["table.weight"]))
         self.assertEqual(other.scale.item(), 3)
 
-    def test_a_row_for_padding_is_one_like_others(self):
+    def test_a_row_for_padding_is_masked(self):
         module = nn.Sequential(nn.Embedding(5, 2, padding_idx=1), nn.Flatten(), nn.Linear(4, 2))
         network = tributary.export(module, torch.ones(1, 2, dtype=torch.long))
-        self.assertEqual([step["op"] for step in network.steps], ["embedding", "reshape", "linear"])
-        self.assertEqual(module[0].padding_idx, 1)
+        noisy = {name: value.detach().numpy() + 1 for name, value in module.named_parameters()}
+        loaded = tributary.load(module, tributary.Model(noisy, {"model": network.to_dict()}))
+        self.assertEqual(loaded[0].weight.any(1).tolist(), [True, False, True, True, True])
 
     def test_other_gaps_are_named_and_change_nothing(self):
         module = nn.Sequential(nn.Linear(2, 2), nn.Linear(2, 1))

@@ -203,18 +203,18 @@ class Refusals(unittest.TestCase):
         self.check(bag, (words[0], torch.tensor([0])), *told, "self.table(words, starts)", text=True)
         lstm = nn.LSTM(4, 4, batch_first=True)
         self.check(Packing(lstm=lstm), WORDS, "packs sequences of several lengths", "unpacked")
-        self.check(Masking(table=table), words, "to leave the padding of texts out", "nn.Embedding(tokens, 1)", text=True)
+        tributary.export(Masking(table=table), words, text=True)
         tributary.export(Weighing(table=table, count=nn.Embedding(9, 1)), words, text=True)
 
     def test_gradients_that_are_kept_back(self):
-        told = "blocks the gradient of scores.weight, which a job cannot express: remove detach() and no_grad()"
+        told = "no gradient for the parameters scores.weight, scores.bias: remove detach() and no_grad()"
         self.check(Stopping(scores=nn.Linear(4, 4)), ROW, told)
 
     def test_answers_that_no_job_learns(self):
         self.check(Naming(), ROW, "returns a dict: return only the logits")
         self.check(Mapping(), ROW, "the shape [1, 1, 2]", "the output has to be [1, outputs]", "autoencoder needs `target`")
-        told = "differs from its exported graph in evaluation mode"
-        self.check(Scaled(), ROW, told, "let forward() do the same in training and in evaluation")
+        told = "could not be loaded back"
+        self.check(Scaled(), ROW, told, "give a dictionary as the example")
         self.check(nn.Linear(4, 2), ROW, "returns 2 outputs, and there are 3 intervals", intervals=[1, 2, 3])
 
     def test_probabilities_in_the_place_of_logits(self):
@@ -236,7 +236,6 @@ class Refusals(unittest.TestCase):
             self.assertEqual(tributary.export(module, ROW, target="features").target, "features")
 
     def test_parameters_that_nothing_trains(self):
-        self.check(Normed(norm=nn.Tanh(), other=nn.Linear(1, 1)), ROW, "does not use the parameter other.weight")
         self.check(nn.Flatten(), ROW, "has no parameters")
 
     def test_what_no_job_holds(self):

@@ -232,12 +232,12 @@ class OwnModel(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "classes or amounts"):
             tributary.fit("masks.parquet", "mask", model=nn.Linear(4, 4))
 
-    def test_what_a_job_cannot_keep_gets_a_warning(self):
+    def test_what_a_job_cannot_keep_is_named(self):
         class Flipping(nn.Linear):
             def forward(self, x):
                 return super().forward(x.flip(1) if self.training and random.random() < 1e-9 else x)
 
-        with self.assertWarnsRegex(UserWarning, "with Python or NumPy"):
+        with self.assertRaisesRegex(tributary.ExportError, "with Python or NumPy"):
             tributary.export(Flipping(4, 3), {"x": torch.rand(4), "y": 1}, target="y")
         with self.assertWarnsRegex(tributary.TributaryWarning, "y goes up to 3"):
             tributary.fit(self.x, self.classes + 1, model=nn.Linear(4, 3), **{**QUICK, "rounds": 1})

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import inspect
 import itertools
@@ -29,16 +28,18 @@ from ._messages import warn
 from ._models import tables
 from ._models.files import BASE_FILE, FILL_VALUES_FILE, carries_base
 from ._progress import Display
-from .export import Network, export, load
+from .export import ExportError, Network, export, load
 from .model import load_model
 
 if TYPE_CHECKING:
     from torch import Tensor, nn
 
 #: PyTorch's words for a tensor that should have held integers or booleans.
-WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices", re.IGNORECASE)
+WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices|target size", re.IGNORECASE)
+#: PyTorch's words for a class that has no output.
+NO_SUCH_CLASS = re.compile(r"out of bounds|class values must|target out of range", re.IGNORECASE)
 #: The combinations of types that are tried at most.
-MAX_TRIALS = 27
+MAX_TRIALS = 81
 #: The type of an array on a card, which does not say whether its elements are whole numbers.
 UNKNOWN_TYPE = "float"
 
@@ -52,6 +53,7 @@ class Program:
     loss: Callable[..., Tensor] | None = None
     metrics: Mapping[str, Any] | None = None
     inputs: str | Sequence[str] | None = None
+    prediction: str | int | None = None
     base: Any = None
     loss_bounds: tuple[float, float] | None = None
     microbatch: int | None = None
@@ -88,7 +90,7 @@ class Program:
         own = {each.name: arguments.pop(each.name, None) for each in fields(cls)[2:] if each.init}
         # A loss may refer to the caller's module, as a penalty on its weights does, so a copy is the last resort.
         is_ready = all(tensor.is_cpu and not hasattr(tensor, "materialize") for tensor in (*module.parameters(), *module.buffers()))
-        return cls(module if is_ready else copy.deepcopy(module).cpu(), _listed(target), **own)
+        return cls(module if is_ready else _copied(module).cpu(), _listed(target), **own)
 
     def expect_bare_array(self) -> None:
         """Gives the column ``x`` the fill values of the earlier job's only input, for which a bare array stands."""
@@ -118,9 +120,8 @@ class Program:
         unused = [name for name in columns if name not in inputs and name not in self.targets]
         Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
         self.fill_values = {name: column.fill_values for name, column in columns.items() if column.fill_values}
-        with _unchanged(self.module):
-            network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
-        self.module = copy.deepcopy(self.module)
+        network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
+        self.module = _copied(self.module)
         path.parent.mkdir(parents=True, exist_ok=True)
         for outdated in path.parent.glob("tensors-*.safetensors"):
             outdated.unlink()
@@ -134,17 +135,21 @@ class Program:
             (folder / FILL_VALUES_FILE).write_text(json.dumps(self.fill_values), encoding="utf-8")
         if self._stage:
             (folder / BASE_FILE).write_bytes(self._stage.read_bytes())
-        return load(copy.deepcopy(self.module), load_model(folder))
+        return load(_copied(self.module), load_model(folder))
 
     def _choose_inputs(self, columns: Mapping[str, ArrayColumn], is_ordered: bool) -> list[str]:
         arguments, free = _arguments(self.module), [name for name in columns if name not in self.targets]
-        if arguments and all(name in free for name in arguments):
-            return arguments
+        every = list(inspect.signature(self.module.forward).parameters)
+        optional = [name for name in every if name in free and name not in arguments]
+        if (arguments or optional) and all(name in free for name in arguments):
+            return [*arguments, *optional]
+        # In the models of transformers, every argument is optional.
+        arguments, free = arguments or every[:1], [name for name in free if name not in optional]
         arrays = [name for name in free if columns[name].shape]
         for choice in (free, arrays):
             if len(choice) == len(arguments) and (is_ordered or len(choice) == 1):
-                return choice
-        if len(arguments) == 1 and free and not arrays and is_ordered:
+                return [*choice, *optional]
+        if len(arguments) == 1 and free and not arrays and not optional and is_ordered:
             return free
         raise ValueError(f"forward() takes {arguments}, and the data have {free}: list its columns in order with inputs=[...]")
 
@@ -153,7 +158,9 @@ class Program:
         from .export.objective import default_loss
 
         module, loss, metrics = self.module, self.loss, dict(self.metrics or {})
-        if self.targets and not loss:
+        arguments = inspect.signature(module.forward).parameters
+        # A module that takes the targets may compute the loss itself.
+        if not loss and not all(name in arguments for name in self.targets):
             target = columns[self.targets[0]]
             if (target.min, target.max, target.dtype) == (0, 1, UNKNOWN_TYPE):
                 raise ValueError(
@@ -162,25 +169,22 @@ class Program:
                 )
             loss = default_loss(target.min, target.max)
         inputs = [name for name in columns if name not in self.targets]
-        if len(_arguments(module)) == 1 < len(inputs) and not any(columns[name].shape for name in inputs):
+        if len(_arguments(module)) == 1 < len(inputs) and not any(columns[name].shape or name in [*arguments][1:] for name in inputs):
             module, loss, metrics = _with_stacked_columns(module, loss, metrics, bool(self.targets))
         options: dict[str, Any] = {"microbatch": self.microbatch} if self.microbatch else {}
         options.update(target=self.targets, loss=loss, metrics=metrics, loss_bounds=self.loss_bounds, base=self._stage or self.base)
         options["origin"] = self.origin
         bounds = self._compare_with_stage({name: (columns[name].min, columns[name].max) for name in inputs})
         options["missing"] = {name: (low + high) / 2 for name, (low, high) in bounds.items() if not low <= 0 <= high}
+        options["prediction"] = self.prediction
         errors: list[Exception] = []
-        for example in itertools.islice(_examples(columns, self.targets, is_typed=not self.loss), MAX_TRIALS):
+        for example in itertools.islice(_examples(columns, self.targets, is_typed=loss is not self.loss), MAX_TRIALS):
             try:
-                network = export(module, example, **options)
+                return _export_with_classes(module, example, columns, options)
             except Exception as error:
                 if not WRONG_TYPE.search(str(error)):
                     raise
                 errors.append(error)
-            else:
-                if self.targets:
-                    _check_last_class(module, example, self.targets, loss, columns)
-                return network
         raise errors[0]
 
     def _compare_with_stage(self, bounds: Mapping[str, tuple[float, float]]) -> dict[str, tuple[float, float]]:
@@ -202,40 +206,53 @@ class Program:
         return chosen
 
 
-@contextlib.contextmanager
-def _unchanged(module: nn.Module) -> Iterator[None]:
-    """Restores the attributes and buffers of a module, which its ``forward`` may change."""
-    attributes = [(part, dict(vars(part))) for part in module.modules()]
-    buffers = [(part, name, buffer) for part in module.modules() for name, buffer in part._buffers.items() if buffer is not None]
-    for part, name, buffer in buffers:
-        part._buffers[name] = buffer.clone()
-    try:
-        yield
-    finally:
-        for part, before in attributes:
-            vars(part).clear()
-            vars(part).update(before)
-        for part, name, buffer in buffers:
-            part._buffers[name] = buffer
+def _copied(module: nn.Module) -> nn.Module:
+    from .export.state import copied
+
+    return copied(module)
 
 
-def _check_last_class(
-    module: nn.Module, example: Mapping[str, Tensor], targets: Sequence[str], loss: Any, columns: Mapping[str, ArrayColumn]
-) -> None:
-    """Warns if the loss refuses the upper bound of an integer target, as it does if the classes are numbered from 1."""
+def _export_with_classes(
+    module: nn.Module, example: dict[str, Tensor], columns: Mapping[str, ArrayColumn], options: Mapping[str, Any]
+) -> Network:
+    """Exports with targets that the loss accepts. Their bounds may be an ignored class, far from the real ones."""
     import torch
 
-    from .export import coupling
-    from .export.objective import Objective
+    from .export.objective import Objective, returned_loss
+    from .export.state import unchanged
 
-    for name in (name for name in targets if example[name].dtype == torch.int64):
-        last = int(columns[name].max)
-        objective = Objective.bind(module, {**example, name: torch.full_like(example[name], last)}, targets)
+    targets = [name for name in options["target"] if columns[name].min % 1 == columns[name].max % 1 == 0]
+
+    def accepts(record: Mapping[str, Tensor]) -> bool:
+        objective = Objective.bind(module, record, options["target"], options["prediction"])
         try:
-            coupling.run(objective, loss, list(objective.columns.values()))
-        except (IndexError, RuntimeError):
-            problem = f"{name} goes up to {last}, and the module has no output for that class"
-            warn([f"{problem}. Such records teach it nothing, and falsify its test loss: number the classes from 0, with an output each"])
+            with unchanged(module), torch.no_grad():
+                module.eval()
+                if called := objective if options["loss"] else objective.with_own_loss():
+                    values = list(called.columns.values())
+                    called.score(options["loss"] or returned_loss, called.call(values), values)
+        except Exception as error:  # noqa: BLE001
+            # The export reports any other error.
+            return not NO_SUCH_CLASS.search(str(error))
+        return True
+
+    first = {name: (example[name].long() % 2 + max(columns[name].min, 0)).to(example[name].dtype) for name in targets}
+    valid, impossible = {**example, **first}, []
+    for name in targets if targets and accepts(valid) else ():
+        low, high = columns[name].min, columns[name].max
+        for value in (low, high, low + 1, high - 1):
+            if not accepts({**valid, name: torch.full_like(valid[name], value)}):
+                example = {**example, name: first[name]}
+                impossible += [(name, value)] if value in (low, high) else []
+    network = export(module, example, **options)
+    for name, value in impossible:
+        problem = f"{name} goes {'up' if value > 0 else 'down'} to {value:g}, and the module has no output for that class"
+        remedy = f"number the classes from 0, with an output each, and mark missing labels by NaN or with ignore_index={value:g}"
+        if value < 0 or columns[name].shape:
+            raise ExportError(f"{problem}: {remedy}")
+        # A card's upper bound of a number need not occur in any record.
+        warn([f"{problem}. Such records teach it nothing, and falsify its test loss: {remedy}"])
+    return network
 
 
 def columns_of_cards(cards: Iterable[Mapping[str, Any]], ignored: Sequence[Any]) -> dict[str, ArrayColumn]:

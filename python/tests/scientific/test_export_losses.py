@@ -300,8 +300,6 @@ class Refusals(Case):
 
     def test_mistakes_are_named(self):
         y = torch.rand(1, 3)
-        masking = Applying(lambda h, x: h)
-        masking.function = lambda h, x: h[:, :3] * (torch.rand(len(h), 3) < 0.5) if masking.training else h[:, :3]
         for message, module, options in (
             ("needs bounds", shaped(3), {"metrics": {"error": quantile}}),
             ("loss_bounds must be", shaped(3), {"loss_bounds": (1, 0)}),
@@ -311,7 +309,6 @@ class Refusals(Case):
             ("pass a `loss` that compares", shaped(4), {}),
             ("uses the column 'y'", shaped(3), {"loss": lambda out, y: squares(out)}),
             ("no gradient for the parameter", shaped(3), {"loss": lambda out, y: quantile(out.detach(), y)}),
-            ("random masks must be drawn in both", masking, {}),
         ):
             with self.subTest(message), self.assertRaisesRegex(tributary.ExportError, message):
                 self.export(module, y, **options)

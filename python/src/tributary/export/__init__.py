@@ -31,6 +31,7 @@ def export(
     intervals: Sequence[float] = (),
     target: Union[str, Sequence[str], None] = None,
     loss: Optional[Callable[..., Tensor]] = None,
+    prediction: Union[str, int, None] = None,
     loss_bounds: Optional[tuple[float, float]] = None,
     metrics: Optional[Mapping[str, tuple[Callable[..., Tensor], float, float]]] = None,
     missing: Optional[Mapping[str, float]] = None,
@@ -38,7 +39,7 @@ def export(
     base: Union[str, os.PathLike[str], None] = None,
     origin: Any = None,
 ) -> Network:
-    """Converts a module to a job's computation graph, and checks that both give the same outputs.
+    """Converts a module to a job's computation graph, and checks that both train and predict alike.
 
     If ``example`` is a dictionary, the graph also computes the loss, and the job's features are array columns. If it is a
     tensor, the job has a label or blocks of columns, and a built-in loss.
@@ -55,7 +56,10 @@ def export(
         text: Whether integer inputs are text tokens.
         intervals: The end of each time interval, for a time-to-event model.
         loss: Called as ``loss(module(*inputs), *targets)``, or without a target as ``loss(module(*inputs), *inputs)``.
-            Missing target elements are left out. The default is the squared error, or cross-entropy for classes.
+            Missing target elements are left out. The default is the ``loss`` that the module returns, or else the squared
+            error, or cross-entropy for classes.
+        prediction: The name or position of the output that the model predicts. The default is ``logits``, or else the
+            first tensor that is not named as a loss.
         loss_bounds: The range to which evaluations clamp a record's loss. By default it is derived from the untrained
             module's loss on records like the example.
         metrics: For each name, a function that is called like the loss, and its lowest and highest value.
@@ -78,7 +82,7 @@ def export(
     import torch
 
     from .base import find
-    from .exporter import exported, whole_tables
+    from .exporter import exported
     from .modules import fixed_norms
     from .objective import Objective
     from .own_loss import exported_with_loss
@@ -94,11 +98,11 @@ def export(
     if isinstance(example, Mapping):
         if picture or text or intervals:
             raise ExportError("`picture`, `text` and `intervals` need tensors as the example, and not a dictionary")
-        objective, known = Objective.bind(module, example, target), own if base is None else find(base, module)
-        with whole_tables(module), fixed_norms(module, known is not None):
+        objective, known = Objective.bind(module, example, target, prediction), own if base is None else find(base, module)
+        with fixed_norms(module, known is not None):
             network = exported_with_loss(objective, loss, loss_bounds, metrics or {}, missing or {}, microbatch, known)
             return with_tensor_file(network, module, stated)
-    if loss is not None or loss_bounds or metrics or missing or not (target is None or isinstance(target, str)):
+    if loss is not None or prediction is not None or loss_bounds or metrics or missing or not (target is None or isinstance(target, str)):
         raise ExportError('a loss needs named columns: give an example such as {"x": zeros(7), "y": 0.0} and target="y"')
     check_options(target, text, intervals)
     records = tuple(example) if isinstance(example, (list, tuple)) else (example,)
@@ -106,7 +110,7 @@ def export(
         kind = type(example).__name__
         raise TypeError(f"example must be one input record, such as torch.zeros(1, 7), not this {kind}")
     known = own if base is None else find(base, module)
-    with whole_tables(module), fixed_norms(module, known is not None):
+    with fixed_norms(module, known is not None):
         network = exported(module, records, picture, text, list(intervals), target, microbatch, known)
         return with_tensor_file(network, module, stated)
 
@@ -114,7 +118,8 @@ def export(
 def group_norm(model: nn.Module) -> nn.Module:
     """Replaces each batch norm layer in ``model`` with a ``GroupNorm``, and returns the model.
 
-    Batch norm mixes the records of a batch, so no record has a gradient of its own that could be clipped.
+    Batch norm mixes the records of a batch, so no record has a gradient of its own that could be clipped. An activation
+    that is a submodule of the layer is kept. A layer with any other behaviour of its own raises ``ExportError``.
     """
     _check_torch()
     from .modules import with_group_norm

@@ -6,6 +6,7 @@ Names differ between that file and a module that is part of a larger one, or tha
 from __future__ import annotations
 
 import hashlib
+import itertools
 import os
 import re
 from dataclasses import dataclass
@@ -58,7 +59,9 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
     """Looks for a module's tensors in a model on the hub, a folder, or a file of safetensors."""
     path = _path(base)
     known: dict[tuple[int, ...], dict[bytes, str]] = {}
-    for name, tensor in _read(path):
+    model = load_model(path) if b'"tributary.job_hash"' in _header(path) else None
+    as_loaded = with_zero_padding(model.description["model"], model.state_dict()) if model else {}
+    for name, tensor in itertools.chain(_read(path), ((name, as_loaded[name]) for name in (model.tensors if model else ()))):
         known.setdefault(tuple(tensor.shape), {}).setdefault(content(tensor), name)
     names, tells = {}, False
     stored = module.state_dict()
@@ -85,6 +88,23 @@ def find(base: Union[str, os.PathLike[str]], module: nn.Module) -> Base:
         section.update({"licence": licence} if licence else {})
     section["file"] = {"name": path.name, "bytes": path.stat().st_size, "sha256": _sha256(path)}
     return Base(section, names)
+
+
+def with_zero_padding(section: Mapping[str, Any], state: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """Returns a released model's tensors without the noise in those padding rows that its steps replace by zeros."""
+    values, cleared = [*section["inputs"], *section["steps"]] if "steps" in section else [], dict(state)
+    aliases = {tensor["name"]: tensor.get("also", []) for tensor in section.get("tensors", [])}
+
+    def source(number: int) -> Any:
+        return source(values[number]["x"]) if values[number].get("op") in ("reshape", "gather") else values[number]
+
+    for step in values:
+        if step.get("op") == "fill" and "y" in step and values[step["y"]].get("values") == [0]:
+            table, mask = source(step["x"]), source(step["mask"])
+            if table.get("op") in ("embedding", "parameter") and mask.get("f") == "eq" and "number" in mask:
+                for name in state.keys() & {table["weight"], *aliases.get(table["weight"], [])}:
+                    cleared[name] = state[name].index_fill(0, torch.tensor(int(mask["number"])), 0)
+    return cleared
 
 
 def remember(model: Model, state: Mapping[str, Tensor]) -> None:

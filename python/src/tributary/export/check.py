@@ -6,15 +6,15 @@ from typing import Any, Mapping, Optional, Sequence
 
 import torch
 from torch import Tensor, nn
-from torch.nn import functional
 from torch.nn.modules.batchnorm import _BatchNorm
 from torch.overrides import TorchFunctionMode
 
 from . import refusals
 from .interpreter import answer
 from .network import Network
-from .objective import RECORDS, tensors_of
+from .objective import RECORDS, Objective, tensors_of
 from .refusals import Place
+from .state import unchanged
 from .substitutes import FixedDraws
 from .target import columns
 from .trace import BATCH_NORM, training
@@ -23,8 +23,9 @@ from .trace import BATCH_NORM, training
 ROUNDING = 1e-4
 
 
-def try_once(module: nn.Module, example: Sequence[Tensor], any_output: bool = False) -> None:
+def try_once(objective: Objective, example: Sequence[Tensor], any_output: bool = False) -> None:
     """One pass as in training. Errors are the module's own, but for batch norms."""
+    module = objective.module
     names = {part: name for name, part in module.named_modules()}
 
     def refuse(part: nn.Module, _: Any) -> None:
@@ -35,12 +36,12 @@ def try_once(module: nn.Module, example: Sequence[Tensor], any_output: bool = Fa
 
     hooks = [part.register_forward_pre_hook(refuse) for part in names if isinstance(part, _BatchNorm)]
     try:
-        with training(module, True):
-            made = _run(module, example)
+        with unchanged(module), training(module, True), FixedDraws():
+            made = objective.call(example)
     finally:
         for hook in hooks:
             hook.remove()
-    if not isinstance(made, Tensor) and not any_output:
+    if not isinstance(getattr(made, "logits", made), Tensor) and not any_output:
         raise Place().error(f"forward() returns a {type(made).__name__}: return only the logits tensor")
 
 
@@ -96,7 +97,6 @@ def distance(
     The network reads inputs that are ``pictures`` point by point, and not channel by channel as the module does.
     """
     stored = as_stored(records, pictures)
-    records = [value for value, entry in zip(records, network.inputs) if not entry.get("target")]
     with torch.no_grad():
         rows = [answer(network, tensors, [value[row : row + 1] for value in stored]) for row in range(RECORDS)]
     by_steps = torch.cat([row.reshape(1, -1) for row in rows])
@@ -110,44 +110,9 @@ def as_stored(records: Sequence[Tensor], pictures: Sequence[bool]) -> list[Tenso
     return [value.permute(0, 2, 3, 1) if is_picture else value for value, is_picture in zip(records, pictures)]
 
 
-def same_answers(module: nn.Module, network: Network, records: Sequence[Tensor], pictures: Sequence[bool]) -> None:
-    """Refuses steps that answer otherwise than their module; arguments are those of ``distance``."""
-    apart = distance(module, network, held(module), records, pictures)
-    if apart > ROUNDING:
-        raise Place().error(
-            f"the module differs from its exported graph in evaluation mode (by {apart:.2g}): let forward() do the same "
-            "in training and in evaluation, except for dropout. If it already does, please report this as a bug in "
-            "Tributary"
-        )
-    record = [value[:1] for value in records]
-    _same_gradient(module, network, record, as_stored(record, pictures))
-
-
 def held(module: nn.Module) -> dict[str, Tensor]:
     """All that a step can name."""
     return {**dict(module.named_buffers()), **dict(module.named_parameters())}
-
-
-def _same_gradient(module: nn.Module, network: Network, record: Sequence[Tensor], stored: Sequence[Tensor]) -> None:
-    """Refuses a module that keeps gradients from parameters: its operations do not show that."""
-    every = held(module)
-    tensors = {name: value for name, value in every.items() if value.requires_grad}
-    with training(module, False), torch.enable_grad():
-        pair = (_call(module, record), answer(network, every, stored))
-        gradients = [
-            torch.autograd.grad(functional.softplus(made).sum(), list(tensors.values()), allow_unused=True)
-            for made in pair
-        ]
-    own, by_steps = [
-        [torch.zeros_like(value) if gradient is None else gradient for value, gradient in zip(tensors.values(), side)]
-        for side in gradients
-    ]
-    largest = max(gradient.abs().max() for gradient in by_steps).clamp(min=1e-30)
-    for name, left, right in zip(tensors, own, by_steps):
-        if difference(left / largest, right / largest) > 10 * ROUNDING:
-            raise Place().error(
-                f"forward() blocks the gradient of {name}, which a job cannot express: remove detach() and no_grad()"
-            )
 
 
 def difference(left: Tensor, right: Tensor) -> float:
@@ -188,18 +153,13 @@ def _first_mixed(module: nn.Module, records: Sequence[Tensor]) -> Place:
     return Place()
 
 
+@torch.no_grad()
 def _run(module: nn.Module, values: Sequence[Tensor], tensors: Optional[Mapping[str, Tensor]] = None) -> Any:
-    """The answer, without gradients."""
-    with torch.no_grad():
-        return _call(module, values, tensors)
-
-
-def _call(module: nn.Module, values: Sequence[Tensor], tensors: Optional[Mapping[str, Tensor]] = None) -> Any:
     """The answer, without a trace in the module's buffers or in PyTorch's random numbers."""
     draws = FixedDraws()
     if len(values[0]) > 1:
         # The records of a batch get the random numbers that each gets alone.
-        with torch.no_grad(), torch.random.fork_rng(devices=[]), draws:
+        with torch.random.fork_rng(devices=[]), draws:
             torch.func.functional_call(module, dict(tensors or {}), tuple(value[:1] for value in values))
     buffers = {name: buffer.clone() for name, buffer in module.named_buffers()}
     with torch.random.fork_rng(devices=[]), FixedDraws(len(values[0]), draws.sizes):

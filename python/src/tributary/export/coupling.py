@@ -14,6 +14,7 @@ from torch.overrides import TorchFunctionMode
 from . import check, refusals
 from .objective import RECORDS, Objective, Score
 from .refusals import Place
+from .state import unchanged
 from .substitutes import FixedDraws
 from .trace import training
 
@@ -35,39 +36,51 @@ class Call(NamedTuple):
 
 @dataclass(frozen=True)
 class Pass:
-    """The result of running a module and its loss on some records, with fixed random numbers and without dropout."""
+    """The result of running a module and its loss on some records, with fixed random numbers."""
 
     output: Any
     loss: Tensor
     gradients: Sequence[Tensor | None]
-    calls: list[Call]
-    #: The size of each random draw.
-    draws: list[int]
+    draws: FixedDraws
 
     def flat_gradient(self) -> Tensor:
         parts = [gradient.reshape(-1) for gradient in self.gradients if gradient is not None]
         return torch.cat(parts) if parts else torch.zeros(1)
 
 
-def run(objective: Objective, loss: Score, records: Sequence[Tensor], draws: list[int] | None = None) -> Pass:
-    """Runs the module and a loss or metric. ``draws`` are those of a pass over one record."""
-    module = objective.module
-    fixed, watch = FixedDraws(len(records[0]), draws), _Watch(module)
-    with training(module, False), torch.enable_grad():
-        with fixed, watch:
-            output = module(*(value.clone() for value in records[: objective.input_count]))
+def run(
+    objective: Objective, loss: Score, records: Sequence[Tensor], draws: FixedDraws | None = None, is_training: bool = False
+) -> Pass:
+    """Runs the module and a loss, with gradients in training. Several records need ``draws`` with the sizes of a pass over one."""
+    module, draws = objective.module, draws or FixedDraws()
+    with training(module, is_training), torch.enable_grad():
+        with draws:
+            output = objective.call(records)
             value = objective.score(loss, output, records)
         trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
-        gradients = torch.autograd.grad(value, trained, allow_unused=True) if value.requires_grad else [None] * len(trained)
-    return Pass(output, value.detach(), gradients, watch.calls, fixed.sizes)
+        gradients = torch.autograd.grad(value, trained, allow_unused=True) if is_training and value.requires_grad else [None] * len(trained)
+    return Pass(output, value.detach(), [None if each is None else each.to_dense() for each in gradients], draws)
 
 
-def check_records_are_separate(objective: Objective, loss: Score, alone: Sequence[Pass]) -> None:
-    """Compares a batch with its records ``alone``. A loss that only divides sums over the batch gets a warning."""
-    try:
-        with warnings.catch_warnings():
+def check_records_are_separate(objective: Objective, loss: Score) -> None:
+    """Compares a training batch with its records alone. A loss that only divides sums over the batch gets a warning."""
+    records = objective.made_up()
+    singles = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
+
+    def first_pass(records: Sequence[Tensor], sizes: list[int] | None = None) -> Pass:
+        with unchanged(objective.module), warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            batch = run(objective, loss, objective.made_up(), alone[0].draws)
+            return run(objective, loss, records, FixedDraws(len(records[0]), sizes), is_training=True)
+
+    def calls(records: Sequence[Tensor]) -> list[Call]:
+        module, draws = objective.module, FixedDraws(len(records[0]), alone[0].draws.sizes)
+        with unchanged(module), training(module, True), torch.enable_grad(), draws, _Watch(module) as watch:
+            objective.score(loss, objective.call(records), records)
+        return list(watch.calls)
+
+    alone = [first_pass(record) for record in singles]
+    try:
+        batch = first_pass(records, alone[0].draws.sizes)
     except Exception:  # noqa: BLE001
         # Code that takes one record at a time cannot couple any.
         return
@@ -78,7 +91,7 @@ def check_records_are_separate(objective: Objective, loss: Score, alone: Sequenc
         has_same_loss = check.difference(batch.loss, torch.as_tensor(losses / divisor)) <= check.ROUNDING
         if has_same_loss and check.difference(together / scale, gradient / divisor / scale) <= 10 * check.ROUNDING:
             return
-    reason, place = _first_coupling(batch, alone)
+    reason, place = _first_coupling(calls(records), [calls(record) for record in singles])
     if not reason and not (together.shape == gradient.shape and torch.cosine_similarity(together, gradient, 0) > MIN_COSINE):
         reason = "a record alone does not have the gradient that it has in a batch"
     if reason:
@@ -94,9 +107,9 @@ def check_records_are_separate(objective: Objective, loss: Score, alone: Sequenc
     )
 
 
-def _first_coupling(batch: Pass, alone: Sequence[Pass]) -> tuple[str, Place]:
+def _first_coupling(batch: list[Call], alone: Sequence[list[Call]]) -> tuple[str, Place]:
     """Returns the first intermediate result that shows a coupling, or no reason."""
-    for (name, elements, sums, place), *singles in zip(batch.calls, *(each.calls for each in alone)):
+    for (name, elements, sums, place), *singles in zip(batch, *alone):
         if any(single.name != name for single in singles):
             break
         own = singles[0]

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import warnings
-from typing import Any, Iterator, Mapping, Optional
+from typing import Any, Mapping, Optional
 
 import torch
 from torch import Tensor, nn
@@ -13,26 +12,16 @@ from . import check
 from .base import Base
 from .initial import initial
 from .network import Network
+from .objective import Objective
 from .refusals import ExportError
-from .steps import Steps
+from .rehearsal import check_repeatable, rehearse
+from .state import copied, unchanged
+from .steps import Steps, tensor_names
 from .target import given_back
 from .trace import steps_of
 
 #: Operators change from one version to the next.
 VERSION = "2.13"
-
-
-@contextlib.contextmanager
-def whole_tables(module: nn.Module) -> Iterator[None]:
-    """Without rows for padding: a job trains every row of a table."""
-    tables = [(part, part.padding_idx) for part in module.modules() if isinstance(part, nn.Embedding)]
-    for table, _ in tables:
-        table.padding_idx = None
-    try:
-        yield
-    finally:
-        for table, row in tables:
-            table.padding_idx = row
 
 
 def exported(
@@ -48,13 +37,15 @@ def exported(
     """The module's network, after all that can be tried here."""
     check_module(module)
     known = base.names if base else {}
-    given, example = example, tuple(value.detach()[:1] for value in example)
+    given, example = example, tuple(value.detach().cpu()[:1] for value in example)
+    module = module if all(parameter.is_cpu for parameter in module.parameters()) else copied(module).cpu()
+    objective = Objective.positional(module, example)
     pictures = [_is_picture(value, picture) for value in example]
     if picture and not any(pictures):
         shape = [1, picture[2], *picture[:2]]
         raise ExportError(f"no input matches the image shape {list(picture)}: forward() has to read {shape}")
     try:
-        check.try_once(module, example)
+        check.try_once(objective, example)
     except RuntimeError as problem:
         # Whoever forgets the batch would read of shapes that nobody has written.
         batches = [list(value.shape) for value in given if len(value) != 1]
@@ -64,7 +55,7 @@ def exported(
             f"forward() needs a batch, and failed on an example of the shape {batches[0]} ({problem}). If that is one "
             "record, add a batch dimension with example[None]"
         ) from problem
-    to, answer = steps_of(module, example, pictures, known, any_shape=target is not None)
+    to, answer = steps_of(objective, example, pictures, known, any_shape=target is not None)
     if target == "inputs":
         answer = given_back(to, answer, example, pictures)
     steps, read = to.finish(answer)
@@ -81,9 +72,16 @@ def exported(
             "per interval"
         )
     records = check.made_up(example, [min(to.tables.get(value, {0})) for value in to.inputs])
-    check.see_each_other(module, records)
-    check.same_answers(module, network, records, pictures)
+    check_repeatable(objective, _any_loss, example)
+    rehearse(objective, network, [_any_loss], records, pictures)
+    with unchanged(module):
+        check.see_each_other(module, records)
     return network
+
+
+def _any_loss(output: Tensor) -> Tensor:
+    """Stands for the job's built-in loss in the check."""
+    return nn.functional.softplus(output).sum()
 
 
 def check_module(module: nn.Module) -> None:
@@ -104,7 +102,7 @@ def parts_of(
     module: nn.Module, steps: list[dict[str, Any]], base: Optional[Base]
 ) -> tuple[list[dict[str, Any]], Optional[dict[str, Any]]]:
     """Returns the job's entries for the trained tensors and for the base."""
-    used = {name for step in steps for field, name in step.items() if field.endswith(("weight", "bias"))}
+    used = tensor_names(steps)
     base = base or Base({}, {})
     own = [name for name, value in module.named_parameters() if name in used and name not in base.names and not value.requires_grad]
     if own and base.section:
@@ -150,8 +148,7 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
     tensors: list[dict[str, Any]] = []
     for name, parameter in own:
         if name not in used:
-            drop = "freeze it by requires_grad_(False)" if known else "drop it"
-            raise ExportError(f"forward() does not use the parameter {name}, so it cannot be trained: {drop}")
+            continue
         tensors.append({"name": name, "shape": list(parameter.shape) or [1]})
         if name in known:
             # What is learned is the difference from the file.

@@ -24,6 +24,8 @@ Masked = tuple[Value, Optional[Value]]
 class MaskedSteps(Steps):
     """Steps that track missing elements."""
 
+    has_loss = True
+
     def __init__(self, inputs: Iterable[Shape], choose: Iterable[bool]) -> None:
         super().__init__(inputs, choose)
         #: For each value with missing elements, a value of the same shape that is 1 at those elements.

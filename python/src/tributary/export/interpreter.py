@@ -31,7 +31,7 @@ def answer(
 
 
 def values(
-    network: Network, tensors: Mapping[str, Tensor], inputs: Sequence[Tensor], drop: Optional[Drop] = None
+    network: Network, tensors: Mapping[str, Tensor], inputs: Sequence[Tensor], drop: Optional[Drop] = None, seed: int = 0
 ) -> list[Tensor]:
     """Returns the inputs and each step's output, for the arguments of ``answer``. Random steps give fixed numbers."""
     values = list(inputs)
@@ -41,6 +41,8 @@ def values(
             if step["op"] == "dropout":
                 x = values[step["x"]]
                 values.append(x if drop is None else drop(number, x, step["share"]))
+            elif step["op"] == "random":
+                values.append(fixed_uniform(math.prod(step["shape"]), seed).reshape(step["shape"]))
             else:
                 values.append(STEPS[step["op"]](_read(step, values, tensors)))
     return values
@@ -199,7 +201,6 @@ STEPS: dict[str, Callable[[dict[str, Any]], Any]] = {
     "matmul": lambda s: s["x"] @ s["y"],
     "fill": _fill,
     "resize": _resize,
-    "random": lambda s: fixed_uniform(math.prod(s["shape"])).reshape(s["shape"]),
     "gather": _gather,
     "argsort": lambda s: s["x"].argsort(dim=s["dim"], stable=True).float(),
     "pad": lambda s: functional.pad(s["x"], s["by"], value=s.get("number", 0.0)),

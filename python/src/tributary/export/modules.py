@@ -5,15 +5,18 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Iterator, Union
 
-from torch import nn
+import torch
+from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
 from .._scenario import temporary_folder
 from .._models.files import BASE_FILE
 from ..model import Model, load_model
 from ..results import Run
-from .base import carried_tensors, complete, remember
+from .base import carried_tensors, complete, remember, with_zero_padding
+from .refusals import ExportError
 from .released import refuse_another
+from .state import unchanged
 from .tensor_file import with_constants
 
 if TYPE_CHECKING:
@@ -22,14 +25,46 @@ if TYPE_CHECKING:
 
 def with_group_norm(model: nn.Module) -> nn.Module:
     """The model with other norms; a module that is used twice stays one."""
-    if isinstance(model, _BatchNorm):
-        return _group_norm(model)
-    put: dict[nn.Module, nn.Module] = {}
+    put = {part: _group_norm(name, part) for name, part in model.named_modules() if isinstance(part, _BatchNorm)}
     for part in list(model.modules()):
         for name, child in list(part._modules.items()):
-            if isinstance(child, _BatchNorm):
-                setattr(part, name, put.setdefault(child, _group_norm(child)))
-    return model
+            if child in put:
+                setattr(part, name, put[child])
+    return put.get(model, model)
+
+
+class GroupNormAndLayers(nn.GroupNorm):
+    """A group norm followed by its submodules, such as the dropout and the activation that timm keeps in a batch norm."""
+
+    def forward(self, input: Tensor) -> Tensor:
+        return _through_children(self, super().forward(input))
+
+
+def _through_children(module: nn.Module, x: Tensor) -> Tensor:
+    for child in module.children():
+        x = child(x)
+    return x
+
+
+def _is_norm_and_children(norm: _BatchNorm) -> bool:
+    """Whether a layer does nothing but normalise and then call its submodules in order."""
+    if norm._forward_hooks or norm._forward_pre_hooks or norm._backward_hooks or norm._parameters.keys() - {"weight", "bias"}:
+        return False
+    if type(norm).forward in (_BatchNorm.forward, nn.SyncBatchNorm.forward):
+        return True
+    places = 1 if isinstance(norm, nn.BatchNorm1d) else 3 if isinstance(norm, nn.BatchNorm3d) else 2
+    x = 10 * torch.randn(4, norm.num_features, *[7] * places, generator=torch.Generator().manual_seed(1))
+    x = x.to(next(iter(norm.state_dict().values()), x))
+    for mode in (True, False):
+        try:
+            with unchanged(norm):
+                own = norm.train(mode)(x.clone())
+            with unchanged(norm):
+                if not torch.allclose(own, _through_children(norm.train(mode), _BatchNorm.forward(norm, x)), atol=1e-4):
+                    return False
+        except (TypeError, ValueError, RuntimeError):
+            return False
+    return True
 
 
 @contextlib.contextmanager
@@ -50,15 +85,19 @@ def fixed_norms(module: nn.Module, are_fixed: bool) -> Iterator[None]:
             part.training = was
 
 
-def _group_norm(norm: _BatchNorm) -> nn.GroupNorm:
+def _group_norm(name: str, norm: _BatchNorm) -> nn.GroupNorm:
     """Up to 32 groups (Wu and He 2018) of at least four channels; one over columns, which have no places to average."""
+    if not _is_norm_and_children(norm):
+        raise ExportError(
+            f"{name or 'the module'} is a {type(norm).__name__} with hooks or behaviour of its own, such as an activation, "
+            "which a GroupNorm would lose: replace this layer yourself"
+        )
     channels = norm.num_features
     most = 1 if isinstance(norm, nn.BatchNorm1d) else min(32, channels // 4)
     groups = next((count for count in range(most, 1, -1) if channels % count == 0), 1)
-    made = nn.GroupNorm(groups, channels, norm.eps, norm.affine)
-    if norm.affine:
-        made.load_state_dict({"weight": norm.weight, "bias": norm.bias})
-        made.to(norm.weight.device, norm.weight.dtype)
+    made = (GroupNormAndLayers if norm._modules else nn.GroupNorm)(groups, channels, norm.eps, norm.affine)
+    made.weight, made.bias = norm.weight, norm.bias
+    made._modules.update(norm._modules)
     return made.train(norm.training)
 
 
@@ -77,7 +116,7 @@ def loaded(
         section = with_constants(section, state)
     else:
         state = complete(section or {}, model.state_dict(), base)
-    own = module.state_dict()
+    state, own = with_zero_padding(section or {}, state), module.state_dict()
     parameters = dict(module.named_parameters(remove_duplicate=False))
     # A tensor is there by any of its names.
     there = {parameters[name] for name in state if name in parameters}
@@ -87,6 +126,9 @@ def loaded(
     other = [name for name in state if name not in own]
     # PyTorch has parameters without dimensions, jobs have none.
     shapes = [name for name in state.keys() & own.keys() if (*state[name].shape,) != ((*own[name].shape,) or (1,))]
+    with contextlib.suppress(ValueError):
+        # A job has no parameters that its loss does not use.
+        missing = [] if missing and not other and not shapes and refuse_another(module, section, state) else missing
     problems = {"the released model lacks": missing, "the module has no": other, "the shapes differ for": shapes}
     if any(problems.values()):
         told = "; ".join(f"{what} {', '.join(sorted(names))}" for what, names in problems.items() if names)

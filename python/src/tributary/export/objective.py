@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Callable
 
 import torch
@@ -15,6 +16,7 @@ from torch.nn import functional
 from torch.utils import _pytree as pytree
 
 from .refusals import ExportError
+from .state import unchanged
 
 #: A loss or a metric, called with the module's output and the targets.
 Score = Callable[..., Tensor]
@@ -29,10 +31,21 @@ class Objective:
     module: nn.Module
     columns: dict[str, Tensor]
     input_count: int
+    #: The last inputs and any targets, which ``forward`` receives by name.
+    keywords: tuple[str, ...] = ()
+    #: The name or position of the output that is the prediction, if the user chose it.
+    prediction: str | int | None = None
 
     @classmethod
-    def bind(cls, module: nn.Module, example: Mapping[str, Any], target: str | Sequence[str] | None) -> Objective:
-        """Orders the example's columns as ``forward`` takes them."""
+    def positional(cls, module: nn.Module, record: Sequence[Tensor]) -> Objective:
+        """Passes all tensors in order."""
+        return cls(module, {str(at): value for at, value in enumerate(record)}, len(record))
+
+    @classmethod
+    def bind(
+        cls, module: nn.Module, example: Mapping[str, Any], target: str | Sequence[str] | None, prediction: str | int | None = None
+    ) -> Objective:
+        """Binds columns to the arguments of ``forward`` that have their names, and the others to its first arguments."""
         targets = [target] if isinstance(target, str) else list(target or ())
         for name in targets:
             if name not in example:
@@ -40,19 +53,49 @@ class Objective:
         inputs = [name for name in example if name not in targets]
         if not inputs:
             raise ExportError("every column is a target: to reconstruct the inputs, leave `target` out")
-        signature = inspect.signature(module.forward)
-        arguments = list(signature.parameters)
-        if set(inputs) == set(arguments[: len(inputs)]):
-            inputs = arguments[: len(inputs)]
-        elif not _accepts(module.forward, len(inputs)) or (len(inputs) > 1 and set(inputs) & set(arguments)):
-            raise ExportError(
-                f"the columns {inputs} do not match the arguments of forward(), {arguments}: name the columns after "
-                "its first arguments, and list all others in `target`"
-            )
-        return cls(module, {name: _record(name, example[name]) for name in [*inputs, *targets]}, len(inputs))
+        arguments = list(inspect.signature(module.forward).parameters)
+        named, others = [name for name in arguments if name in inputs], [name for name in inputs if name not in arguments]
+        inputs = [*others, *named]
+        # Hooks see only positional arguments, so these are preferred.
+        in_place = len(others) + sum(name == argument for name, argument in zip(named, arguments[len(others) :]))
+        for count in (in_place, len(others), 0, *[1] * (len(inputs) == 1)):
+            if _accepts(module.forward, count, inputs[count:]):
+                columns = {name: _record(name, example[name]) for name in [*inputs, *targets]}
+                return cls(module, columns, len(inputs), tuple(inputs[count:]), prediction)
+        raise ExportError(
+            f"the columns {inputs} do not match the arguments of forward(), {arguments}: name the columns after "
+            "its arguments, and list all others in `target`"
+        )
+
+    def with_own_loss(self) -> Objective | None:
+        """Also passes the targets, if ``forward`` has arguments of their names and then returns an entry ``loss``."""
+        targets = list(self.columns)[self.input_count :]
+        if not set(targets) <= inspect.signature(self.module.forward).parameters.keys():
+            return None
+        passing = replace(self, keywords=(*self.keywords, *targets))
+        with unchanged(self.module), torch.no_grad():
+            self.module.eval()
+            return passing if "loss" in _entries(passing.call([value[:1] for value in self.made_up()])) else None
+
+    def arguments(self, records: Sequence[Tensor]) -> tuple[tuple[Tensor, ...], dict[str, Tensor]]:
+        """Returns the positional and the named arguments of ``forward``, which it may change in place."""
+        given = {name: value.detach().clone() for name, value in zip(self.columns, records)}
+        positional = tuple(given[name] for name in list(given)[: self.input_count] if name not in self.keywords)
+        return positional, {name: given[name] for name in self.keywords}
+
+    def call(self, records: Sequence[Tensor]) -> Any:
+        """Returns the module's output."""
+        args, kwargs = self.arguments(records)
+        return self.module(*args, **kwargs)
+
+    def outputs(self, output: Any) -> list[Tensor]:
+        """Returns the prediction, followed by all tensors of a module's output."""
+        return [prediction_of(output, self.prediction), *tensors_of(output)]
 
     def compared(self, score: Score) -> range:
         """Returns the positions of the columns that a loss or metric receives after the module's output."""
+        if score is returned_loss:
+            return range(0)
         wanted = range(self.input_count, len(self.columns)) or range(self.input_count)
         if _accepts(score, 1 + len(wanted)):
             return wanted
@@ -66,7 +109,17 @@ class Objective:
 
     def score(self, score: Score, output: Any, records: Sequence[Tensor]) -> Tensor:
         """Returns a loss or metric as one number."""
-        return mean_of(score(output, *(records[position] for position in self.compared(score))))
+        return self.apply(score, output, [records[position].clone() for position in self.compared(score)])
+
+    def apply(self, score: Score, output: Any, compared: Sequence[Tensor]) -> Tensor:
+        """Calls a loss or metric with the whole output, or with the prediction if it takes only a tensor."""
+        try:
+            return mean_of(score(output, *compared))
+        except (TypeError, AttributeError):
+            if not isinstance(output, Tensor):
+                with contextlib.suppress(TypeError, AttributeError):
+                    return mean_of(score(prediction_of(output, self.prediction), *compared))
+            raise
 
     def made_up(self) -> list[Tensor]:
         """Returns records within the example's range, or between 0 and 1 where the example is constant."""
@@ -85,8 +138,35 @@ class Objective:
 
 
 def tensors_of(output: Any) -> list[Tensor]:
-    """Returns the tensors in a module's output. The first is the prediction."""
+    """Returns the tensors in a module's output."""
     return [leaf for leaf in pytree.tree_leaves(output) if isinstance(leaf, Tensor)]
+
+
+def prediction_of(output: Any, chosen: str | int | None) -> Tensor:
+    """Returns the ``chosen`` entry of an output, or else its ``logits``, or else its first tensor that is not named as a loss."""
+    entries = _entries(output)
+    if chosen is not None and entries:
+        if chosen not in entries:
+            raise ExportError(f"forward() returns no {chosen!r}: choose `prediction` from {list(entries)}")
+        return entries[chosen]
+    others = [value for name, value in entries.items() if "loss" not in str(name).split("_")]
+    tensors = tensors_of([entries.get("logits"), others, output])
+    if not tensors:
+        raise ExportError(f"forward() returns a {type(output).__name__}: return a tensor, or a tuple or dictionary of tensors")
+    return tensors[0]
+
+
+def returned_loss(output: Any) -> Tensor:
+    """The loss of a module that computes it itself."""
+    return _entries(output)["loss"]
+
+
+def _entries(output: Any) -> dict[Any, Tensor]:
+    """Returns the first tensor of each part of an output, by the part's name or position."""
+    if isinstance(output, (tuple, list)):
+        output = dict(zip(getattr(output, "_fields", range(len(output))), output))
+    parts = output.items() if isinstance(output, Mapping) else ()
+    return {name: tensors[0] for name, part in parts if (tensors := tensors_of(part))}
 
 
 def mean_of(score: Any) -> Tensor:
@@ -103,8 +183,7 @@ def default_loss(low: float, high: float) -> Score:
     return functools.partial(_default_loss, is_binary=low >= 0 and high <= 1)
 
 
-def _default_loss(output: Any, target: Tensor, *, is_binary: bool) -> Tensor:
-    prediction = tensors_of(output)[0]
+def _default_loss(prediction: Tensor, target: Tensor, *, is_binary: bool) -> Tensor:
     if prediction.numel() == target.numel():
         are_classes = is_binary and not target.is_floating_point()
         loss = functional.binary_cross_entropy_with_logits if are_classes else functional.mse_loss
@@ -146,9 +225,10 @@ def propose_bounds(objective: Objective, loss: Score, outputs: Sequence[Any]) ->
     return (-max(bound, 4.0), max(bound, 4.0)) if is_negative else (0.0, bound)
 
 
-def _accepts(function: Callable[..., Any], count: int) -> bool:
+def _accepts(function: Callable[..., Any], count: int, keywords: Sequence[str] = ()) -> bool:
     try:
-        inspect.signature(function.forward if isinstance(function, nn.Module) else function).bind(*[None] * count)
+        signature = inspect.signature(function.forward if isinstance(function, nn.Module) else function)
+        signature.bind(*[None] * count, **dict.fromkeys(keywords))
     except TypeError:
         return False
     except ValueError:

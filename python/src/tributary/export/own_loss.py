@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import math
-import pickle
-import random
-import warnings
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import numpy
 import torch
 from torch import Tensor, nn
 from torch.utils import _pytree as pytree
@@ -18,20 +14,21 @@ from . import check, coupling
 from .base import Base
 from .exporter import check_module, parts_of
 from .gaps import MaskedSteps
-from .interpreter import values
 from .network import Network
 from .objective import (
     RECORDS,
     Objective,
     Score,
     default_loss,
-    mean_of,
     propose_bounds,
+    returned_loss,
     tensors_of,
 )
-from .refusals import ExportError, Place
+from .refusals import ExportError
+from .rehearsal import check_repeatable, rehearse
+from .state import unchanged
 from .steps import Value
-from .trace import Program
+from .trace import Program, training
 
 #: A metric's function and its bounds.
 Metric = tuple[Score, float, float]
@@ -51,33 +48,35 @@ def exported_with_loss(
     """Returns the network of a module and its loss, after checking it against PyTorch."""
     module, count, examples = objective.module, objective.input_count, list(objective.columns.values())
     target = examples[count if count < len(examples) else 0]
+    check_module(module)
+    if loss is None and (passing := objective.with_own_loss()):
+        objective, loss = passing, returned_loss
     loss = loss or default_loss(float(target.min()), float(target.max()))
     _check_options(objective, loss, bounds, metrics, missing)
-    check_module(module)
     records = objective.made_up()
     each = [[value[row : row + 1] for value in records] for row in range(RECORDS)]
-    states = _states_of_other_generators()
-    check.try_once(module, each[0][:count], any_output=True)
-    alone = [coupling.run(objective, loss, record) for record in each]
-    if states != _states_of_other_generators():
-        warnings.warn(
-            "the module or its loss draws random numbers with Python or NumPy. The job repeats one such draw for every record "
-            "and round: use torch.rand and torch.where instead",
-            stacklevel=3,
-        )
-    coupling.check_records_are_separate(objective, loss, alone)
+    check.try_once(objective, each[0], any_output=True)
+    check_repeatable(objective, loss, each[0])
+    with unchanged(module):
+        trained = coupling.run(objective, loss, each[0], is_training=True)
+    with unchanged(module):
+        alone = [coupling.run(objective, loss, record) for record in each]
+    coupling.check_records_are_separate(objective, loss)
 
-    to = MaskedSteps([tuple(value.shape) for value in each[0]], [])
-    program = Program(module, tuple(each[0][:count]), marks_detach=True)
-    inputs = [
-        value if number in program.handles_gaps else to.fill(value, to.map("isnan", value), missing.get(name, 0.0))
-        for number, (name, value) in enumerate(zip(objective.columns, to.inputs[:count]))
-    ]
-    outputs = [to.value(output) for output in program.add_steps(to, inputs, base.names if base else {})]
-    to.kept.add(outputs[0])
-    scores = [loss, *(metric[0] for metric in metrics.values())]
-    results = [_add_score(to, objective, score, outputs, alone[0].output, each[0]) for score in scores]
-    steps, numbers = to.finish(outputs[0], *results)
+    to, scores = MaskedSteps([tuple(value.shape) for value in each[0]], []), [loss, *(metric[0] for metric in metrics.values())]
+    # Nodes switch dropout off themselves, so the steps of training usually serve for evaluation too.
+    are_separate = _modes_differ(objective, trained, alone[0])
+    with training(module, not are_separate):
+        outputs = _add_module(to, objective, each[0], missing, base)
+        results = [_add_score(to, objective, loss, outputs, alone[0].output, each[0], {})]
+        ignored = _ignored_classes(objective, each, alone)
+        results += [_add_score(to, objective, score, outputs, alone[0].output, each[0], ignored) for score in scores[1:]]
+    minimised = results[0]
+    if are_separate:
+        with training(module, True):
+            own_outputs = _add_module(to, objective, each[0], missing, base)
+            minimised = _add_score(to, objective, loss, own_outputs, trained.output, each[0], {})
+    steps, numbers = to.finish(outputs[0], *results, minimised)
 
     entries: list[dict[str, Any]] = [
         {"shape": list(value.shape), "column": name, **({"target": True} if value.number >= count else {})}
@@ -89,6 +88,8 @@ def exported_with_loss(
     low, high = bounds or propose_bounds(objective, loss, [result.output for result in alone])
     section: dict[str, Any] = {"value": numbers[results[0].number], "prediction": numbers[outputs[0].number]}
     section.update(min=float(low), max=float(high))
+    if minimised != results[0]:
+        section["training"] = numbers[minimised.number]
     if metrics:
         section["metrics"] = [
             {"name": name, "value": numbers[result.number], "min": float(metric[1]), "max": float(metric[2])}
@@ -96,81 +97,89 @@ def exported_with_loss(
         ]
     tensors, base_section = parts_of(module, steps, base)
     network = Network(entries, steps, tensors, microbatch=microbatch, base=base_section, loss=section)
-    _compare(objective, network, scores, each[0], alone[0])
+    rehearse(objective, network, scores, records)
     return network
 
 
-def _states_of_other_generators() -> bytes:
-    """The states of Python's and NumPy's global random generators, whose draws a trace records as constants."""
-    return pickle.dumps((random.getstate(), numpy.random.get_state()))
+def _modes_differ(objective: Objective, trained: coupling.Pass, evaluated: coupling.Pass) -> bool:
+    """Whether training and evaluation differ in more than dropout."""
+    left, right = ([each.loss, *objective.outputs(each.output)] for each in (trained, evaluated))
+    if (trained.draws.calls, trained.draws.sizes, len(left)) != (evaluated.draws.calls, evaluated.draws.sizes, len(right)):
+        return True
+    return any(check.difference(*pair) > check.ROUNDING for pair in zip(left, right) if pair[0].numel())
+
+
+def _ignored_classes(objective: Objective, records: Sequence[Sequence[Tensor]], passes: Sequence[coupling.Pass]) -> dict[int, int]:
+    """Returns the class that the loss ignores in a target column, by the column's position."""
+    ignored, targets = {}, range(objective.input_count, len(objective.columns))
+    for calls in zip(*(each.draws.ignored for each in passes)):
+        classes, index = torch.cat([given.reshape(-1) for given, _ in calls]), calls[0][1]
+        for at in targets:
+            column = torch.cat([record[at].reshape(-1) for record in records])
+            # A language model's loss receives its labels shifted.
+            if torch.equal(classes.long(), column.long()) or (index < 0 and len(targets) == 1 and column.dtype == torch.int64):
+                ignored[at] = index
+    return ignored
+
+
+def _add_module(
+    to: MaskedSteps, objective: Objective, record: Sequence[Tensor], missing: Mapping[str, float], base: Base | None
+) -> list[Value]:
+    """Adds the steps of the module in its current mode, and returns the values of ``Objective.outputs``."""
+    program, count = Program(objective, record, marks_detach=True), objective.input_count
+    to.masks = {}
+    gaps = {value: to.map("isnan", value) for value in to.inputs if value.number in program.uses - program.handles_gaps}
+    inputs = [
+        to.fill(value, gaps[value], missing.get(name, 0.0)) if value in gaps else value
+        for name, value in zip(objective.columns, to.inputs[:count])
+    ]
+    to.masks = {target: gaps[target] for target in to.inputs[count:] if target in gaps}
+    made = program.add_steps(to, [*inputs, *to.inputs[count:]], base.names if base else {})
+    outputs = [to.without_gaps(to.value(output)) for output in made]
+    to.kept.add(outputs[0])
+    return outputs
 
 
 class _Scoring(nn.Module):  # type: ignore[misc]
     """A loss or metric as a module of the tensors in an output like ``output``, followed by the compared columns."""
 
-    def __init__(self, score: Score, output: Any) -> None:
+    def __init__(self, objective: Objective, score: Score, output: Any) -> None:
         super().__init__()
-        self.loss = score
+        self.loss, self._score = score, objective.apply
         leaves, self._structure = pytree.tree_flatten(output)
         self._others = {at: leaf for at, leaf in enumerate(leaves) if not isinstance(leaf, Tensor)}
 
     def forward(self, *tensors: Tensor) -> Tensor:
         rest = iter(tensors)
         leaves = [self._others[at] if at in self._others else next(rest) for at in range(self._structure.num_leaves)]
-        return mean_of(self.loss(pytree.tree_unflatten(leaves, self._structure), *rest))
+        return self._score(self.loss, pytree.tree_unflatten(leaves, self._structure), list(rest))
 
 
 def _add_score(
-    to: MaskedSteps, objective: Objective, score: Score, outputs: list[Value], output: Any, record: Sequence[Tensor]
+    to: MaskedSteps,
+    objective: Objective,
+    score: Score,
+    outputs: list[Value],
+    output: Any,
+    record: Sequence[Tensor],
+    ignored: Mapping[int, int],
 ) -> Value:
-    """Adds the steps of a loss or metric, which skip missing targets unless the function looks for them itself."""
-    compared = objective.compared(score)
+    """Adds the steps of a loss or metric, which skip missing and ``ignored`` targets unless the function looks for gaps itself."""
+    compared, (prediction, *outputs) = objective.compared(score), outputs
     example = [*tensors_of(output), *(record[position] for position in compared)]
-    program = Program(_Scoring(score, output), tuple(value.detach().clone() for value in example), True, len(outputs))
+    program = Program(Objective.positional(_Scoring(objective, score, output), example), example, True, len(outputs))
     targets = [to.inputs[position] for position in compared]
     masked = [target for at, target in enumerate(targets, len(outputs)) if at in program.uses - program.handles_gaps]
     to.masks = {}
-    to.masks = {target: to.map("isnan", target) for target in masked}
-    prediction = to.mask_like(outputs[0], masked[0]) if len(masked) == len(targets) == 1 else outputs[0]
-    (result,) = program.add_steps(to, [prediction, *outputs[1:], *targets], {}, objective.module)
+    masks = {target: to.map("isnan", target) for target in masked}
+    for target in masked:
+        if target.number in ignored:
+            masks[target] = to.combine("maximum", masks[target], to.combine("eq", target, ignored[target.number]))
+    to.masks = masks
+    if len(masked) == len(targets) == 1:
+        outputs[outputs.index(prediction)] = to.mask_like(prediction, masked[0])
+    result, _ = program.add_steps(to, [*outputs, *targets], {}, objective.module)
     return to.without_gaps(to.value(result))
-
-
-def _compare(
-    objective: Objective, network: Network, scores: Sequence[Score], record: Sequence[Tensor], own: coupling.Pass
-) -> None:
-    """Refuses a graph whose prediction, loss, metrics or gradient differ from PyTorch's."""
-    module, section = objective.module, network.loss or {}
-    trained = {name: parameter for name, parameter in module.named_parameters() if parameter.requires_grad}
-    loss_steps = network.steps[: section["value"] - len(network.inputs) + 1]
-    if not own.draws and any(step["op"] == "random" for step in loss_steps):
-        raise ExportError(
-            "forward() draws random numbers only in training, so an evaluation would measure another loss: random masks "
-            "must be drawn in both modes"
-        )
-    for name, gradient in zip(trained, own.gradients):
-        if gradient is None:
-            raise ExportError(f"the loss has no gradient for the parameter {name}: remove detach() and no_grad(), or drop it")
-    with torch.enable_grad():
-        found = values(network, check.held(module), [value.float() for value in record])
-        gradients = torch.autograd.grad(found[section["value"]], list(trained.values()), materialize_grads=True)
-    expected = own.flat_gradient()
-    scale = expected.nan_to_num(0.0, 0.0, 0.0).abs().max().clamp(min=1e-6)
-    pairs = {
-        "the output": (tensors_of(own.output)[0], found[section["prediction"]]),
-        "the loss": (own.loss, found[section["value"]]),
-        "the gradient": (expected / scale, torch.cat([gradient.reshape(-1) for gradient in gradients]) / scale),
-    }
-    for metric, score in zip(section.get("metrics", []), scores[1:]):
-        pairs[f"the metric {metric['name']}"] = (coupling.run(objective, score, record).loss, found[metric["value"]])
-    for what, (left, right) in pairs.items():
-        apart = check.difference(left.reshape(-1), right.reshape(-1))
-        if apart > 10 * check.ROUNDING and bool(left.isfinite().all()):
-            raise Place().error(
-                f"{what} differs from the exported graph's in evaluation mode (by {apart:.2g}): let forward() do the same "
-                "in training and in evaluation, except for dropout. If it already does, "
-                "please report this as a bug in Tributary"
-            )
 
 
 def _check_options(

@@ -22,6 +22,7 @@ MIRRORED.update({f: f for f in ("add", "mul", "maximum", "minimum", "eq", "ne")}
 
 #: Steps that give the same numbers in another form.
 MOVES = ("reshape", "slice", "cat", "permute", "expand")
+COMPARISONS = ("lt", "le", "gt", "ge", "eq", "ne")
 
 
 @dataclass(frozen=True)
@@ -50,12 +51,17 @@ class Steps:
     Numbers of an input either are computed with, or ``choose`` rows of a table.
     """
 
+    #: Whether the network computes its own loss. Others keep the steps of earlier releases, whose hashes policies list.
+    has_loss = False
+
     def __init__(self, inputs: Iterable[Shape], choose: Iterable[bool]) -> None:
         self.inputs = [Value(number, shape) for number, shape in enumerate(inputs)]
         self._steps: list[dict[str, Any]] = []
         self._seen: dict[str, Value] = {}
         #: Values that later steps must read, and not bypass.
         self.kept: set[Value] = set()
+        #: The embedding tables whose padding row is zero, and that nothing else reads.
+        self.zero_padded: set[str] = set()
         #: Values that choose rows, with the inputs that they come from.
         self._rows = {value: {value} for value, chooses in zip(self.inputs, choose) if chooses}
         #: How many rows the tables have that an input chooses from.
@@ -73,13 +79,12 @@ class Steps:
         self._steps.append(step)
         made = self._seen[key] = Value(len(self.inputs) + len(self._steps) - 1, tuple(shape))
         read = operands(list(step.values()))
-        if op != "embedding" and any(value in self._rows for value in read):
+        compares = step.get("f") in COMPARISONS and "number" in step
+        if op != "embedding" and not compares and any(value in self._rows for value in read):
             if op not in MOVES or not all(value in self._rows for value in read):
                 raise Refused(
-                    "integer inputs can only index an nn.Embedding: pass inputs for "
-                    "arithmetic as floating-point numbers",
-                    "to leave the padding of texts out, let the network learn a weight for each token: with "
-                    "count = nn.Embedding(tokens, 1), use (count(x).softmax(1) * h).sum(1) in place of h.mean(1)",
+                    "integer inputs can only index an nn.Embedding or be compared with a number: pass inputs for "
+                    "arithmetic as floating-point numbers"
                 )
             self._rows[made] = {source for value in read for source in self._rows[value]}
         return made
@@ -206,6 +211,11 @@ class Steps:
         x, y = self.value(x), self.value(y)
         before = torch.broadcast_shapes(x.shape[:-2], y.shape[:-2])
         return self.add("matmul", [*before, x.shape[-2], y.shape[-1]], x=x, y=y)
+
+
+def tensor_names(steps: Iterable[dict[str, Any]]) -> set[str]:
+    """The names of the tensors that the steps read."""
+    return {name for step in steps for field, name in step.items() if field.endswith(("weight", "bias"))}
 
 
 def operands(field: Any) -> list[Value]:

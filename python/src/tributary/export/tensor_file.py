@@ -20,7 +20,7 @@ from .._messages import warn
 from .._models.files import TENSOR_FILE
 from ..model import load_model
 from ..results import Run
-from .base import STAGE_PREFIX, Base, carried_tensors, content, is_released
+from .base import STAGE_PREFIX, Base, carried_tensors, content, is_released, with_zero_padding
 from .network import Network
 from .refusals import ExportError
 
@@ -55,7 +55,7 @@ class Origin:
             raise ExportError(f'origin must be "untrained", "public", or the model or folder of an earlier job, and not {origin!r}')
         job = model.description["job_hash"]
         files = {f"{STAGE_PREFIX}{job[:12]}/{name}": each for name, each in model._stored._by_standard_name().items()}
-        return cls({"job": job}, {**model.state_dict(), **carried_tensors(model)}, files)
+        return cls({"job": job}, {**with_zero_padding(model.description["model"], model.state_dict()), **carried_tensors(model)}, files)
 
     def as_base(self, module: nn.Module) -> Base:
         """Returns the module's stored buffers as a base, so that they travel under their names and are loaded back."""

@@ -20,8 +20,10 @@ from torch.fx.node import map_arg
 from torch.nn.utils.rnn import PackedSequence
 
 from . import refusals
+from .objective import Objective
 from .operators import KNOWN, arithmetic, call, fourier, indexing, layers, name_of, recurrent, shapes, shapes_of, windows
 from .refusals import ExportError, Place, Refused
+from .state import unchanged
 from .steps import Steps, Value, Weight
 from .substitutes import Tracing
 
@@ -57,7 +59,7 @@ BATCH_NORM = (
 
 
 def steps_of(
-    module: nn.Module,
+    objective: Objective,
     example: tuple[torch.Tensor, ...],
     pictures: Sequence[bool],
     known: Mapping[str, str],
@@ -65,24 +67,26 @@ def steps_of(
 ) -> tuple[Steps, Value]:
     """The steps of a module over one record, and which value is its answer: ``[1, outputs]``, or of ``any_shape``.
 
-    Tensors without a gradient are constants, unless they are ``known`` in a base's file. Inputs that are ``pictures`` come point by point, and not channel by channel as the module reads them.
+    Buffers are constants, unless they are ``known`` in a base's file. Inputs that are ``pictures`` come point by point, and not channel by channel as the module reads them.
     """
     stored = [value.permute(0, 2, 3, 1) if is_picture else value for value, is_picture in zip(example, pictures)]
     to = Steps((tuple(value.shape) for value in stored), (not value.is_floating_point() for value in stored))
     inputs = [to.permute(x, (0, 3, 1, 2)) if is_picture else x for x, is_picture in zip(to.inputs, pictures)]
-    return to, _answer(to, Program(module, example).add_steps(to, inputs, known), any_shape)
+    with training(objective.module, True):
+        program = Program(objective, example)
+    return to, _answer(to, program.add_steps(to, inputs, known), any_shape)
 
 
 class Program:
-    """The operations of a module on one record. Its first ``trained`` arguments depend on trained parameters."""
+    """The operations of a module on one record, in its current mode. Its first ``trained`` arguments depend on parameters."""
 
     def __init__(
-        self, module: nn.Module, example: tuple[torch.Tensor, ...], marks_detach: bool = False, trained: int = 0
+        self, objective: Objective, record: Sequence[torch.Tensor], marks_detach: bool = False, trained: int = 0
     ) -> None:
-        self._module = module
-        with _quiet(), training(module, True):
-            with Tracing(marks_detach).during(module):
-                program = _exported(module, example, may_keep_views=marks_detach)
+        self._module = module = objective.module
+        with _quiet(), unchanged(module), torch.enable_grad():
+            with Tracing(marks_detach).during(module, objective.outputs):
+                program = _exported(module, *objective.arguments(record), may_keep_views=marks_detach)
             #: The positions of the arguments in which the module looks for missing elements itself.
             self.handles_gaps = _tested_for_nan(program, trained)
             self._program = _decomposed(program)
@@ -99,6 +103,7 @@ class Program:
         names = {id(tensor): name for name, tensor in reversed(every)}
         first = {name: names[id(tensor)] for name, tensor in every}
         owned = {value.data_ptr(): name for name, value in (owner or module).named_parameters()}
+        to.zero_padded |= _zero_padded(module, program)
         depends: set[fx.Node] = set()
         values: dict[fx.Node, Any] = {}
         held = {**program.state_dict, **program.constants}
@@ -131,6 +136,16 @@ class Program:
                     values[node] = fixed
         results = zip(program.graph_signature.output_specs, program.graph.output_node().args[0])  # type: ignore[arg-type]
         return [values[node] for spec, node in results if spec.kind == OutputKind.USER_OUTPUT and isinstance(node, fx.Node)]
+
+
+def _zero_padded(module: nn.Module, program: ExportedProgram) -> set[str]:
+    """Returns the embedding tables whose padding row is zero, and stays so because they are only looked up."""
+    names, parameters = program.graph_signature.inputs_to_parameters, dict(module.named_parameters(remove_duplicate=False))
+    nodes = [node for node in program.graph.nodes if node.name in names]
+    shared = {parameters[names[node.name]] for node in nodes if any(name_of(user) != "embedding" for user in node.users)}
+    padded = [part for part in module.modules() if isinstance(part, nn.Embedding) and part.padding_idx is not None]
+    tables = {part.weight for part in padded if not part.weight[part.padding_idx].any()} - shared
+    return {name for name, parameter in parameters.items() if parameter in tables}
 
 
 def _tested_for_nan(program: ExportedProgram, trained: int) -> set[int]:
@@ -167,14 +182,14 @@ def _without_records(
     return known[node]
 
 
-def _exported(module: nn.Module, example: tuple[torch.Tensor, ...], may_keep_views: bool) -> ExportedProgram:
+def _exported(module: nn.Module, args: tuple[torch.Tensor, ...], kwargs: dict[str, torch.Tensor], may_keep_views: bool) -> ExportedProgram:
     """The operations as the module calls them, without changes in place.
 
     Removing those takes longer than the trace, and also rewrites views. Only a network with its own loss may skip that,
     because policies list the hashes of the other networks.
     """
     try:
-        program = torch.export.export(module, example, strict=False)
+        program = torch.export.export(module, args, kwargs, strict=False)
         return program if may_keep_views and all(map(_is_functional, program.graph.nodes)) else program.run_decompositions({})
     except ExportError:
         raise

@@ -28,6 +28,15 @@ def gelu(to: Steps, x: Operand, approximate: str, **_: Any) -> Value:
     return to.map("gelu_tanh" if approximate == "tanh" else "gelu", x)
 
 
+@known("erf")
+def erf(to: Steps, x: Operand, **_: Any) -> Value:
+    """Solves the definition of the GELU for the error function, which is linear near zero."""
+    is_small = to.combine("lt", to.map("abs", x), 4e-3)
+    z = to.fill(to.combine("mul", x, math.sqrt(2)), is_small, 1.0)
+    made = to.combine("sub", to.combine("mul", to.combine("div", to.map("gelu", z), z), 2), 1)
+    return to.fill(made, is_small, to.combine("mul", x, 2 / math.sqrt(math.pi)))
+
+
 @known("leaky_relu")
 def leaky_relu(to: Steps, x: Operand, negative_slope: float, **_: Any) -> Value:
     return to.map("leaky_relu", x, negative_slope)

@@ -14,6 +14,9 @@ from ..steps import Operand, Shape, Steps, Value, Weight
 from . import KNOWN, known
 from .shapes import pick
 
+#: With more runs of consecutive constant positions, one gather replaces a slice for each run.
+MAX_SLICES = 16
+
 
 def positions(to: Steps, size: int, dim: int, rank: int) -> Value:
     """Returns 0 to ``size - 1`` along one of ``rank`` dimensions."""
@@ -32,7 +35,10 @@ def gather(to: Steps, x: Operand, dim: int, index: Operand, **_: Any) -> Value:
 def take(to: Steps, x: Value, dim: int, index: Operand) -> Value:
     """Returns the slices of ``x`` along ``dim`` that the elements of ``index`` name."""
     if not isinstance(index, (Value, Weight)):
-        return pick(to, x, dim, torch.as_tensor(index))
+        index = torch.as_tensor(index)
+        if not to.has_loss or index.dtype == torch.bool or (index.reshape(-1).diff() != 1).sum() < MAX_SLICES:
+            return pick(to, x, dim, index)
+        index = index % x.shape[dim]
     index = to.value(index)
     count = math.prod(index.shape)
     index = to.reshape(index, [count if at == dim else 1 for at in range(len(x.shape))])
@@ -53,7 +59,7 @@ def index(
     x, named = to.value(x), [(dim, entry) for dim, entry in enumerate(indices) if entry is not None]
     first, last = named[0][0], named[-1][0]
     if len(named) == 1 and isinstance(named[0][1], torch.Tensor):
-        return to.reshape(pick(to, x, *named[0]), result)
+        return to.reshape(take(to, x, *named[0]), result)
     if any(entry.meta["val"].dtype == torch.bool for entry in node.args[1] if entry is not None):
         raise Refused("a shape depends on the record: multiply by a mask instead")
     if last - first >= len(named):
@@ -82,6 +88,47 @@ def scatter(
     last = to.reshape(to.reduce("max", to.combine("mul", hits, order), [dim + 1]), x.shape)
     new = value if src is None else gather(to, src, dim, to.map("clamp", to.combine("sub", last, 1), 0))
     return to.fill(x, last, new)
+
+
+@known("index_add")
+def index_add(to: Steps, x: Operand, dim: int, index: Operand, source: Operand, alpha: float = 1, **_: Any) -> Value:
+    x, index = to.value(x), to.value(index)
+    hits = one_hot(to, index, (math.prod(index.shape), x.shape[dim]))
+    added: Value = KNOWN["add"](to, x, times_matrix(to, to.value(source), dim, hits), alpha)
+    return added
+
+
+@known("scatter_add")
+def scatter_add(to: Steps, x: Operand, dim: int, index: Operand, src: Operand, **_: Any) -> Any:
+    x, index, src = to.value(x), to.value(index), to.value(src)
+    dim, rank = dim % len(x.shape), len(x.shape)
+    if src.shape != index.shape or any(a != b for at, (a, b) in enumerate(zip(x.shape, index.shape)) if at != dim):
+        raise Refused("scatter_add has an index that is smaller than its input or its source: slice those first")
+    # Graph networks repeat one list of positions for all features.
+    listed = to.step(index)["x"] if to.step(index).get("op") == "expand" else index
+    if math.prod(listed.shape) == listed.shape[dim] == index.shape[dim]:
+        return index_add(to, x, dim, listed, src)
+    terms = to.combine("mul", one_hot(to, index, (*index.shape, x.shape[dim])), to.reshape(src, (*src.shape, 1)))
+    sums = to.permute(to.reduce("sum", terms, [dim]), [*range(dim), rank, *range(dim + 1, rank), dim])
+    return to.combine("add", x, to.reshape(sums, x.shape))
+
+
+@known("index_put")
+def index_put(to: Steps, x: Operand, indices: Sequence[Any], values: Operand, accumulate: bool, node: Any, **_: Any) -> Value:
+    x, given, values = to.value(x), values, to.value(values)
+    *before, last = indices
+    if not accumulate and not any(isinstance(entry, (Value, Weight)) for entry in indices):
+        # Each element learns the position of the value that is written to it, counted from 1.
+        order = torch.arange(1, math.prod(values.shape) + 1).reshape(values.shape)
+        sources = torch.ops.aten.index_put(torch.zeros(x.shape, dtype=torch.long), indices, order)
+        values = to.reshape(values, [order.numel()])
+        new = values if order.numel() == 1 else to.reshape(take(to, values, 0, to.value((sources - 1).clamp(min=0))), x.shape)
+        return to.fill(x, to.value(sources > 0), new)
+    is_mask = node.args[1][-1].meta["val"].dtype == torch.bool and all(entry is None for entry in before)
+    rest = len(x.shape) - len(before) - len(last.shape)
+    if accumulate or not is_mask or math.prod(values.shape[::-1][rest:]) > 1:
+        raise Refused("forward() assigns to positions that depend on the record: use torch.where, scatter or scatter_add")
+    return to.fill(x, to.reshape(last, [*last.shape, *[1] * rest]), given)
 
 
 @known("one_hot")

@@ -69,6 +69,11 @@ def norm(
 ) -> Value:
     if running_mean is not None:
         raise Refused("a normalisation layer keeps running statistics over records: set track_running_stats=False")
+    if any(operand is not None and not isinstance(operand, Weight) for operand in (weight, bias)):
+        x = norm(kind, to, x, None, result, eps, None, num_groups, normalized_shape)
+        shape = normalized_shape or [result[1], *[1] * (len(result) - 2)]
+        x = x if weight is None else to.combine("mul", x, to.reshape(weight, shape))
+        return x if bias is None else to.combine("add", x, to.reshape(bias, shape))
     fields = {
         "kind": "group" if kind == "instance" else kind,
         "groups": result[1] if kind == "instance" else num_groups,
@@ -117,13 +122,21 @@ def fixed_norm(
 
 @known("embedding")
 def embedding(
-    to: Steps, weight: Operand, indices: Operand, scale_grad_by_freq: bool, result: Shape, **_: Any
+    to: Steps, weight: Operand, indices: Operand, padding_idx: int, scale_grad_by_freq: bool, result: Shape, node: Any, **_: Any
 ) -> Value:
     if scale_grad_by_freq:
         raise Refused("an embedding's gradients depend on all rows of a batch: leave scale_grad_by_freq out")
     if isinstance(indices, Value) and isinstance(weight, Weight) and to.choose(indices, weight.shape[0]):
-        return to.add("embedding", result, x=indices, weight=weight.name)
-    return to.reshape(take(to, to.value(weight), 0, indices), result)
+        rows = to.add("embedding", result, x=indices, weight=weight.name)
+    else:
+        rows = to.reshape(take(to, to.value(weight), 0, indices if padding_idx < 0 else to.value(indices)), result)
+    is_zero = isinstance(weight, Weight) and weight.name in to.zero_padded
+    if padding_idx < 0 or (isinstance(weight, Weight) and not is_zero and not node.args[0].meta["val"].requires_grad):
+        return rows
+    is_padding = to.reshape(to.combine("eq", to.value(indices), padding_idx), [*result[:-1], 1])
+    # Zeros also keep out the noise that a private job adds to the row. `with_zero_padding` recognises this step by its
+    # constant, where any other fill has a number.
+    return to.fill(rows, is_padding, to.value(0.0) if is_zero else to.map("detach", rows))
 
 
 @known("scaled_dot_product_attention")
@@ -142,10 +155,8 @@ def attention(
     **_: Any,
 ) -> Value:
     if enable_gqa:
-        raise Refused(
-            "attention has fewer key heads than query heads (enable_gqa): repeat the keys and values for each query "
-            "head"
-        )
+        heads, dim = result[-3], len(result) - 3
+        key, value = (take(to, each, dim, torch.arange(heads) * each.shape[dim] // heads) for each in map(to.value, (key, value)))
     adds = False
     if isinstance(attn_mask, torch.Tensor):
         # Usual masks are 0 and minus infinity, and the most usual one has a word of its own.
@@ -159,6 +170,18 @@ def attention(
         adds = isinstance(source, torch.fx.Node) and source.meta["val"].dtype != torch.bool
     mask = None if attn_mask is None else to.value(attn_mask)
     q, k, v = to.value(query), to.value(key), to.value(value)
+    if to.has_loss and isinstance(attn_mask, Value) and not adds:
+        # A query without any key, as in left padding, gives zeros in PyTorch, where a softmax would give NaN.
+        is_empty = to.map("not", to.reduce("max", attn_mask, [len(attn_mask.shape) - 1]))
+        mask = to.combine("maximum", attn_mask, is_empty)
+        return to.fill(_attend(to, (q, k, v), mask, adds, is_causal, scale, dropout_p, result), is_empty, 0.0)
+    return _attend(to, (q, k, v), mask, adds, is_causal, scale, dropout_p, result)
+
+
+def _attend(
+    to: Steps, operands: Sequence[Value], mask: Optional[Value], adds: bool, is_causal: bool, scale: Optional[float], dropout_p: float, result: Shape
+) -> Value:
+    q, k, v = operands
     if dropout_p == 0:
         return to.add("attention", result, q=q, k=k, v=v, mask=mask, adds_mask=adds, causal=is_causal, scale=scale)
     # The step `attention` does not expose the weights that dropout applies to.

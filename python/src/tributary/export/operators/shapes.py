@@ -81,7 +81,7 @@ def split(to: Steps, x: Operand, result: Sequence[Shape], dim: int, **_: Any) ->
 
 @known("cat")
 def cat(to: Steps, tensors: Sequence[Operand], dim: int, result: Shape, **_: Any) -> Value:
-    return to.cat(tensors, dim % len(result))
+    return to.cat([part for part in tensors if 0 not in getattr(part, "shape", ())], dim % len(result))
 
 
 @known("stack")

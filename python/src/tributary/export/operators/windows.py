@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 from functools import partial
 from typing import Any, Optional, Sequence, Union
 
+from .indexing import unfold
 from .layers import name
 from . import KNOWN, known
 from ..refusals import Refused
@@ -39,8 +41,7 @@ def convolution(
     output_padding: Sizes = 0,
     **_: Any,
 ) -> Value:
-    filters, x = name("the weight of a convolution", weight), to.value(x)
-    assert isinstance(weight, Weight)
+    x, weight = to.value(x), weight if isinstance(weight, Weight) else to.value(weight)
     dims = len(weight.shape) - 2
     # One image alone has no dimension in front.
     x = to.reshape(x, (1, *x.shape)) if len(x.shape) == dims + 1 else x
@@ -50,6 +51,11 @@ def convolution(
         if any(both % 2 for both in around):
             x = surround(to, x, [more for both in reversed(around) for more in (0, both % 2)])
         padding = [both // 2 for both in around]
+    if not transposed and not (isinstance(weight, Weight) and (bias is None or isinstance(bias, Weight))):
+        x = constant_pad(to, x, [size for size in reversed(spread(padding, dims)) for _ in range(2)], 0)
+        made = to.reshape(_windows_times_kernel(to, x, to.value(weight), spread(stride, dims), dilation, groups), result)
+        return made if bias is None else to.combine("add", made, to.reshape(bias, [weight.shape[0], *[1] * dims]))
+    filters = name("the weight of a transposed convolution", weight)
     fields = {
         "stride": unless(1, spread(stride, dims)),
         "padding": unless(0, spread(padding, dims)),
@@ -60,6 +66,18 @@ def convolution(
     }
     shape, shift = (x.shape[0], *result[-dims - 1 :]), name("the bias of a convolution", bias)
     return to.reshape(to.add("conv", shape, x=x, weight=filters, bias=shift, **fields), result)
+
+
+def _windows_times_kernel(to: Steps, x: Value, kernel: Value, stride: Sequence[int], dilation: Sequence[int], groups: int) -> Value:
+    """A convolution with a fixed or computed kernel, as ``[images, groups, filters of a group, places]``."""
+    filters, channels, *sizes = kernel.shape
+    for dim, (size, step, gap) in enumerate(zip(sizes, stride, dilation), start=2):
+        span = gap * (size - 1) + 1
+        x = unfold(to, x, dim, span, step, (*x.shape[:dim], (x.shape[dim] - span) // step + 1))
+        x = to.slice(x, len(x.shape) - 1, 0, span, gap)
+    places, width = math.prod(x.shape[2 : 2 + len(sizes)]), channels * math.prod(sizes)
+    x = to.permute(to.reshape(x, [*x.shape[:2], places, math.prod(sizes)]), [0, 1, 3, 2])
+    return to.matmul(to.reshape(kernel, [1, groups, filters // groups, width]), to.reshape(x, [x.shape[0], groups, width, places]))
 
 
 def pool(
