@@ -3,9 +3,11 @@
 mod compatibility;
 mod grants;
 mod merging;
+mod periods;
 mod plans;
 mod queries;
 mod sharing;
+mod single_units;
 mod studies;
 mod unit_change;
 mod year;

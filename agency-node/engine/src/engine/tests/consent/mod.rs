@@ -3,6 +3,7 @@
 
 mod hidden_columns;
 mod lapses;
+mod periods;
 mod rate_limits;
 mod reload;
 mod sources;

@@ -27,7 +27,7 @@ fn sent_statement(federation: &Federation, i: usize, sent: &[FromNode]) -> Sourc
 }
 
 /// Offers the job to agency `i`, and returns the source statement in its acceptance.
-fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
+pub(super) fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
     let offer = federation.offer();
     let sent = federation.deliver_frame(i, offer);
     sent_statement(federation, i, &sent)
