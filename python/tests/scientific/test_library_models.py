@@ -3,6 +3,8 @@
 Each export compares its graph with the module. The test adds a round at simulated agencies, and the trainer's predictions.
 """
 
+from __future__ import annotations
+
 import unittest
 import warnings
 from collections.abc import Callable

@@ -133,7 +133,7 @@ def carried_tensors(model: Model) -> dict[str, Tensor]:
 def find_stage(module: nn.Module, base: Any) -> Optional[Path]:
     """Returns a copy of the file of the earlier job's model that ``base`` is, or else that the module has weights of."""
     if base is None:
-        folders = {_RELEASES.get(content(tensor)) for tensor in module.parameters()}
+        folders = {_RELEASES.get(content(tensor)) for tensor in module.parameters() if not nn.parameter.is_lazy(tensor)}
         models = {model.description["job_hash"]: model for model in map(load_model, filter(None, folders))}
     elif hasattr(base, "save"):
         models = {"": load_model(base.save(temporary_folder()))}

@@ -178,7 +178,7 @@ class Tracing(Substitutes):
         self._marks_detach = marks_detach
         #: Each constant traced tensor with its real value, by its identity.
         self._constants: dict[int, tuple[Tensor, Tensor]] = {}
-        self._last_uniform: Tensor | None = None
+        self._last_uniform: Any = None
 
     @contextlib.contextmanager
     def during(self, module: nn.Module, outputs: Callable[[Any], list[Tensor]]) -> Iterator[None]:

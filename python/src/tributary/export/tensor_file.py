@@ -20,7 +20,14 @@ from .._messages import warn
 from .._models.files import TENSOR_FILE
 from ..model import load_model
 from ..results import Run
-from .base import STAGE_PREFIX, Base, carried_tensors, content, is_released, with_zero_padding
+from .base import (
+    STAGE_PREFIX,
+    Base,
+    carried_tensors,
+    content,
+    is_released,
+    with_zero_padding,
+)
 from .network import Network
 from .refusals import ExportError
 
