@@ -197,3 +197,20 @@ async fn the_form_offers_datasets_columns_and_agencies() {
         assert!(preview.contains(part), "{part}: {preview}");
     }
 }
+
+#[tokio::test]
+async fn periods_that_cannot_be_used_are_refused_in_both_forms() {
+    let site = Site::start("").await;
+    let ada = site.sign_in("researcher/ada").await;
+    for form in [
+        "/ask?sql=SELECT+COUNT(*)+FROM+flights",
+        "/train?dataset=flights&target=dep_delay&columns=origin&epsilon=",
+    ] {
+        for (periods, problem) in
+            [("2026", "has not divided the dataset"), ("soon", "is not a period")]
+        {
+            let page = site.get(&format!("{form}&periods={periods}"), &ada).await;
+            assert!(page.contains(problem) && page.contains("name=\"periods\""), "{page}");
+        }
+    }
+}

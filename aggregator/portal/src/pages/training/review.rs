@@ -131,6 +131,7 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
     facts(&[
         ("purpose", spec.description.clone()),
         ("dataset", spec.dataset.clone()),
+        ("periods", tributary_job::period::list(&spec.periods)),
         ("pretrained model", spec.model.base_name().unwrap_or_default().to_owned()),
         ("target", text.map_or(&spec.data.label.column, |text| &text.column).clone()),
         ("columns", join_truncated(columns, MAX_NAMES).unwrap_or_default()),
