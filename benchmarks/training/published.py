@@ -41,13 +41,20 @@ PASSES_ALONE = 10
 Records = tuple[Tensor, Tensor]
 
 
+class Intensities(nn.Module):
+    """Scales bytes to values from 0 to 1."""
+
+    def forward(self, x: Tensor) -> Tensor:
+        return x / 255
+
+
 def read_pictures(folder: Path, part: str) -> Records:
-    """Reads pictures with values from 0 to 1, and their classes, from files in the format of MNIST."""
+    """Reads pictures of bytes, and their classes, from files in the format of MNIST."""
     pixels, classes = (
         torch.tensor(numpy.frombuffer(gzip.decompress((folder / f"{part}-{name}-ubyte.gz").read_bytes()), "uint8", offset=offset))
         for name, offset in (("images-idx3", 16), ("labels-idx1", 8))
     )
-    return pixels.reshape(-1, 1, 28, 28) / 255, classes.long()
+    return pixels.reshape(-1, 1, 28, 28), classes.long()
 
 
 def scatter(pictures: Tensor, cache: Path | None) -> Tensor:
@@ -58,7 +65,7 @@ def scatter(pictures: Tensor, cache: Path | None) -> Tensor:
     if cache and cache.exists():
         return torch.from_numpy(numpy.load(cache))
     transform = ScatteringTorch2D(J=2, shape=(28, 28))
-    features = torch.cat([functional.group_norm(transform(batch)[:, 0], GROUPS).flatten(1) for batch in pictures.split(128)])
+    features = torch.cat([functional.group_norm(transform(batch / 255)[:, 0], GROUPS).flatten(1) for batch in pictures.split(128)])
     if cache:
         cache.parent.mkdir(parents=True, exist_ok=True)
         numpy.save(cache, features.numpy())
@@ -70,7 +77,7 @@ def network(name: str) -> nn.Module:
     if name == "linear":
         return nn.Linear(FEATURES, CLASSES)
     return nn.Sequential(
-        nn.Conv2d(1, 16, 8, stride=2, padding=2), nn.Tanh(), nn.MaxPool2d(2, stride=1),
+        Intensities(), nn.Conv2d(1, 16, 8, stride=2, padding=2), nn.Tanh(), nn.MaxPool2d(2, stride=1),
         nn.Conv2d(16, 32, 4, stride=2), nn.Tanh(), nn.MaxPool2d(2, stride=1),
         nn.Flatten(), nn.Linear(512, 32), nn.Tanh(), nn.Linear(32, CLASSES),
     )
@@ -90,12 +97,12 @@ def score(module: Any, test: Records) -> dict[str, float]:
 
 
 def train_together(name: str, training: Records, test: Records, seed: int, rounds: int | None) -> dict[str, float]:
-    """Trains in a federation. The bounds are public, and the last round's model is scored."""
+    """Trains in a federation. The bounds of the inputs are public, and the last round's model is scored."""
     torch.manual_seed(seed)
     data, held_out = (
         {"x": x, "y": y, "site": [f"agency-{row % AGENCIES + 1}" for row in range(len(y))]} for x, y in (training, test)
     )
-    bounds, settings = ((-FEATURE_BOUND, FEATURE_BOUND), LINEAR_SETTINGS) if name == "linear" else ((0, 1), {})
+    bounds, settings = ((-FEATURE_BOUND, FEATURE_BOUND), LINEAR_SETTINGS) if name == "linear" else ((0, 255), {})
     with contextlib.redirect_stdout(sys.stderr):
         model = tributary.fit(
             data, "y", model=network(name), site="site", test=held_out, bounds={"x": bounds}, epsilon=3, delta=1e-5,
