@@ -21,6 +21,7 @@ use crate::target::TargetArgs;
 pub enum Model {
     /// List the released models with their versions, dates, quality and states.
     List {
+        /// The output format.
         #[command(flatten)]
         output: Output,
     },
