@@ -82,8 +82,8 @@ def compare(task: Task, count: int, rounds: int | None, seed: int) -> dict[str, 
     torch.manual_seed(seed)
     model, ours = timed(partial(with_tributary, task, training, test, rounds, seed))
     summary, job = model.run.summary, tomllib.loads(model.job.read_text(encoding="utf-8"))
-    # The stated multiplier counts only the noise of agencies that neither collude nor drop out. Here all add theirs.
-    noise = summary["noise_multiplier"] * math.sqrt(len(summary["agencies"]) / (summary["min_survivors"] - summary["colluders"]))
+    # The stated multiplier counts only the noise of agencies that do not collude. All add theirs, and none drops out.
+    noise = summary["noise_multiplier"] * math.sqrt(AGENCIES / (AGENCIES - summary["colluders"]))
     theirs, seconds = timed(lambda: score(task, with_opacus(task, training, job["training"], summary, noise), test))
     qualities = {"tributary": score(task, model.module, test), "opacus": theirs}
     return {**qualities, "tributary_seconds": ours, "opacus_seconds": seconds, "noise": noise, "rounds": job["training"]["rounds"]}

@@ -109,8 +109,8 @@ def train_together(name: str, training: Records, test: Records, seed: int, round
             settings=settings, rounds=rounds, seed=seed, progress=False,
         )
     summary, job = model.run.summary, tomllib.loads(model.job.read_text(encoding="utf-8"))
-    # The accounted multiplier counts only the noise of agencies that neither collude nor drop out. Here all add theirs.
-    added = summary["noise_multiplier"] * math.sqrt(AGENCIES / (summary["min_survivors"] - summary["colluders"]))
+    # The accounted multiplier counts only the noise of agencies that do not collude. All add theirs, and none drops out.
+    added = summary["noise_multiplier"] * math.sqrt(AGENCIES / (AGENCIES - summary["colluders"]))
     schedule = {"rounds": job["training"]["rounds"], "sampling rate": summary["sampling_rate"]}
     return {**score(model.module, test), **schedule, "accounted noise": summary["noise_multiplier"], "added noise": added}
 
