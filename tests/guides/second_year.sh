@@ -1,5 +1,7 @@
 # The checks that tests/tests/docs/second_year.rs runs between the steps of docs/train/second-year.md.
 
+export XDG_CACHE_HOME=$PWD/cache
+
 fail() { echo "FAILED: $*" >&2; exit 1; }
 
 # prints PATTERN COMMAND...: the command succeeds with this text.
@@ -10,6 +12,7 @@ refuses() { ! "${@:2}" > said 2>&1 && grep -Eq -- "$1" said || fail "$*: $(cat s
 
 check_spent_period() {
   for agency in $agencies; do
+    until tributary catalogue show $agency/visits | grep '4,000 declared'; do sleep 0.3; done
     until tributary catalogue show $agency/visits | grep -F '..2025,2026'; do sleep 0.3; done
   done
   refuses 'fits with --periods 2026' tributary job submit job.toml --wait
@@ -24,6 +27,7 @@ assert (first["periods"], second["periods"]) == (["..2025"], ["2026"])
 total = json.load(open("release/privacy-statement.json"))["model"]["epsilon"]
 assert 1.9 < total == max(stage["guarantee"]["epsilon"] for stage in (first, second)) <= 2, total
 PYTHON
+  prints '^stages +dataset visits.*epsilon 1\.9' tributary model verify release --evidence evidence
   prints 'visits@1.*superseded' tributary model list
   tributary node model export visits@2 --data-dir va --wait --out delivered/
   # The period has 4,500 of the 9,000 patients, and the noise has a standard deviation below 50.
