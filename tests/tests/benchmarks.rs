@@ -301,6 +301,13 @@ fn a_pretrained_encoder_is_compared_with_training_from_scratch() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn reading_pictures_is_compared_with_pillow() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    scripts.run("data/pictures.py PROGRAMS --files 4", "pillow_seconds");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn the_memory_of_a_node_with_arrays_is_measured() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     scripts.run("training/arrays.py PROGRAMS --gigabytes 0.0002 --side 16", "trainer_mb");

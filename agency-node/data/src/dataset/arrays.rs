@@ -88,9 +88,10 @@ impl Arrays {
         if let Some(channels) = self.channels {
             let (planes, span) = (out[start..].to_vec(), f64::from(max) - f64::from(min));
             for (channel, plane) in planes.chunks((self.width / channels).max(1)).enumerate() {
-                for (pixel, element) in out[start..].chunks_exact_mut(channels).zip(plane) {
+                let pixels = &mut out[start + channel..];
+                for (at, element) in plane.iter().enumerate() {
                     // The maximum turns NaN into 0.
-                    pixel[channel] =
+                    pixels[at * channels] =
                         ((f64::from(*element) - f64::from(min)) / span).max(0.0) as f32;
                 }
             }
@@ -133,6 +134,9 @@ impl Chunk {
 
     fn write(&self, first: usize, count: usize, out: &mut Vec<f32>) {
         match self {
+            Self::Bytes(Whole { lowest, missing: None, codes }) => {
+                out.extend(codes[first..][..count].iter().map(|code| lowest + f32::from(*code)));
+            }
             Self::Bytes(whole) => {
                 out.extend(whole.codes[first..][..count].iter().map(|c| whole.get(*c)))
             }

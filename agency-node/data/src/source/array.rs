@@ -131,7 +131,7 @@ fn unpack(text: &str, out: &mut Vec<f32>) -> Option<Vec<u32>> {
         .map(|size| size.parse().ok())
         .collect::<Option<_>>()?;
     let bytes = BASE64_STANDARD.decode(encoded).ok()?;
-    out.extend(bytes.iter().copied().map(f32::from));
+    out.extend(bytes.iter().map(|byte| f32::from(*byte)));
     (!bytes.is_empty() && bytes.len() == count_elements(&shape)).then_some(shape)
 }
 
@@ -140,7 +140,8 @@ pub(crate) fn exact_bytes(elements: &[f32]) -> Option<Vec<u8>> {
     /// Adding 2^23 moves a small whole number into the lowest bits, which is faster than a saturating cast.
     const SHIFT: f32 = 8_388_608.0;
     let (mut bytes, mut changed_bits) = (vec![0; elements.len()], 0);
-    for (byte, element) in bytes.iter_mut().zip(elements) {
+    for (at, byte) in bytes.iter_mut().enumerate() {
+        let element = elements[at];
         *byte = (element + SHIFT).to_bits() as u8;
         changed_bits |= f32::from(*byte).to_bits() ^ element.to_bits();
     }

@@ -123,7 +123,7 @@ impl<'a> ArrayColumn<'a> {
         let read = row.read_shaped(self.at, self.shape, &mut out.elements);
         read.map_err(|problem| RowProblem::Array { feature, problem })?;
         let elements = &out.elements[start..];
-        if elements.iter().all(|element| (min..=max).contains(element)) {
+        if elements.iter().all(|element| (min <= *element) & (*element <= max)) {
             return Ok(());
         }
         if self.is_pixels && elements.iter().any(|element| element.is_nan()) {

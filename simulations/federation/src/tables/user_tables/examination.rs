@@ -11,7 +11,7 @@ use tributary_data::mapping::Mapping;
 use tributary_data::records::examine_rows;
 use tributary_data::source::non_records::Depth;
 use tributary_data::source::{
-    Inventory, PositionEvidence, Positions, ReadOptions, missing_key_warning, open,
+    Format, Inventory, PositionEvidence, Positions, ReadOptions, missing_key_warning, open,
 };
 
 use super::TableFormat;
@@ -75,10 +75,14 @@ fn judge(
     mapping: &Mapping,
     format: &TableFormat,
 ) -> Result<Adjustments, String> {
-    let files = Inventory::new(path, &options)
-        .unwrap_or_default()
-        .require_usable()
-        .map_err(|error| error.to_string())?;
+    // A prediction names the unusable pictures as it reads them, which saves decoding all of them twice.
+    let is_deferred = format.tolerates_non_records && options.format == Format::Images;
+    let files = if is_deferred {
+        Inventory::from_names(path, &options)
+    } else {
+        Inventory::new(path, &options)
+    };
+    let files = files.unwrap_or_default().require_usable().map_err(|error| error.to_string())?;
     if !files.unusable.is_empty() {
         let problems = files.unusable.values().map(|(file, problem)| format!("{file:?} {problem}"));
         eprintln!(

@@ -31,6 +31,18 @@ impl Inventory {
     /// # Errors
     /// If the folder cannot be opened.
     pub fn new(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        Self::take(path, options, options.format == Format::Images)
+    }
+
+    /// Like [`Self::new`], but judges pictures by their names alone.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn from_names(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        Self::take(path, options, false)
+    }
+
+    fn take(path: &Path, options: &ReadOptions, decodes_pictures: bool) -> Result<Self, DataError> {
         if !path.is_dir() {
             return Ok(Self::default());
         }
@@ -39,9 +51,8 @@ impl Inventory {
         if options.format.has_file_per_record() || options.part.pattern.is_some() {
             damaged = find_damaged(path, options)?;
             // Decoding shows whether a picture is usable, so none is resized.
-            let pictures = entries
-                .iter()
-                .filter(|entry| options.format == Format::Images && entry.problem.is_none());
+            let pictures =
+                entries.iter().filter(|entry| decodes_pictures && entry.problem.is_none());
             for entry in pictures {
                 let decoded =
                     read_file(&path.join(&entry.path)).and_then(|bytes| image::check(&bytes));

@@ -21,7 +21,9 @@ fn windows(old: usize, new: usize) -> Vec<Window> {
         let mut weights: Vec<f32> = (first..end).map(weight).collect();
         let total: f32 = weights.iter().sum();
         weights.iter_mut().for_each(|w| *w /= total);
-        Window { first, weights }
+        let skipped = weights.iter().take_while(|weight| **weight == 0.0).count();
+        weights.retain(|weight| *weight != 0.0);
+        Window { first: first + skipped, weights }
     };
     (0..new).map(window).collect()
 }
@@ -31,32 +33,58 @@ pub(super) fn resize(image: &Pixels, width: usize, height: usize) -> Pixels {
     let channels = image.channels;
     let row_length = image.width * channels;
     let horizontal_windows = windows(image.width, width);
-    let (mut row, mut values) =
-        (vec![0.0f32; row_length], Vec::with_capacity(width * height * channels));
-    for Window { first, weights } in windows(image.height, height) {
+    let (mut row, mut values) = (vec![0.0f32; row_length], vec![0; width * height * channels]);
+    for (out, Window { first, weights }) in
+        values.chunks_exact_mut(width * channels).zip(windows(image.height, height))
+    {
         row.fill(0.0);
-        let sources =
-            weights.into_iter().zip(image.values[first * row_length..].chunks_exact(row_length));
-        for (weight, source) in sources.filter(|(weight, _)| *weight > 0.0) {
-            row.iter_mut().zip(source).for_each(|(sum, value)| *sum += f32::from(*value) * weight);
+        for (weight, source) in
+            weights.into_iter().zip(image.values[first * row_length..].chunks_exact(row_length))
+        {
+            add_row(&mut row, source, weight);
         }
         if channels == 1 {
-            resize_row::<1>(&row, &horizontal_windows, &mut values);
+            resize_grey_row(&row, &horizontal_windows, out);
         } else {
-            resize_row::<3>(&row, &horizontal_windows, &mut values);
+            resize_colour_row(row.as_chunks().0, &horizontal_windows, out.as_chunks_mut().0);
         }
     }
     Pixels { width, height, channels, values }
 }
 
-fn resize_row<const CHANNELS: usize>(row: &[f32], windows: &[Window], out: &mut Vec<u8>) {
-    let pixels = row.as_chunks::<CHANNELS>().0;
-    for Window { first, weights } in windows {
-        let mut sums = [0.0f32; CHANNELS];
-        for (weight, pixel) in weights.iter().zip(&pixels[*first..]) {
-            sums.iter_mut().zip(pixel).for_each(|(sum, value)| *sum += value * weight);
-        }
-        // This equals `round`, which is a slow library call on processors without SSE 4.1.
-        out.extend(sums.map(|sum| (f64::from(sum) + 0.5) as u8));
+// These loops use indices, because the development profile does not always inline `zip`.
+
+fn add_row(sums: &mut [f32], source: &[u8], weight: f32) {
+    let source = &source[..sums.len()];
+    for (at, sum) in sums.iter_mut().enumerate() {
+        *sum += f32::from(source[at]) * weight;
     }
+}
+
+fn resize_grey_row(row: &[f32], windows: &[Window], out: &mut [u8]) {
+    for (at, Window { first, weights }) in windows.iter().enumerate() {
+        let (pixels, mut sum) = (&row[*first..], 0.0);
+        for (at, weight) in weights.iter().enumerate() {
+            sum += pixels[at] * weight;
+        }
+        out[at] = to_level(sum);
+    }
+}
+
+fn resize_colour_row(row: &[[f32; 3]], windows: &[Window], out: &mut [[u8; 3]]) {
+    for (at, Window { first, weights }) in windows.iter().enumerate() {
+        let (pixels, [mut red, mut green, mut blue]) = (&row[*first..], [0.0; 3]);
+        for (at, weight) in weights.iter().enumerate() {
+            red += pixels[at][0] * weight;
+            green += pixels[at][1] * weight;
+            blue += pixels[at][2] * weight;
+        }
+        out[at] = [to_level(red), to_level(green), to_level(blue)];
+    }
+}
+
+/// Equals `round`, which is a slow library call on processors without SSE 4.1.
+#[inline]
+fn to_level(sum: f32) -> u8 {
+    (f64::from(sum) + 0.5) as u8
 }
