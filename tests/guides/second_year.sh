@@ -28,6 +28,7 @@ total = json.load(open("release/privacy-statement.json"))["model"]["epsilon"]
 assert 1.9 < total == max(stage["guarantee"]["epsilon"] for stage in (first, second)) <= 2, total
 PYTHON
   prints '^stages +dataset visits.*epsilon 1\.9' tributary model verify release --evidence evidence
+  ! grep 'very many rows' release/model-card.md || fail 'the card misreads the rows of the other period'
   prints 'visits@1.*superseded' tributary model list
   tributary node model export visits@2 --data-dir va --wait --out delivered/
   # The period has 4,500 of the 9,000 patients, and the noise has a standard deviation below 50.

@@ -175,6 +175,10 @@ impl Plan {
         state: &ModelState,
         declared: DeclaredCounts,
     ) -> Option<String> {
+        // The declared rows that such a job lacks may belong to other periods.
+        if !spec.periods.is_empty() {
+            return None;
+        }
         let (scale, account) = (self.person_scale(state)?, self.first_row_account(spec, state)?);
         let used_share = (account.used.count / account.read.count.max(1.0)).clamp(0.0, 1.0);
         let expected = self.row_count_plan()?.1.declared as f64 * used_share;
