@@ -93,7 +93,7 @@ impl Display for ReportDisplay<'_> {
         };
         line(report.rows + report.filtered + report.non_records, "in the table")?;
         line(report.non_records, "skipped: totals, notes or headers")?;
-        line(report.filtered, "dropped by the mapping's row filter")?;
+        line(report.filtered, "dropped by the mapping's row filter or the job's periods")?;
         line(report.skipped.ragged, "skipped: a different number of cells from the header")?;
         line(report.skipped.malformed, "skipped: cannot be read in this format")?;
         line(report.skipped.not_utf8, "skipped: a cell that is not UTF-8")?;

@@ -84,8 +84,12 @@ impl DataDir {
         dropped_rows: DroppedRows,
         table: Option<&TableFile>,
     ) -> Self {
-        let columns = table.map(|table| table.mapping().filter_columns().to_vec());
-        Self { dropped_rows, filter_columns: columns.unwrap_or_default(), ..self }
+        let mut filter_columns = Vec::new();
+        if let Some(mapping) = table.map(TableFile::mapping) {
+            filter_columns.extend_from_slice(mapping.filter_columns());
+            filter_columns.extend(mapping.has_periods().then(|| "the period".to_owned()));
+        }
+        Self { dropped_rows, filter_columns, ..self }
     }
 
     /// Sets whether the test rows were held out from the user's training table.

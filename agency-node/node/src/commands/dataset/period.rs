@@ -94,7 +94,9 @@ impl PeriodAction {
         drop(ledger_lock);
 
         if let Some(records) = self.declared_records {
-            return declare::declare(dir, name, records).await.context("the periods are open");
+            return declare::declare(dir, name, records)
+                .await
+                .context("the periods were opened, but the count was not changed");
         }
         if let Some(warning) =
             declared::excess_warning(name, row.declared_records, counts.used.values().sum())

@@ -183,7 +183,7 @@ impl Steps {
         );
         self.answers.new_records = terminal.confirm(&question, false)?;
         if !self.answers.new_records {
-            let default = names.first().copied().unwrap_or_default();
+            let default = names.first().copied().filter(|_| names.len() == 1).unwrap_or_default();
             let other =
                 terminal.ask("The dataset whose budget and limit it shares", default, |name| {
                     ensure!(names.contains(&name), "choose among {}", names.join(", "));
