@@ -35,6 +35,7 @@ impl Client {
         if name.contains('@') && !Path::new(name).is_dir() {
             releases = self.releases(name).await?.unwrap_or_default();
         }
+        anyhow::ensure!(releases.len() <= 1, "{name} names several models: give NAME@VERSION");
         let name = releases.first().map_or(name, |release| release.job.as_str());
         if !names_job(name) || Path::new(name).is_dir() {
             return Ok(name.to_owned());

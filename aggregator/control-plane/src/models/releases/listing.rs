@@ -107,7 +107,8 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
             stages.len() > lineage.earlier.len() && stages.iter().all(|stage| stage.guarantee.is_some())
         });
     let open_after = is_open.then_some(job.submitted_at);
-    Ok(Some(Entry { release, agencies, open_after, ..Entry::default() }))
+    let target = card.map(|card| card.model.label);
+    Ok(Some(Entry { release, target, agencies, open_after, ..Entry::default() }))
 }
 
 /// Whether every dataset in a model has a card, no marking, and terms that any agency can meet.

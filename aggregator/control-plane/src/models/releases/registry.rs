@@ -22,6 +22,8 @@ pub(crate) struct Registry {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub release: Release,
+    /// What the model predicts, unless its job is archived or lost.
+    pub target: Option<String>,
     /// The job's agencies, and those that have returned the release in a signed list, each with whether it is entitled.
     pub agencies: BTreeMap<String, bool>,
     /// Present if the terms admit later members: other agencies are entitled if they enrolled after this Unix time.
@@ -42,6 +44,14 @@ impl Entry {
     /// Counts the release's recall and withdrawals. The number never falls.
     pub fn count_warnings(&self) -> usize {
         self.release.withdrawn.len() + usize::from(self.release.recall.is_some())
+    }
+
+    /// Whether this release replaces `other`. Drafted jobs are named after their dataset, so the name alone does not tell.
+    fn supersedes(&self, other: &Self) -> bool {
+        self.release.name == other.release.name
+            && self.release.version > other.release.version
+            && self.release.can_be_current()
+            && self.target.as_ref().zip(other.target.as_ref()).is_none_or(|(new, old)| new == old)
     }
 
     /// Returns the project of the release's job.
@@ -98,7 +108,7 @@ impl Registry {
     /// Adds a release as the next version of its name. One that a node has returned keeps its version and state.
     pub fn add(&mut self, mut entry: Entry) {
         if let Some(known) = self.entry_mut(&entry.release.hash) {
-            known.open_after = entry.open_after;
+            (known.target, known.open_after) = (entry.target, entry.open_after);
             entry.agencies.append(&mut known.agencies);
             known.agencies = entry.agencies;
             return;
@@ -131,7 +141,7 @@ impl Registry {
     fn settle(&mut self) {
         self.entries.sort_by_key(|entry| (entry.release.listed_at, entry.release.version));
         let before = self.clone();
-        let (mut latest, mut current) = (BTreeMap::new(), BTreeMap::new());
+        let mut latest = BTreeMap::new();
         for Entry { release, .. } in &mut self.entries {
             // If a restored aggregator assigned a version that only absent nodes knew, its first holder keeps it.
             let previous: &mut u32 = latest.entry(release.name.clone()).or_default();
@@ -141,13 +151,11 @@ impl Registry {
                 release.recall =
                     before.find_recalled(&release.builds_on).and_then(|base| base.recall.clone());
             }
-            if release.can_be_current() {
-                current.insert(release.name.clone(), release.version);
-            }
         }
-        for Entry { release, .. } in &mut self.entries {
-            release.superseded_by =
-                current.get(&release.name).copied().filter(|version| *version > release.version);
+        let settled = self.entries.clone();
+        for entry in &mut self.entries {
+            let successor = settled.iter().rfind(|other| other.supersedes(entry));
+            entry.release.superseded_by = successor.map(|other| other.release.version);
         }
     }
 

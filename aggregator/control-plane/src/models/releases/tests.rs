@@ -105,3 +105,18 @@ async fn only_known_and_open_terms_admit_later_members() {
         entry.is_for("later", 6) && !entry.is_for("left-out", 5) && !entry.is_for("refused", 6)
     );
 }
+
+#[tokio::test]
+async fn a_model_with_another_target_supersedes_nothing() {
+    let (_dir, store) = store().await;
+    for (number, target) in [(1, "back"), (2, "days"), (3, "back")] {
+        add(&store, number).await;
+        Registry::update_entry(&store, &format!("{number:064x}"), &|entry| {
+            entry.target = Some(target.into())
+        })
+        .await
+        .unwrap();
+    }
+    assert_eq!(states(&store).await, ["job1 1 superseded", "job2 2 current", "job3 3 current"]);
+    find(&View::unrestricted(&store), "toy@current").await.unwrap_err();
+}
