@@ -34,8 +34,7 @@ fn resolve(file: &Table, records: u64) -> JobSpec {
 fn examples() -> Vec<(String, String)> {
     let mut regression: Table = TABLE.parse().unwrap();
     regression["data"]["label"] = NUMBER.parse::<Table>().unwrap().into();
-    let (regression, head) =
-        (regression.to_string(), super::tests::text_head(36, "").to_toml().unwrap());
+    let (regression, head) = (regression.to_string(), tests::text_head(36, "").to_toml().unwrap());
     let (trees, best) = ("model.family = 'trees'", "evaluation = { every = 5, keep = 'best' }");
     let adapters = head.replace("layers = 0", "layers = 1");
     let language = LANGUAGE.replace("rank = 8", "rank = 1");
