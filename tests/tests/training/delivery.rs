@@ -355,7 +355,7 @@ fn a_later_member_receives_a_model_and_every_holder_hears_of_a_withdrawal() {
     let keys: String =
         federation.nodes.iter().map(|node| node.call(&["peers", "fingerprint"]).ok()).collect();
     fs::write(&peers, keys).unwrap();
-    later.pin(&peers);
+    later.call(&["peers", "import", text(&peers)]).ok();
     await_delivery(&later, "received");
     assert!(
         fs::read(export_release(&later, "toy@current").join(MODEL)).unwrap()

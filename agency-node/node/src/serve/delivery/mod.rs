@@ -224,7 +224,8 @@ impl Collector {
             let consent = self.storage.consent().await.map_err(anyhow::Error::from)?;
             let trust = self.dir.policy(&self.config)?.roster;
             check_roster(trust, &consent, &self.config.agency, download.job.manifest())
-                .map_err(|problem| Failure::rejected(problem.into()))?;
+                .context("verify and pin its agencies' keys with `tributary node peers`")
+                .map_err(Failure::rejected)?;
         }
         let stored = self.storage.model(hash).await.map_err(anyhow::Error::from)?;
         let (releases, aggregator) = (self.releases.clone(), self.aggregator);
