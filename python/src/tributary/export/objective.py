@@ -109,16 +109,17 @@ class Objective:
 
     def score(self, score: Score, output: Any, records: Sequence[Tensor]) -> Tensor:
         """Returns a loss or metric as one number."""
-        return self.apply(score, output, [records[position].clone() for position in self.compared(score)])
+        return self.scored(score, output, records)[1]
 
-    def apply(self, score: Score, output: Any, compared: Sequence[Tensor]) -> Tensor:
-        """Calls a loss or metric with the whole output, or with the prediction if it takes only a tensor."""
+    def scored(self, score: Score, output: Any, records: Sequence[Tensor]) -> tuple[Any, Tensor]:
+        """Returns what a loss or metric takes, which is the whole output or else the prediction, and its result."""
+        compared = [records[position].clone() for position in self.compared(score)]
         try:
-            return mean_of(score(output, *compared))
+            return output, mean_of(score(output, *compared))
         except (TypeError, AttributeError):
-            if not isinstance(output, Tensor):
-                with contextlib.suppress(TypeError, AttributeError):
-                    return mean_of(score(prediction_of(output, self.prediction), *compared))
+            prediction = prediction_of(output, self.prediction)
+            with contextlib.suppress(TypeError, AttributeError):
+                return prediction, mean_of(score(prediction, *compared))
             raise
 
     def made_up(self) -> list[Tensor]:

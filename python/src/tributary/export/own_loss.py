@@ -20,6 +20,7 @@ from .objective import (
     Objective,
     Score,
     default_loss,
+    mean_of,
     propose_bounds,
     returned_loss,
     tensors_of,
@@ -28,6 +29,7 @@ from .refusals import ExportError
 from .rehearsal import check_repeatable, rehearse
 from .state import unchanged
 from .steps import Value
+from .substitutes import FixedDraws
 from .trace import Program, training
 
 #: A metric's function and its bounds.
@@ -143,16 +145,16 @@ def _add_module(
 class _Scoring(nn.Module):  # type: ignore[misc]
     """A loss or metric as a module of the tensors in an output like ``output``, followed by the compared columns."""
 
-    def __init__(self, objective: Objective, score: Score, output: Any) -> None:
+    def __init__(self, score: Score, output: Any) -> None:
         super().__init__()
-        self.loss, self._score = score, objective.apply
+        self.loss = score
         leaves, self._structure = pytree.tree_flatten(output)
         self._others = {at: leaf for at, leaf in enumerate(leaves) if not isinstance(leaf, Tensor)}
 
     def forward(self, *tensors: Tensor) -> Tensor:
         rest = iter(tensors)
         leaves = [self._others[at] if at in self._others else next(rest) for at in range(self._structure.num_leaves)]
-        return self._score(self.loss, pytree.tree_unflatten(leaves, self._structure), list(rest))
+        return mean_of(self.loss(pytree.tree_unflatten(leaves, self._structure), *rest))
 
 
 def _add_score(
@@ -166,8 +168,12 @@ def _add_score(
 ) -> Value:
     """Adds the steps of a loss or metric, which skip missing and ``ignored`` targets unless the function looks for gaps itself."""
     compared, (prediction, *outputs) = objective.compared(score), outputs
+    if not isinstance(output, Tensor):
+        with FixedDraws():
+            output, _ = objective.scored(score, output, record)
+        outputs = [prediction] if isinstance(output, Tensor) else outputs
     example = [*tensors_of(output), *(record[position] for position in compared)]
-    program = Program(Objective.positional(_Scoring(objective, score, output), example), example, True, len(outputs))
+    program = Program(Objective.positional(_Scoring(score, output), example), example, True, len(outputs))
     targets = [to.inputs[position] for position in compared]
     masked = [target for at, target in enumerate(targets, len(outputs)) if at in program.uses - program.handles_gaps]
     to.masks = {}
