@@ -9,7 +9,7 @@
 //! 3. `spec`, then `manifest`: the whole job file with its defaults and checks, and its signed form.
 //! 4. `model`, then `evaluation`, `calibration` and `fairness`: the shared state, and the computations on sums.
 //! 5. `plan`, then `round_kinds`: a job's public parameters, and how each kind of round is planned and applied.
-//! 6. `job`, `catalogue`, `source`, `json`: what the other crates work with.
+//! 6. `job`, `catalogue`, `source`: what the other crates work with.
 
 mod arithmetic;
 pub mod calibration;
@@ -20,7 +20,6 @@ pub mod extensions;
 pub mod fairness;
 pub mod family;
 mod job;
-pub mod json;
 pub mod manifest;
 pub mod model;
 mod operation;
@@ -39,7 +38,7 @@ pub use family::layout::personal::Personal;
 pub use job::start::{
     Predecessor, StartError, StartModel, check_continuation, have_same_tokenizer,
 };
-pub use job::{Job, SpooledState, StepError};
+pub use job::{Job, SpooledState, StepError, json};
 pub use manifest::{JobHash, Manifest, RosterEntry, Start};
 pub use model::centring::{Centre, Centring};
 pub use model::history::Evaluations;

@@ -9,6 +9,7 @@ pub mod bundle;
 pub mod card;
 pub mod description;
 pub mod export;
+mod hash;
 pub mod hugging_face;
 mod legacy;
 pub mod merged;

@@ -14,7 +14,7 @@ use tributary_job::family::graph::TensorFile;
 use tributary_job::spec::ModelSpec;
 
 use crate::export::metadata;
-use crate::provenance::sha256;
+use crate::hash::sha256;
 
 /// The file's name in a job's evidence, and beside a model that needs its frozen tensors.
 pub const FILE: &str = "tensors.safetensors";

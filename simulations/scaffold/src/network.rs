@@ -10,7 +10,7 @@ use tributary_federation::tables::text_table::TextTable;
 use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, PICTURE};
 use tributary_job::spec::ImageShape;
 use tributary_profile::conformance::ColumnCounter;
-use tributary_profile::training::TrainingProposal;
+use tributary_profile::training::{TrainingProposal, folder_classes};
 use tributary_profile::{Proposals, Ranges, propose_codebook};
 
 use crate::DraftContents;
@@ -96,12 +96,11 @@ pub(super) fn propose(
     Ok(TrainingProposal { codebook, hints, ..TrainingProposal::default() })
 }
 
-/// Returns the names of a folder's classes in the order of torchvision's `ImageFolder`. Each is a class, even `None`.
+/// Reads the classes of a folder of pictures.
 fn read_classes(source: &Source<'_>) -> Result<Option<CategoryCard>, SimulationError> {
     let (mut table, mut names) = (TextTable::open_columns(source.file, &[LABEL])?, BTreeSet::new());
     while let Some(row) = table.next()? {
         names.insert(String::from_utf8_lossy(row.cell(0).text(&mut Vec::new())).into_owned());
     }
-    names.remove("");
-    Ok((!names.is_empty()).then(|| CategoryCard::from_values(names.into_iter().collect())))
+    Ok(folder_classes(names))
 }

@@ -46,6 +46,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("epsilon ", "a model's total in stored statements, whose wording is fixed"),
     ("unknown field `", "an error of released aggregators, which have no code for it"),
     ("unknown field `passes`", "an error of released aggregators, which have no code for it"),
+    ("unknown field `defaults`", "an error of released aggregators, which have no code for it"),
     ("FIPS mode", "the output of `--version`; packaging fails if it is missing"),
     ("Index Cond:", "PostgreSQL's query plans"),
     ("(returns ", "PostgreSQL's query plans"),
@@ -65,6 +66,7 @@ const ALLOWED: &[(&str, &str)] = &[
     (" required agencies ", "output that the chaos harness checks, and fails without"),
     ("its node has disconnected", "output that the chaos harness checks, and fails without"),
     (" years", "part of a table's cell, as in `90+ years`"),
+    ("tensor file", "a label passed to `Assets::find`, which is not a text search"),
     ("base model", "a label passed to `Assets::find`, which is not a text search"),
     ("base model's config.json", "a label passed to `Assets::find`, which is not a text search"),
 ];

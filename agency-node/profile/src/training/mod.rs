@@ -21,9 +21,11 @@ mod proposer;
 mod target_bounds;
 mod texts;
 
+use std::collections::BTreeSet;
+
 use tributary_data::mapping::Mapping;
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints};
-use tributary_job::catalogue::Codebook;
+use tributary_job::catalogue::{CategoryCard, Codebook};
 
 pub use self::plan::{literal, reference};
 pub use self::proposer::propose_for_prediction;
@@ -80,4 +82,12 @@ impl TrainingProposal {
             ..Self::default()
         }
     }
+}
+
+/// Describes the labels of a folder of pictures, in the order of torchvision's `ImageFolder`. Each subfolder's name is a
+/// class, even `None`.
+#[must_use]
+pub fn folder_classes(mut names: BTreeSet<String>) -> Option<CategoryCard> {
+    names.remove("");
+    (!names.is_empty()).then(|| CategoryCard::from_values(names.into_iter().collect()))
 }

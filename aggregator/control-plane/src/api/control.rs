@@ -208,7 +208,8 @@ impl Control for ControlService {
         if awaits_end {
             long_poll::await_end(&self.view(&caller), id.as_str()).await?;
         }
-        let status = fairness::status(&self.store, id.as_str(), caller.member()).await?;
+        let status =
+            crate::models::job_status::status(&self.store, id.as_str(), caller.member()).await?;
         Ok(Response::new(v1::JobReport { json: json(&job_report(&status)?)? }))
     }
 

@@ -6,7 +6,6 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use tributary_job::Operation;
 use tributary_store::{LargeValue, Store};
 
 use crate::audit::{Actor, AuditEvent};
@@ -36,7 +35,7 @@ impl PrunableSums {
         for round in store.summed_rounds(&job.id).await? {
             let operation = planned.plan().operation(round);
             // The row account is read from the first round's sum.
-            if round > 0 && operation.is_some_and(|plan| plan.operation == Operation::Training) {
+            if round > 0 && operation.is_some_and(|plan| plan.operation.is_training()) {
                 found.bytes += store.size(&job.id, LargeValue::Sum(round)).await?.unwrap_or(0);
                 found.rounds.push(round);
             }

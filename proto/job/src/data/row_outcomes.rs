@@ -45,6 +45,16 @@ impl RowOutcome {
     /// The row is an unusable file of a folder. Unlike a malformed line, it belongs to exactly one privacy unit.
     pub const UNUSABLE_FILE: Self = Self::left_out(Omission::UnusableFile, RowCause::Table);
 
+    /// Returns the position of this outcome among the sorted ones that a plan counts. A plan without an entry for
+    /// unusable files counts them as it counts malformed lines.
+    #[must_use]
+    pub fn position_in(self, counted: &[Self]) -> Option<usize> {
+        let malformed = Self::left_out(Omission::Unreadable, RowCause::Table);
+        let fallback =
+            || counted.binary_search(&malformed).ok().filter(|_| self == Self::UNUSABLE_FILE);
+        counted.binary_search(&self).ok().or_else(fallback)
+    }
+
     /// Returns the outcome of a row that was left out.
     #[must_use]
     pub const fn left_out(reason: Omission, cause: RowCause) -> Self {

@@ -4,6 +4,7 @@
 
 mod answer;
 mod groups;
+pub mod json;
 mod metrics;
 mod remainder;
 mod spooled;

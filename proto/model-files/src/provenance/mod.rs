@@ -18,7 +18,6 @@ mod verify;
 
 use std::collections::BTreeMap;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use serde::Serialize;
 use serde_json::Value;
 use tributary_job::source::SourceError;
@@ -27,6 +26,7 @@ use crate::card::ModelCard;
 use crate::export::ExportError;
 use crate::readme;
 
+pub use crate::hash::sha256;
 pub use anonymise::MergedDatasets;
 pub use check::{Finding, ReleaseReport, check, is_standard_file};
 pub use lineage::{DatasetUse, FORMAT, Lineage};
@@ -163,12 +163,6 @@ pub fn release_files(
     let signature = to_pretty_json(&signature::sign(&lineage.job, &files, signer)?)?;
     let signature = (SIGNATURE.to_owned(), signature.into_bytes());
     Ok(files.into_iter().chain([signature]).collect())
-}
-
-/// Returns the hex SHA-256 digest, which identifies a file in all documents.
-#[must_use]
-pub fn sha256(bytes: &[u8]) -> String {
-    hex::encode(digest(&SHA256, bytes))
 }
 
 fn json(value: &impl Serialize) -> Result<Value, ProvenanceError> {

@@ -419,7 +419,7 @@ impl Control for StubControl {
 
     async fn upload_job(
         &self,
-        _: Request<tonic::Streaming<tributary_wire::v1::JobPiece>>,
+        _: Request<Streaming<tributary_wire::v1::JobPiece>>,
     ) -> StubResult<SubmitJobReply> {
         stub_reply()
     }

@@ -229,14 +229,7 @@ fn shares(
         outcomes.push(RowOutcome::USED);
     }
     let share = group.rows.saturating_mul(ONE) / (divisor.max(1) * outcomes.len() as u64);
-    outcomes.into_iter().filter_map(move |outcome| {
-        // A plan without an entry for unusable files counts them as it counts malformed lines.
-        let malformed = RowOutcome::left_out(Omission::Unreadable, RowCause::Table);
-        let fallback = || {
-            counted.binary_search(&malformed).ok().filter(|_| outcome == RowOutcome::UNUSABLE_FILE)
-        };
-        Some((counted.binary_search(&outcome).ok().or_else(fallback)?, share))
-    })
+    outcomes.into_iter().filter_map(move |outcome| Some((outcome.position_in(counted)?, share)))
 }
 
 fn to_float(count: u64) -> f64 {

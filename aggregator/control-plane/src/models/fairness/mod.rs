@@ -17,10 +17,7 @@ use tributary_store::{CertifiedState, JobState, Store, StoreError};
 use tributary_transport::Member;
 
 use crate::error::OperationError;
-use crate::jobs::recovery::Recovery;
-use crate::jobs::status::JobStatus;
-use crate::jobs::{StoredJob, older_software, queue};
-use crate::models::lineage::table_versions::TableVersions;
+use crate::jobs::StoredJob;
 use crate::models::{lineage, published_sums};
 use crate::studies;
 use crate::view::View;
@@ -96,61 +93,4 @@ pub async fn results_visible_to(
     };
     let is_finished = matches!(job.state, JobState::Done | JobState::Failed);
     Ok(results.filter(|results| is_finished || results.checked.is_some()))
-}
-
-/// Returns a job's status. For a completed or failed job with fairness results, the status includes those results and
-/// the job file.
-///
-/// # Errors
-/// As [`resolve_job`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].
-pub async fn status(
-    store: &Store,
-    id: &str,
-    member: Option<&Member>,
-) -> Result<JobStatus, OperationError> {
-    let view = &View::for_caller(store, member);
-    let job = super::releases::resolve_job(view, id).await?;
-    let mut status = queue::status_of(view, &job).await?;
-    status.recovery = Recovery::load(store, &job).await?.map(|kept| kept.for_viewer(&job, member));
-    if matches!(status.state, JobState::Done | JobState::Failed)
-        && let Some(results) = results_visible_to(store, &job, member).await?
-    {
-        status.fairness = serde_json::to_value(results).ok();
-        status.specification = Some(older_software::specification_as_run(&job));
-    }
-    if !matches!(status.state, JobState::Waiting | JobState::Training)
-        && let Ok(spec) = job.spec()
-    {
-        status.split = spec
-            .evaluation
-            .map(|_| crate::jobs::status::Split { key_column: spec.data.key_column.clone() });
-    }
-    // Deriving a plan takes too long for a status that clients poll, so a running job shows its rows only in the portal.
-    if matches!(status.state, JobState::Done | JobState::Failed)
-        && job.spec().is_ok_and(|spec| spec.counts_rows() || spec.training.recount.is_some())
-        && let Some(Ok(planned)) = job.manifest.as_deref().map(tributary_job::Job::from_canonical)
-        // The status must remain readable if the sum is lost or archived.
-        && let Ok(rows) = published_sums::counted_rows(store, &job.id, &planned).await
-    {
-        status.row_note = rows.account.as_ref().and(planned.row_account_note()).map(str::to_owned);
-        (status.row_account, status.row_warnings) = (rows.account, rows.warnings);
-        let clipping = published_sums::mean_warning(store, &job.id, &planned).await;
-        status.row_warnings.extend(clipping.ok().flatten());
-    }
-    if status.state == JobState::Done
-        && let Ok(spec) = job.spec()
-    {
-        status.row_note = spec.uncounted_rows_note().map(str::to_owned).or(status.row_note);
-        status.row_warnings.extend(spec.first_rows_warning());
-    }
-    if matches!(status.state, JobState::Done | JobState::Failed) {
-        // The status must remain readable if the job's records are archived.
-        let withheld = lineage::sources::withheld_warnings(store, &job).await;
-        status.row_warnings.extend(withheld.unwrap_or_default());
-    }
-    if status.state == JobState::Done {
-        let versions = TableVersions::load(store, &job.id).await;
-        status.tables_hash = versions.ok().and_then(|versions| versions.digest());
-    }
-    Ok(status)
 }

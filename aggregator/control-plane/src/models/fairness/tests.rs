@@ -187,7 +187,7 @@ async fn status_of_a_finished_job_includes_fairness_results() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let eve: Member = "researcher/eve".parse().unwrap();
-    let status = status(&store, "unfair", Some(&eve)).await.unwrap();
+    let status = crate::models::job_status::status(&store, "unfair", Some(&eve)).await.unwrap();
     assert!(
         status
             .section()

@@ -8,7 +8,7 @@ use tributary_job::{Job as Planned, JobSpec, Manifest, RosterEntry, Start, canon
 use tributary_ledger::Chain;
 use tributary_secagg::Identity;
 use tributary_store::{Commit, JobState, Offer, SignedCard, Store, StoredSource};
-use tributary_wire::control::JobName;
+use tributary_wire::control::{JobName, LineageSubject};
 
 use super::*;
 use crate::fixtures::catalogue::{published_card, store_with_agency};

@@ -11,6 +11,7 @@ use tributary_model_files::release_list::Release;
 use tributary_store::{JobState, Store, StoreError};
 use tributary_value::calendar::format_utc;
 
+use super::recalled::find_earlier_jobs;
 use super::registry::{Entry, Registry};
 use crate::error::OperationError;
 use crate::models::{export, lineage};
@@ -48,12 +49,6 @@ pub(crate) async fn refresh(store: &Store) -> Result<Registry, StoreError> {
         .await?;
     }
     Registry::load(store).await
-}
-
-/// Returns the hashes of the jobs that, according to its manifest, a job's weights come from.
-pub(super) fn find_earlier_jobs(job: &Job) -> BTreeSet<String> {
-    let continued = job.manifest().start.as_ref().map(|start| start.job.clone());
-    job.earlier_stages().into_iter().map(|stage| stage.job_hash).chain(continued).collect()
 }
 
 /// Returns the entry of an ended job, or `None` if the job has no model that may be released.

@@ -3,14 +3,12 @@
 //! `tributary-model-files` defines the list's format. This module sends no model.
 
 mod listing;
+mod recalled;
 mod registry;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
 use tributary_job::spec::is_printable;
-use tributary_job::{Job, JobSpec};
 use tributary_model_files::release_list::{CURRENT, Recall, Release, ReleaseList};
 use tributary_secagg::Identity;
 use tributary_store::{Store, StoreError};
@@ -20,6 +18,7 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 use tributary_wire::v1::{FollowReply, FollowRequest};
 
 pub(crate) use self::listing::refresh;
+pub use self::recalled::check_not_recalled;
 pub(crate) use self::registry::Registry;
 use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
@@ -107,28 +106,6 @@ pub async fn recall(
     let mut releases = list(view, None, "").await?;
     releases.retain(|release| release.hash == hash || release.builds_on.contains(&hash));
     Ok(releases)
-}
-
-/// Checks that no recalled model is among the weights of `job`, or among the bases of `next`.
-///
-/// # Errors
-/// [`OperationError::Refused`] with the reason for the recall, and from the store.
-pub async fn check_not_recalled(
-    store: &Store,
-    job: Option<&Job>,
-    next: Option<&JobSpec>,
-) -> Result<(), OperationError> {
-    let registry = Registry::load(store).await?;
-    let mut hashes: BTreeSet<String> = job.map(listing::find_earlier_jobs).unwrap_or_default();
-    hashes.extend(job.map(|job| job.hash().to_string()));
-    hashes
-        .extend(next.iter().flat_map(|spec| &spec.base_stages).map(|stage| stage.job_hash.clone()));
-    let Some(release) = registry.find_recalled(&hashes) else { return Ok(()) };
-    Err(OperationError::Refused(format!(
-        "choose another model from `tributary model list`: {} is {}",
-        release.address(),
-        release.describe_state()
-    )))
 }
 
 /// Answers a node's request for its signed list, after merging the list that the node returns.

@@ -127,7 +127,7 @@ fn the_unit_of_rates_does_not_change_the_name() {
             "exit": { "column": "x" }, "event": event, "event_value": 1.0, "display": { "per": per },
         } });
         let query = QuerySpec { analysis: Some(serde_json::from_value(rates).unwrap()), ..query() };
-        name(&query, "d", &agencies(), (None, None)).unwrap()
+        name(&query, "d", &agencies(), (None, None), &[]).unwrap()
     };
     assert_eq!(named("died", 100), named("died", 1000));
     assert_ne!(named("died", 100), named("left", 100));
