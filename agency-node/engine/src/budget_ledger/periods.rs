@@ -122,6 +122,8 @@ impl BudgetLedger {
         if rule.person.is_some() != (account.limit.unit == ProtectedUnit::Person) {
             return Err(PeriodError::OtherUnit.into());
         }
+        // A preempted job reserves again, but must not gain the periods that were opened meanwhile.
+        let named = if named.is_empty() { self.periods_of_job(job) } else { named };
         let mut selected = self.periods(dataset);
         selected
             .retain(|period| named.is_empty() || named.iter().any(|span| span.contains(*period)));

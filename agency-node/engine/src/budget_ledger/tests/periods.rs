@@ -167,6 +167,16 @@ fn a_date_declared_for_records_is_not_used_for_persons() {
 }
 
 #[test]
+fn a_preempted_job_keeps_its_periods() {
+    let mut node = Node::divided("2025");
+    node.reserve("d", "a", &cost_in("")).unwrap();
+    node.write(|ledger, at, key| ledger.free_reservation("a", at, key)).unwrap();
+    node.open("2026").unwrap();
+    node.run("d", "a", "").unwrap();
+    assert_eq!(node.tenths(), [6, 0]);
+}
+
+#[test]
 fn a_continuation_keeps_the_periods_of_its_plan() {
     let mut node = Node::divided("2025");
     node.reserve("d", "a", &cost_in("")).unwrap();
