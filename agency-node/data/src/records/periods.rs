@@ -40,6 +40,10 @@ impl Records {
         let own = Self { mapping: self.mapping.clone(), ..other.clone() };
         let after = other.mapping.months(filter, other.open()?)?;
         let before = own.open().and_then(|table| own.mapping.months(filter, table));
+        // After a mapping that dates no row, the next one would have nothing to be compared with.
+        if after.is_empty() {
+            return Ok(before.unwrap_or_default().len());
+        }
         let is_moved = |(line, month): &(u64, Month)| {
             let found = after.binary_search_by_key(line, |(line, _)| *line).ok();
             found.and_then(|at| after.get(at)).is_some_and(|(_, new)| {
@@ -189,13 +193,15 @@ mod tests {
     #[test]
     fn a_mapping_that_reads_the_last_update_moves_rows() {
         let dir = tempfile::tempdir().unwrap();
-        let with =
-            |mapping| table(dir.path(), "entered,updated\n2025,2026\n2025,2025-06\n", mapping);
+        let with = |mapping| {
+            table(dir.path(), "entered,updated,note\n2025,2026,a\n2025,2025-06,b\n", mapping)
+        };
         let moved =
             |mapping| with("").count_moved_rows(&with(mapping), &filter(None, "2025")).unwrap();
         assert_eq!(
             [moved("columns.other.from = 'updated'"), moved("columns.entered.from = 'updated'")],
             [0, 1]
         );
+        assert_eq!(moved("columns.entered.from = 'note'"), 2);
     }
 }
