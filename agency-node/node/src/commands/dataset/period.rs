@@ -36,7 +36,8 @@ pub struct PeriodAction {
     /// Take that date from a name in each file's path instead. Level 1 is `2027` in `2027/benign/a.png`.
     #[arg(long, value_name = "LEVEL", conflicts_with = "date")]
     date_folder: Option<NonZeroU8>,
-    /// Declare that this date never changes. A date of the last update or of the export would give records a second budget.
+    /// Declare that this date never changes, and is that of the first entry into any dataset that shares the budget. A date
+    /// of the last update or of the export would give records a second budget.
     #[arg(long)]
     confirm: bool,
     /// Also publish this record count for all open periods together, as `dataset declare` does.
@@ -185,7 +186,9 @@ impl PeriodAction {
         } else {
             "record was first entered"
         };
-        let statement = format!("{rule} says when each {event}, and never changes");
+        let statement = format!(
+            "{rule} says when each {event} (the earliest date, if datasets share the budget), and never changes"
+        );
         match terminal {
             _ if self.confirm => Ok(()),
             Some(terminal)
@@ -265,6 +268,7 @@ mod tests {
         for (date, confirm, expected) in [
             (None, true, "--date COLUMN"),
             (Some("entered"), false, "add --confirm"),
+            (Some("entered"), false, "if datasets share the budget"),
             (Some("due"), true, "in the future"),
             (Some("x"), true, "no row is in these periods"),
         ] {
