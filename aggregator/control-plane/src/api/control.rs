@@ -38,7 +38,7 @@ use crate::jobs::{StoredJob, cancellation, queue};
 use crate::models::tensors;
 use crate::models::transfer::file_sender::FileSender;
 use crate::models::transfer::replies::{chunk_message, export_error};
-use crate::models::{fairness, releases};
+use crate::models::{fairness, job_status, releases};
 use crate::planning::forecast::Spending;
 use crate::view::View;
 use crate::{catalogue, notifications, projects, studies, submission};
@@ -208,8 +208,7 @@ impl Control for ControlService {
         if awaits_end {
             long_poll::await_end(&self.view(&caller), id.as_str()).await?;
         }
-        let status =
-            crate::models::job_status::status(&self.store, id.as_str(), caller.member()).await?;
+        let status = job_status::status(&self.store, id.as_str(), caller.member()).await?;
         Ok(Response::new(v1::JobReport { json: json(&job_report(&status)?)? }))
     }
 

@@ -106,7 +106,7 @@ mod tests {
     use crate::fixtures::jobs::manifest;
     use crate::fixtures::projects::{ADA, EVE, actor};
     use crate::jobs::{cancellation, job_names, queue};
-    use crate::models::fairness;
+    use crate::models::job_status;
     use crate::studies::check_results;
     use crate::view::View;
 
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!((&*listed[1].id, &*listed[1].purpose), ("damaged", UNKNOWN_PURPOSE));
 
         cancellation::cancel(&store, "damaged", ADA, None, &actor()).await.unwrap();
-        let status = crate::models::job_status::status(&store, "damaged", None).await.unwrap();
+        let status = job_status::status(&store, "damaged", None).await.unwrap();
         assert_eq!((status.state, &*status.purpose), (JobState::Failed, UNKNOWN_PURPOSE));
     }
 

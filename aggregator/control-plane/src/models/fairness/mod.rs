@@ -20,7 +20,6 @@ use crate::error::OperationError;
 use crate::jobs::StoredJob;
 use crate::models::{lineage, published_sums};
 use crate::studies;
-use crate::view::View;
 
 /// Limits concurrent computations of fairness results. They are CPU-intensive, and must not starve running rounds.
 static COMPUTATION_PERMITS: Semaphore = Semaphore::const_new(2);

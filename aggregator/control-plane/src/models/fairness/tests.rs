@@ -16,8 +16,10 @@ use super::repair::write_repair_job;
 use super::*;
 use crate::audit::AuditEvent;
 use crate::fixtures::fairness::*;
+use crate::jobs::queue;
 use crate::models::export;
 use crate::view::LOCAL;
+use crate::view::View;
 
 async fn store() -> (tempfile::TempDir, Store) {
     let dir = tempfile::tempdir().unwrap();

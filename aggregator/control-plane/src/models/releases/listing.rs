@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::Mutex;
-use tributary_job::Job;
 use tributary_model_files::ModelCard;
 use tributary_model_files::provenance::Lineage;
 use tributary_model_files::release_list::Release;

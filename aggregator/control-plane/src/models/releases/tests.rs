@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use super::registry::Entry;
+use tributary_job::JobSpec;
+
 use super::*;
 use crate::fixtures::catalogue::{CARD, parse_card};
 use crate::models::lineage::load_lineage;
