@@ -186,8 +186,14 @@ impl Study {
     /// Returns the name of a job's pretrained model if the study lists others. A later stage has the base of the first.
     #[must_use]
     pub fn unlisted_base<'a>(&self, model: &'a ModelSpec) -> Option<&'a str> {
-        let name = model.base_name().filter(|_| !self.bases.is_empty())?;
-        (!self.bases.iter().any(|listed| listed.eq_ignore_ascii_case(name))).then_some(name)
+        // A network may have a public base beside its tensor file.
+        let base = model.family().custom_network().and_then(|network| network.base.as_ref());
+        let public = base.filter(|_| !model.carries_base()).map(|base| base.name.as_str());
+        let is_allowed = |name: &str| {
+            self.bases.is_empty()
+                || self.bases.iter().any(|listed| listed.eq_ignore_ascii_case(name))
+        };
+        public.into_iter().chain(model.base_name()).find(|name| !is_allowed(name))
     }
 
     /// Returns the noun for messages: `study` or `project`.

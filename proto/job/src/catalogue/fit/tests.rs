@@ -108,3 +108,19 @@ fn a_model_inherits_the_narrowest_permission_and_every_condition() {
     assert_eq!(combine(&[terms("NRES", &[])]).describe(), "no restriction");
     assert_eq!(combine(&[]), InheritedTerms::default());
 }
+
+#[test]
+fn a_study_must_list_both_a_base_and_a_public_tensor_file() {
+    let network = r#"{
+        "inputs": [], "steps": [], "tensors": [],
+        "base": { "name": "hub/net", "file": { "name": "a", "bytes": 1, "sha256": "aa" } },
+        "tensor_file": { "origin": "public", "file": { "name": "b", "bytes": 1, "sha256": "bb" } }
+    }"#;
+    let model = crate::spec::ModelSpec::Graph(serde_json::from_str(network).unwrap());
+    for (listed, unlisted) in
+        [("", None), ("bb", Some("hub/net")), ("hub/net", Some("bb")), ("bb hub/net", None)]
+    {
+        let bases = listed.split_whitespace().map(str::to_owned).collect();
+        assert_eq!(Study { bases, ..study("general") }.unlisted_base(&model), unlisted);
+    }
+}
