@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use safetensors::SafeTensors;
-use safetensors::tensor::Dtype;
+use safetensors::tensor::{Dtype, TensorView};
 use tributary_job::Job;
 use tributary_job::family::graph::TensorFile;
 use tributary_job::spec::ModelSpec;
@@ -106,6 +106,7 @@ pub fn attach(job: Job, bytes: Option<&[u8]>) -> Result<Job, TensorFileError> {
 }
 
 /// Checks that each tensor in `bytes` equals, under any name, one of a job's `model` file or of its `frozen` tensor file.
+/// A table may have one row cleared, as `tributary.load` clears the noise in an embedding's padding row.
 ///
 /// # Errors
 /// Names a tensor that is not the job's.
@@ -120,13 +121,29 @@ pub fn check_origin(
         known.extend(file.tensors().into_iter().map(|(_, tensor)| sha256(tensor.data())));
     }
     let file = SafeTensors::deserialize(bytes).map_err(damaged)?;
-    let others =
-        file.tensors().into_iter().filter(|(_, tensor)| !known.contains(&sha256(tensor.data())));
+    let model = SafeTensors::deserialize(model).map_err(damaged)?;
+    let released = model.tensors();
+    let others = file.tensors().into_iter().filter(|(_, tensor)| {
+        !known.contains(&sha256(tensor.data()))
+            && !released.iter().any(|(_, table)| has_one_row_cleared(tensor, table))
+    });
     let Some(name) = others.map(|(name, _)| name).min() else { return Ok(()) };
     Err(TensorFileError(format!(
         "holds {name:?}, which is not a tensor of the job that is its stated origin: load that job's model into the \
          module, and export it with `origin=` that model"
     )))
+}
+
+/// Whether `tensor` is `table`, a matrix of several rows, with one row replaced by zeros.
+fn has_one_row_cleared(tensor: &TensorView<'_>, table: &TensorView<'_>) -> bool {
+    let &[rows, width] = table.shape() else { return false };
+    if rows < 2 || width == 0 || tensor.shape() != table.shape() {
+        return false;
+    }
+    let pairs = tensor.data().chunks(4 * width).zip(table.data().chunks(4 * width));
+    let mut changed = pairs.filter(|(new, old)| new != old);
+    changed.next().is_some_and(|(row, _)| row.iter().all(|byte| *byte == 0))
+        && changed.next().is_none()
 }
 
 fn floats(bytes: &[u8]) -> impl Iterator<Item = f32> {
@@ -182,6 +199,16 @@ mod tests {
         for bytes in damaged {
             assert!(check(&model_of(&bytes), &bytes).is_err(), "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn one_row_of_a_table_may_be_cleared() {
+        let model = file("w", [2, 1], 0.5);
+        let with_last_row =
+            |value: f32| [&model[..model.len() - 4], &value.to_le_bytes()[..]].concat();
+        check_origin(&with_last_row(0.0), &model, None).unwrap();
+        check_origin(&with_last_row(0.25), &model, None).unwrap_err();
+        check_origin(&file("w", [2, 1], 0.0), &model, None).unwrap_err();
     }
 
     #[test]
