@@ -71,6 +71,12 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
         return Ok(None);
     }
     let mut agencies = BTreeMap::new();
+    // Enrolling again resets an agency's time, and must not turn one that the job left out into a later member.
+    for agency in store.agencies().await? {
+        if agency.enrolled_at <= job.submitted_at {
+            agencies.insert(agency.name, false);
+        }
+    }
     for agency in &spec.agencies {
         agencies.insert(agency.clone(), lineage::took_part(store, id, agency).await?);
     }

@@ -24,7 +24,8 @@ pub(crate) struct Entry {
     pub release: Release,
     /// What the model predicts, unless its job is archived or lost.
     pub target: Option<String>,
-    /// The job's agencies, and those that have returned the release in a signed list, each with whether it is entitled.
+    /// The job's agencies, those that it left out, and those that have returned the release in a signed list, each with
+    /// whether it is entitled.
     pub agencies: BTreeMap<String, bool>,
     /// Present if the terms admit later members: other agencies are entitled if they enrolled after this Unix time.
     pub open_after: Option<i64>,

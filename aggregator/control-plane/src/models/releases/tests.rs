@@ -6,7 +6,7 @@ use super::registry::Entry;
 use tributary_job::JobSpec;
 
 use super::*;
-use crate::fixtures::catalogue::{CARD, parse_card};
+use crate::fixtures::catalogue::{CARD, parse_card, store_with_agency};
 use crate::models::lineage::load_lineage;
 use crate::models::lineage::tests::{add_job_with_rounds, store};
 
@@ -121,4 +121,15 @@ async fn a_model_with_another_target_supersedes_nothing() {
     }
     assert_eq!(states(&store).await, ["job1 1 superseded", "job2 2 current", "job3 3 current"]);
     find(&View::unrestricted(&store), "toy@current").await.unwrap_err();
+}
+
+#[tokio::test]
+async fn an_agency_that_was_left_out_gains_nothing_by_enrolling_again() {
+    // The agency enrols at time 1, and the jobs are submitted at times 0 and 1.
+    let (_dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
+    let first = add_job_with_rounds(&store, "before", None, &[&["north"]]).await;
+    add_job_with_rounds(&store, "after", Some(("before", &first)), &[&["north"]]).await;
+    let entries = refresh(&store).await.unwrap().entries.into_iter();
+    let entitled = entries.map(|entry| Entry { open_after: Some(1), ..entry }.is_for("nih", 9));
+    assert_eq!(entitled.collect::<Vec<_>>(), [true, false]);
 }
