@@ -40,6 +40,7 @@ struct Download {
     name: String,
     /// What allows the download, for the audit log.
     by: &'static str,
+    is_tensor_file: bool,
     /// Cleared to stop the thread before its next file.
     is_wanted: Arc<AtomicBool>,
     /// Returns the number of installed files.
@@ -125,14 +126,15 @@ impl Downloader {
                 } else {
                     "the policy's fetch_bases"
                 };
-                self.running = Some(Download { job, name, by, is_wanted, thread });
+                let is_tensor_file = base.carried_by.is_some();
+                self.running = Some(Download { job, name, by, is_tensor_file, is_wanted, thread });
             }
             Err(error) => tracing::warn!("cannot start a thread to fetch {}: {error}", base.name),
         }
     }
 
     fn finish(&mut self, download: Download, now: Instant) -> Option<Event> {
-        let Download { job, name, by, thread, .. } = download;
+        let Download { job, name, by, is_tensor_file, thread, .. } = download;
         let result = thread.join().unwrap_or_else(|_| Err(anyhow::anyhow!("its thread panicked")));
         let previous = self.attempts.get(&job);
         let pause = previous.map_or(FIRST_PAUSE, |last| (last.pause * 2).min(MAX_PAUSE));
@@ -144,9 +146,17 @@ impl Downloader {
                 (None, Some(format!("{name}: {files} files, for job {job}")))
             }
             Err(error) => {
+                let (kind, shortcut) = if is_tensor_file {
+                    ("tensor file", String::new())
+                } else {
+                    (
+                        "pretrained model",
+                        format!("; `tributary node model fetch {job:.12}` tries at once"),
+                    )
+                };
                 let problem = format!(
-                    "cannot download the pretrained model {name} for job {job:.12}: {error:#}. The node tries \
-                     again after {} s; `tributary node model fetch {job:.12}` tries at once",
+                    "cannot download the {kind} {name} for job {job:.12}: {error:#}. The node tries \
+                     again after {} s{shortcut}",
                     pause.as_secs()
                 );
                 tracing::warn!("{problem}");
