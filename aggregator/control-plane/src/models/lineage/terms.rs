@@ -6,9 +6,11 @@
 use std::collections::BTreeSet;
 
 use tributary_job::catalogue::{InheritedTerms, Study, Terms, TermsMatch, fit};
+use tributary_model_files::provenance::Lineage;
 use tributary_store::{Job, Store};
 
 use crate::error::OperationError;
+use crate::view::View;
 
 /// Checks a job that continues the model of `earlier`, or has it as its base. `own` are the terms of the job's datasets.
 /// Returns a warning about conditions that neither a program nor the job's stewards check.
@@ -28,8 +30,16 @@ pub async fn check(
         }
         lineage => lineage?,
     };
-    let inherited =
-        lineage.datasets_in_model().filter_map(|(_, used)| Some(&used.card.as_ref()?.terms));
+    // A lineage ends at a stage that ran elsewhere, although stages before that one may have run here.
+    let mut lineages = Vec::new();
+    for hash in lineage.earlier.last().unwrap_or(&lineage).base_jobs.clone() {
+        if let Some(job) = super::find_by_hash(&View::unrestricted(store), &hash).await? {
+            lineages.push(super::load_cached(store, &job).await?);
+        }
+    }
+    lineages.push(lineage);
+    let datasets = lineages.iter().flat_map(Lineage::datasets_in_model);
+    let inherited = datasets.filter_map(|(_, used)| Some(&used.card.as_ref()?.terms));
     judge(&earlier.id, &inherited.collect::<Vec<_>>(), study, own).map_err(OperationError::Refused)
 }
 

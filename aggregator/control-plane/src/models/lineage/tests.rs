@@ -354,6 +354,11 @@ async fn terms_of_the_first_stage_bind_every_later_stage_and_head() {
     let head =
         add_submitted_job(&store, &spec.to_full_toml().unwrap(), "head", None, &[&["east"]]).await;
     add_job_with_rounds(&store, "later", Some(("head", &head)), &[&["east"]]).await;
+    let (mut abroad, mut stage) = (spec.clone(), spec.base_stages[0].clone());
+    stage.job_hash = "ab".repeat(32);
+    abroad.base_stages.push(stage);
+    add_submitted_job(&store, &abroad.to_full_toml().unwrap(), "returned", None, &[&["east"]])
+        .await;
 
     let academic: Study = serde_json::from_value(serde_json::json!({
         "title": "Delays", "purpose": "Find causes.", "dataset": "open", "research": "general", "commercial": false,
@@ -363,7 +368,7 @@ async fn terms_of_the_first_stage_bind_every_later_stage_and_head() {
     let commercial = Study { commercial: true, ..academic.clone() };
     let open = Terms { permission: "NRES".into(), modifiers: Vec::new() };
     let stricter = Terms { permission: "HMB".into(), modifiers: vec!["NCU".into()] };
-    for id in ["encoder", "head", "later"] {
+    for id in ["encoder", "head", "later", "returned"] {
         let job = store.job(id).await.unwrap().unwrap();
         for (study, own, is_refused) in [
             (Some(&commercial), &open, true),
