@@ -174,7 +174,7 @@ fn colour_channels_are_interleaved() {
     assert!(label_only.next(&mut row).unwrap());
     assert_eq!(row.cell(0), Cell::Text(b"x"));
     for (width, height, channels) in
-        [(0, 1, 1), (1, 1, 2), (100_000, 2, 1), (u32::MAX, u32::MAX, 3)]
+        [(0, 1, 1), (1, 1, 2), (2049, 2048, 3), (u32::MAX, u32::MAX, 3)]
     {
         assert!(Shape { width, height, channels }.check().is_err());
     }
