@@ -2,6 +2,7 @@
 
 use super::missing::MissingCodes;
 use super::rule::Rule;
+use crate::source::format::parquet::widen_f32;
 use crate::source::{Cell, Number, Row};
 
 /// Returns the shape and elements of a cell. A text with up to two numbers may be a band such as `[90, 99]`, so it is an
@@ -62,7 +63,7 @@ pub(super) fn convert(
             let element = elements.get(index).filter(|element| !element.is_nan());
             cells.set_cell(
                 *at,
-                element.map_or(Cell::Missing, |number| Cell::Real(f64::from(*number))),
+                element.map_or(Cell::Missing, |number| Cell::Real(as_written(*number))),
             );
         }
         result.start(row.line(), 1);
@@ -78,4 +79,14 @@ pub(super) fn convert(
         on_unlisted(&code);
     }
     Some((shape.clone(), converted))
+}
+
+/// Widens an element so that it equals the same number in a rule. Integers of up to 32 bits need no decimal form.
+fn as_written(element: f32) -> f64 {
+    let exact = f64::from(element);
+    if exact.fract() == 0.0 && exact.abs() <= f64::from(u32::MAX) {
+        exact
+    } else {
+        widen_f32(element)
+    }
 }

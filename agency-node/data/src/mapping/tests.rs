@@ -293,3 +293,18 @@ fn rules_convert_each_element_of_an_array() {
     }
     assert_eq!(mapped("missing = ['99']", "a,b\n[90 99],1\n", &["a"]).unwrap(), ["[90 99]"]);
 }
+
+#[test]
+fn rules_compare_elements_as_they_were_written() {
+    for (rule, expected) in [
+        ("columns.a.expr = 'if(a > 0.1, 1, 0)'", "[0,0,1]"),
+        ("columns.a = { expr = 'a', scale = 10, missing = ['-999.9'] }", "[1,null,20]"),
+    ] {
+        let (mapping, line) = (Mapping::parse(rule).unwrap(), "{\"a\": [0.1, -999.9, 2]}\n");
+        let mut table = MappedTable::new(Box::new(JsonLines::new(line.as_bytes())), &mapping);
+        let mut row = Row::default();
+        table.select(&["a".to_owned()]).unwrap();
+        assert!(table.next(&mut row).unwrap());
+        assert_eq!(String::from_utf8_lossy(&row.list_text(0).unwrap_or_default()), expected);
+    }
+}

@@ -30,7 +30,7 @@ use self::lists::{ListReader, column_name, first_leaves};
 use self::objects::{Field, put_objects};
 pub use self::parts::{ParquetFolder, parquet_parts};
 use self::tensors::TensorType;
-pub(in crate::source) use self::values::widen_f32;
+pub(crate) use self::values::widen_f32;
 use self::values::{ColumnClass, Kind, Values};
 use crate::error::DataError;
 use crate::source::batch::{Batch, MAX_BATCH_ROWS};

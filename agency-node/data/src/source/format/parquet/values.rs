@@ -301,7 +301,7 @@ fn put_real(value: f64, cell: usize, row: &mut Row) {
 }
 
 /// Widens an f32 through its shortest decimal form, so that 0.1 does not become 0.10000000149.
-pub(in crate::source) fn widen_f32(value: f32) -> f64 {
+pub(crate) fn widen_f32(value: f32) -> f64 {
     value.to_string().parse().unwrap_or(f64::from(value))
 }
 
