@@ -91,28 +91,34 @@ impl Summary {
         let pooled =
             |value: Option<f64>| value.map_or_else(String::new, |v| format!(", {v:.4} pooled"));
         let baseline = self.pooled_quality().map_or_else(String::new, |value| {
-            format!(", {value:.4} on the pooled rows without privacy")
+            format!(", {} on the pooled rows without privacy", format_score(value))
         });
         let mut lines = vec![format!(
-            "test {:<5} {:.4} federated{baseline}",
+            "test {:<5} {} federated{baseline}",
             self.metric_name(),
-            self.quality()
+            format_score(self.quality())
         )];
         lines.extend(self.trees.map(|trees| {
             format!("           {trees:.4} federated, with boosted trees instead of this model")
         }));
         if let Some((name, quality)) = self.best_silo().filter(|_| self.sites.is_none()) {
-            lines.push(format!("           {quality:.4} best single-agency model ({name})"));
+            lines.push(format!(
+                "           {} best single-agency model ({name})",
+                format_score(quality)
+            ));
         }
         if let Some(Calibration { loss, .. }) =
             self.calibration.as_ref().filter(|_| self.less_is_better())
         {
-            lines.push(format!("           {:.4} for a constant prediction", loss.constant));
+            lines.push(format!(
+                "           {} for a constant prediction",
+                format_score(loss.constant)
+            ));
         }
         let metrics = self.metrics.iter();
-        lines.extend(
-            metrics.map(|(name, mean)| format!("test {:<5} {mean:.4} federated", printable(name))),
-        );
+        lines.extend(metrics.map(|(name, mean)| {
+            format!("test {:<5} {} federated", printable(name), format_score(*mean))
+        }));
         let is_explained = self.warning_count() > 0 && !self.less_is_better();
         if let Some(Calibration { kind, loss, .. }) =
             self.calibration.as_ref().filter(|_| is_explained)
@@ -173,5 +179,22 @@ impl Summary {
             );
         }
         lines
+    }
+}
+
+/// Writes four decimals, or as many as two significant digits need.
+fn format_score(score: f64) -> String {
+    let needed = if score.is_normal() { 1.0 - score.abs().log10().floor() } else { 0.0 };
+    let decimals = needed.clamp(4.0, 20.0) as usize;
+    format!("{score:.decimals$}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::format_score;
+
+    #[test]
+    fn a_small_score_keeps_two_digits() {
+        assert_eq!([0.0, 0.25, 5.3e-8].map(format_score), ["0.0000", "0.2500", "0.000000053"]);
     }
 }
