@@ -15,6 +15,9 @@ use tributary_job::period::Period;
 use crate::person_key::PersonKey;
 use crate::source::{Cell, Row, Zone};
 
+/// Earlier years are placeholders for a missing date, such as `0001-01-01` and `1900-01-01`, or serial numbers, as in `part-0001`.
+const FIRST_YEAR: i32 = 1901;
+
 /// A year, and a month from 1 to 12.
 pub type Month = (i32, u8);
 
@@ -155,11 +158,14 @@ impl fmt::Debug for Selection {
 pub(super) fn month_of_cell(cell: Cell<'_>, zone: &Zone) -> Option<Month> {
     let mut scratch = Vec::new();
     let text = cell.text(&mut scratch);
-    let Some(moment) = zone.parse_moment(text) else {
-        return std::str::from_utf8(text).ok()?.parse::<Period>().ok()?.first_month();
+    let month: Option<Month> = match zone.parse_moment(text) {
+        Some(moment) => {
+            let date = moment.civil();
+            date.year.try_into().ok().zip(date.month.try_into().ok())
+        }
+        None => std::str::from_utf8(text).ok()?.parse::<Period>().ok()?.first_month(),
     };
-    let date = moment.civil();
-    date.year.try_into().ok().zip(date.month.try_into().ok())
+    month.filter(|(year, _)| *year >= FIRST_YEAR)
 }
 
 /// Reads a name such as `2027-03-01`, `year=2027` or `visits-2027.csv.gz`.

@@ -110,6 +110,13 @@ mod tests {
     }
 
     #[test]
+    fn placeholders_and_serial_numbers_are_in_no_period() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "text,entered\na,0001-01-01\nb,1900-01-01\nc,0002\nd,1901-01-01\n";
+        assert_eq!(read_in(&table(dir.path(), text, ""), &filter(None, "..2025")), "d");
+    }
+
+    #[test]
     fn batches_hold_the_same_rows_and_hide_malformed_ones() {
         let dir = tempfile::tempdir().unwrap();
         let text =
