@@ -2,6 +2,8 @@
 //!
 //! The cards only advise. Each node checks a job's periods against its own budget ledger.
 
+use std::collections::BTreeMap;
+
 use tributary_dp::Unit;
 use tributary_job::JobSpec;
 use tributary_job::period::{self, Period};
@@ -46,6 +48,28 @@ pub fn choose(
     });
     let first = open.next().unwrap_or_default();
     if open.all(|other| other == first) { first } else { Vec::new() }
+}
+
+/// Returns a warning for a job that names no periods, if those of its agencies cover different months.
+pub fn difference_warning<'a>(entries: impl Iterator<Item = &'a Entry>) -> Option<String> {
+    let mut groups = BTreeMap::<Vec<Period>, Vec<&str>>::new();
+    for entry in entries {
+        groups.entry(period::merge(entry.periods())).or_default().push(entry.agency());
+    }
+    let described: Vec<String> = groups
+        .iter()
+        .map(|(open, agencies)| {
+            let months = if open.is_empty() { "any date".to_owned() } else { period::list(open) };
+            format!("{months} at {}", agencies.join(", "))
+        })
+        .collect();
+    (described.len() > 1).then(|| {
+        format!(
+            "The agencies offer records of different periods ({}), and a stored result lacks any that were opened after it. \
+             Name common ones with --periods",
+            described.join("; ")
+        )
+    })
 }
 
 /// Names the default periods in a training job, so that a later stage on other periods does not add to its epsilon. Returns

@@ -8,11 +8,17 @@ use tributary_job::catalogue::{Codebook, ColumnCard, DatasetCard};
 
 use crate::catalogue::Entry;
 use crate::catalogue::job_cards::cards_of_job;
+use crate::catalogue::periods::difference_warning;
 
-/// Returns a warning for each point on which the cards of a query's agencies differ about the columns that it reads.
+/// Returns a warning for each point on which the cards of a query's agencies differ about the columns or periods that it reads.
 pub fn card_warnings(spec: &JobSpec, catalogue: &[Entry]) -> Vec<String> {
     let cards = cards_of_job(spec, catalogue);
-    spec.query.as_ref().map(|query| merge_cards(&cards).warnings(query)).unwrap_or_default()
+    let Some(query) = &spec.query else { return Vec::new() };
+    let mut warnings = merge_cards(&cards).warnings(query);
+    if spec.periods.is_empty() {
+        warnings.extend(difference_warning(cards.iter().map(|(entry, _)| *entry)));
+    }
+    warnings
 }
 
 /// Returns a warning for each queried column whose cells an agency's card now reads differently than its `earlier` card

@@ -43,6 +43,9 @@ fn find_for_agencies(
         // The answer of an archived job can no longer be read from the aggregator's store.
         let done =
             same_name.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
+        let done = done.filter(|job| {
+            prepared.reusable_from.as_ref().is_none_or(|day| job.submitted_at >= *day)
+        });
         if let Some(job) = done.or_else(|| same_name.iter().find(|job| is_progressing(job))) {
             let (job, is_done) = (job.id.clone(), job.state == JobState::Done);
             return Some(EarlierQuery { job, agencies, refused, is_done });

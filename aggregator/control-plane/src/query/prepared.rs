@@ -86,6 +86,8 @@ pub struct PreparedQuery {
     pub(super) dataset: String,
     /// The periods that the job names.
     pub(super) periods: Vec<Period>,
+    /// The day, as `YYYY-MM-DD`, before which a stored answer may lack a period that is now open.
+    pub(super) reusable_from: Option<String>,
     pub(super) query: QuerySpec,
     /// Hash of the study under which the query runs.
     pub(super) study: Option<String>,
@@ -267,6 +269,7 @@ impl PreparedQuery {
         let prepared = Self {
             dataset,
             periods: Vec::new(),
+            reusable_from: None,
             query,
             study,
             project,
@@ -284,8 +287,18 @@ impl PreparedQuery {
 
     /// Names the query's periods, which are all open ones unless any are `named`.
     pub(super) fn in_periods(mut self, named: &[Period], catalogue: &[Entry]) -> Self {
-        self.periods = periods::choose(named, &self.dataset, &self.eligible_agencies(), catalogue);
-        if !self.periods.is_empty() {
+        let agencies = self.eligible_agencies();
+        self.periods = periods::choose(named, &self.dataset, &agencies, catalogue);
+        if self.periods.is_empty() {
+            // The job's name then stays the same when an agency opens a period, but that agency publishes a new card.
+            self.reusable_from = catalogue
+                .iter()
+                .filter_map(|entry| entry.card.as_ref())
+                .filter(|card| card.facts.dataset == self.dataset && !card.periods.is_empty())
+                .filter(|card| agencies.contains(&card.facts.agency))
+                .map(|card| card.facts.date.clone())
+                .max();
+        } else {
             self.remarks
                 .push(format!("the result covers the records of {}", period::list(&self.periods)));
         }

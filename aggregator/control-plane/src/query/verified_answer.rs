@@ -168,7 +168,7 @@ impl VerifiedAnswer {
         let dropouts = self.spec().agencies.iter();
         let dropouts =
             dropouts.map(|name| OmittedAgency::new(name, "it was asked, but dropped out"));
-        Coverage::new(covered, dropouts.chain(omitted), &self.spec().dataset, catalogue)
+        Coverage::new(covered, dropouts.chain(omitted), self.spec(), catalogue)
     }
 
     /// Returns the number of failed attempts in all rounds of the job.

@@ -94,7 +94,7 @@ def answer_frame(report: Mapping[str, Any]) -> pandas.DataFrame:
             for name in ("epsilon", "delta", "agencies", "job")
         }
     )
-    for name in ("covered", "left_out_agencies"):
+    for name in ("covered", "left_out_agencies", "periods"):
         if name in report:
             answer.attrs[name] = report[name]
     answer.attrs["row_account"] = report.get("row_account")

@@ -116,7 +116,7 @@ pub struct Frame {
     pub agencies: Vec<String>,
     /// The largest delta that suits the records and the agencies' policies.
     pub delta: f64,
-    /// Why other agencies are left out.
+    /// Why other agencies are left out, and whether the chosen ones differ in their periods.
     pub notes: Vec<String>,
 }
 
@@ -129,7 +129,7 @@ pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String>
     let scope = Scope { entries: &entries, ..*scope };
     let is_chosen = !request.agencies.only.is_empty();
     let disconnected = if is_chosen { Disconnected::Included } else { Disconnected::LeftOut };
-    let Participants { members, notes } = participants(
+    let Participants { members, mut notes } = participants(
         request,
         offering(&entries, &request.dataset)?,
         &refusal_reasons,
@@ -143,6 +143,9 @@ pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String>
     let mut fitting = AdjustableSettings::new(request, &scope, &agencies, delta);
     // An evaluation reuses an earlier job with the same file, which must not be one from before the newest period.
     fitting.periods = periods::choose(&fitting.periods, dataset, &agencies, &entries);
+    if fitting.periods.is_empty() {
+        notes.extend(periods::difference_warning(members.iter().map(|(entry, _)| *entry)));
+    }
     let keys = format!("agencies = {agencies:?}\ndataset = {:?}\n", sanitise_name(dataset));
     Ok(Frame { text: fitting.complete(&keys), delta: fitting.delta, agencies, notes })
 }
