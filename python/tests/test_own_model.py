@@ -268,6 +268,9 @@ class OwnModel(unittest.TestCase):
         self.assertEqual(outputs.argmax(1).tolist(), [at // 40 for at in range(120)])
         expected = model.module(torch.tensor(pictures).permute(0, 3, 1, 2).float())
         numpy.testing.assert_allclose(outputs, expected.detach().numpy(), atol=1e-3)
+        Path("scans/mild").rename("elsewhere")
+        adapted = tributary.adapt(model, "scans", head=model.module, target="label", rounds=1, progress=False)
+        self.assertEqual(adapted.description["data"]["class_names"], {"label": ["None", "mild", "severe"]})
 
     def test_unclear_columns_are_refused(self):
         data = {"scan": self.x, "noise": self.x, "animal": ["cat", "dog"] * 300, "class": self.classes}

@@ -11,6 +11,7 @@ import itertools
 import json
 import math
 import re
+from collections import Counter
 from collections.abc import (
     Callable,
     Iterable,
@@ -28,6 +29,7 @@ from ._messages import warn
 from ._models import tables
 from ._models.files import BASE_FILE, FILL_VALUES_FILE, carries_base
 from ._progress import Display
+from ._toml import _value
 from .export import ExportError, Network, export, load
 from .model import load_model
 
@@ -64,6 +66,8 @@ class Program:
     fill_values: dict[str, Sequence[float]] = field(default_factory=dict, init=False)
     #: The bounds of the earlier job's inputs, by column.
     _stage_bounds: dict[str, tuple[float, float]] = field(default_factory=dict, init=False)
+    #: The earlier job's named classes by column, unless a new layer predicts them.
+    _stage_classes: dict[str, list[str]] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
         from .export.base import find_stage
@@ -81,6 +85,10 @@ class Program:
             self.fill_values = tables.fill_values(model._stored)
             arrays = {each["column"]: each for each in model.description["data"].get("features", []) if each["kind"] == "array"}
             self._stage_bounds = {name: (arrays[name]["min"], arrays[name]["max"]) for name in model.columns if name in arrays}
+            shapes = Counter(tuple(each.shape) or (1,) for each in self.module.parameters() if not hasattr(each, "materialize"))
+            lost = Counter(tuple(each["shape"]) for each in model.description["model"].get("tensors", [])) - shapes
+            classes = model.description["data"].get("class_names", {})
+            self._stage_classes = {name: classes[name] for name in classes if not lost or name in model.columns}
 
     @classmethod
     def take(cls, module: Any, target: Any, arguments: MutableMapping[str, Any]) -> Program:
@@ -120,12 +128,15 @@ class Program:
         unused = [name for name in columns if name not in inputs and name not in self.targets]
         Display().say(f"The network reads {', '.join(inputs)} and {learned}." + f" It does not use {', '.join(unused)}." * bool(unused))
         self.fill_values = {name: column.fill_values for name, column in columns.items() if column.fill_values}
-        network = self._export({name: columns[name] for name in [*inputs, *self.targets]})
+        used = {name: _renumbered(columns[name], self._stage_classes.get(name, [])) for name in [*inputs, *self.targets]}
+        network = self._export(used)
         self.module = _copied(self.module)
         path.parent.mkdir(parents=True, exist_ok=True)
         for outdated in path.parent.glob("tensors-*.safetensors"):
             outdated.unlink()
-        return network.save(path)
+        classes = "".join(f"{_value(name)} = {_value(used[name].classes)}\n" for name in used if used[name] is not columns[name])
+        path.write_text(network.to_toml(path.parent) + (f"\n[data.class_names]\n{classes}" if classes else ""), encoding="utf-8")
+        return path
 
     def load(self, folder: Path) -> nn.Module:
         """Returns the trained module for the model in a folder, and puts the earlier stage beside that model."""
@@ -204,6 +215,16 @@ class Program:
             else:
                 chosen[name] = earlier[name]
         return chosen
+
+
+def _renumbered(column: ArrayColumn, earlier: Sequence[str]) -> ArrayColumn:
+    """Gives named classes the numbers that they had in an earlier job. New classes first take those of absent ones."""
+    if set(earlier).isdisjoint(column.classes):
+        return column
+    new = (name for name in column.classes if name not in earlier)
+    kept = [name if name in column.classes else next(new, name) for name in earlier]
+    classes = (*kept, *new)
+    return replace(column, max=len(classes) - 1, classes=classes)
 
 
 def _copied(module: nn.Module) -> nn.Module:

@@ -30,12 +30,17 @@ pub struct NetworkDraft {
     pub person: Option<String>,
 }
 
+/// Splits a network's file into the section `[model]` and the text of the optional last section, which numbers classes.
+fn split_sections(file: &str) -> (&str, &str) {
+    file.split_once("\n[data.class_names]").unwrap_or((file, ""))
+}
+
 /// Returns the columns that the inputs of a network read, in order. `model` is the text of a section `[model]`.
 ///
 /// # Errors
 /// If the text is anything else, or an input names no column.
 pub fn network_columns(model: &str) -> Result<Vec<String>, String> {
-    let file = model.parse::<Table>().ok().filter(|file| file.len() == 1);
+    let file = split_sections(model).0.parse::<Table>().ok().filter(|file| file.len() == 1);
     let inputs = file.as_ref().and_then(|file| file.get("model")?.get("inputs")?.as_array());
     let column = |input: &Value| Some(input.get("column")?.as_str()?.to_owned());
     let columns: Option<Vec<String>> = inputs.and_then(|all| all.iter().map(column).collect());
@@ -56,7 +61,10 @@ pub(super) fn derive(
     settings: JobSettings,
 ) -> Result<NetworkDraft, String> {
     let (mut features, mut is_from_table) = (Vec::new(), hints.is_card_from_records);
-    let mut class_names = Table::new();
+    let (model, stated) = split_sections(model);
+    let mut class_names = stated
+        .parse::<Table>()
+        .map_err(|error| format!("the network's data.class_names: {error}"))?;
     for name in network_columns(model)? {
         let problem = |problem: &str| format!("the network reads column {name:?}: {problem}");
         let column = columns.find(&name).ok_or_else(|| problem("no dataset card describes it"))?;
@@ -64,7 +72,10 @@ pub(super) fn derive(
             return Err(problem(&format!("it {reason}")));
         }
         let card = shared_card(column, hints).map_err(|reason| problem(&reason))?;
-        let feature = card.array_feature(&name).or_else(|| numeral_feature(&name, card));
+        let feature = match class_names.get(&name).and_then(Value::as_array) {
+            Some(names) if names.len() > 1 => Some(FeatureSpec::class_index(&name, names.len())),
+            _ => card.array_feature(&name).or_else(|| numeral_feature(&name, card)),
+        };
         let feature = feature.or_else(|| {
             let names =
                 &card.category.as_ref().filter(|category| category.values.len() > 1)?.values;

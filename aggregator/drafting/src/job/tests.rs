@@ -294,6 +294,10 @@ fn a_network_reads_its_columns_in_its_own_order_within_all_agencies_bounds() {
     let job = spec(&draft([words.as_str(); 3], &options).unwrap());
     assert_eq!(job.data.class_names["class"], ["cat", "dog"]);
     assert_eq!(job.data.features[1], array("class", &[], 1.0));
+    let numbered = format!("{network}\n[data.class_names]\nclass = ['dog', 'ant', 'cat']\n");
+    let stage = JobOptions { network: Some(numbered), ..JobOptions::default() };
+    let job = spec(&draft([words.as_str(); 3], &stage).unwrap());
+    assert_eq!(job.data.class_names["class"], ["dog", "ant", "cat"]);
     assert!(draft([&narrow, &narrow, TARGET], &options).unwrap_err().contains("card of c"));
     assert!(network_columns("[model]\nfamily = 'trees'").unwrap_err().contains("--network"));
 }
