@@ -45,6 +45,9 @@ class Refusals(Case):
         self.refuses(first, "linear.weight has a gradient hook")
         second.linear.register_full_backward_hook(lambda *_: None)
         self.refuses(second, "linear has a gradient hook")
+        loss = nn.Softplus()
+        loss.register_full_backward_hook(lambda *_: None)
+        self.refuses(shaped(3), "loss has a gradient hook", loss)
         self.refuses(Applying(lambda h, x: h.register_hook(torch.neg) and h), "intermediate result has a gradient hook")
 
     def test_counters_that_have_no_effect_yet(self) -> None:

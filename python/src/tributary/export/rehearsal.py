@@ -41,7 +41,8 @@ CHANGING = (
 def check_repeatable(objective: Objective, loss: Score, record: Sequence[Tensor]) -> None:
     """Refuses what may take effect only after many steps: gradient hooks, counters, and draws outside PyTorch."""
     module = objective.module
-    for name, owner in (*module.named_parameters(), *module.named_modules()):
+    of_loss = loss.named_modules(prefix="loss") if isinstance(loss, nn.Module) else ()
+    for name, owner in (*module.named_parameters(), *module.named_modules(), *of_loss):
         if any(getattr(owner, kind, None) for kind in GRADIENT_HOOKS):
             raise ExportError(HOOK.format(owner=name or "the module"))
         if isinstance(owner, nn.Embedding) and owner.max_norm is not None:
