@@ -14,7 +14,7 @@ use tributary_wire::v1;
 use super::{Client, explain_unsupported};
 
 /// How a researcher sends the tensors.
-const REMEDY: &str = "To send them to all parties, state their origin with --origin, or origin= in Python: \
+const REMEDY: &str = "To send them to all parties, state their origin with --origin: \
     untrained, public, or the job that trained them";
 
 impl Client {

@@ -20,6 +20,9 @@ use crate::version::Version;
 /// privacy.
 const MAX_MEASURED_RECORDS: u64 = 1 << 20;
 
+/// Without noise, a network's clip norm above this is meant to clip nothing. The usual scale would round its gradients away.
+const MAX_USUAL_CLIP_NORM: f64 = 10.0;
+
 /// The inputs from which a job's operations are planned.
 pub(crate) struct PlanInputs<'a> {
     pub(crate) spec: &'a JobSpec,
@@ -229,7 +232,17 @@ impl PlanInputs<'_> {
                 (parameters.sampling_rate, parameters.clip_norm),
                 (parameters.dimension, parameters.cohort),
             );
-            let encoding = Encoding::plain(rate_and_clip_norm, shape, units, uses_finest_scale)?;
+            let mut encoding =
+                Encoding::plain(rate_and_clip_norm, shape, units, uses_finest_scale)?;
+            if parameters.clip_norm > MAX_USUAL_CLIP_NORM
+                && self.spec.model.family().custom_network().is_some()
+                && !self.version.predates_release_0_7()
+            {
+                let finest = Encoding::plain(rate_and_clip_norm, shape, units, true)?;
+                if finest.scale > encoding.scale {
+                    encoding = finest;
+                }
+            }
             (Mechanism::Plain(Encoding { count_scale, ..encoding }), unit)
         };
         Ok(OperationPlan {

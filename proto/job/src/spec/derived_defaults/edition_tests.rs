@@ -165,3 +165,10 @@ fn only_a_new_network_without_noise_widens_its_clip_norm() {
         assert_eq!(fixed.privacy.adaptive_clip, None);
     }
 }
+
+#[test]
+fn a_large_clip_norm_does_not_round_gradients_away() {
+    let job = resolve(&draft(OWN_LOSS, &format!("{NOISELESS}\nprivacy.clip_norm = 1e6")), 100);
+    let plan = Plan::expected(&job, &[100; 5], false).unwrap();
+    assert!(plan.main().scale() > 1.0);
+}
