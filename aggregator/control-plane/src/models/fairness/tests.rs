@@ -17,7 +17,9 @@ use super::*;
 use crate::audit::AuditEvent;
 use crate::fixtures::fairness::*;
 use crate::jobs::queue;
+use crate::jobs::status::JobStatus;
 use crate::models::export;
+use crate::models::job_status;
 use crate::view::LOCAL;
 use crate::view::View;
 
@@ -189,7 +191,7 @@ async fn status_of_a_finished_job_includes_fairness_results() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let eve: Member = "researcher/eve".parse().unwrap();
-    let status = crate::models::job_status::status(&store, "unfair", Some(&eve)).await.unwrap();
+    let status = job_status::status(&store, "unfair", Some(&eve)).await.unwrap();
     assert!(
         status
             .section()
@@ -202,7 +204,7 @@ async fn status_of_a_finished_job_includes_fairness_results() {
     assert_eq!(results.verdict(), Some(Verdict::Fail));
     assert_eq!(remote.specification.as_deref(), Some(job_file_with_gate().as_str()));
     waive_as(&store, "unfair", "operator/bob").await.unwrap();
-    let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
+    let text = job_status::status(&store, "unfair", None).await.unwrap().section().to_string();
     assert!(text.contains("fairness      fail, waived by operator/bob (`"), "{text}");
     let listed = queue::statuses(&View::unrestricted(&store)).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));
