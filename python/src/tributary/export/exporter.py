@@ -14,7 +14,7 @@ from .initial import initial
 from .network import Network
 from .objective import Objective
 from .refusals import ExportError
-from .rehearsal import check_repeatable, rehearse
+from .trials.rehearsal import check_repeatable, rehearse
 from .state import copied, unchanged
 from .steps import Steps, tensor_names
 from .target import given_back

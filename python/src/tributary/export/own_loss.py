@@ -10,7 +10,7 @@ import torch
 from torch import Tensor, nn
 from torch.utils import _pytree as pytree
 
-from . import check, coupling
+from . import check
 from .base import Base
 from .exporter import check_module, parts_of
 from .gaps import MaskedSteps
@@ -26,7 +26,8 @@ from .objective import (
     tensors_of,
 )
 from .refusals import ExportError
-from .rehearsal import check_repeatable, rehearse
+from .trials import coupling
+from .trials.rehearsal import check_repeatable, rehearse
 from .state import unchanged
 from .steps import Value
 from .substitutes import FixedDraws

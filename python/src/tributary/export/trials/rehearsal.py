@@ -12,17 +12,18 @@ import numpy
 import torch
 from torch import Tensor, nn
 
-from ..model import Model
-from . import check, coupling
-from .interpreter import values
-from .modules import loaded
-from .network import Network
-from .objective import RECORDS, Objective, Score
-from .refusals import ExportError
-from .state import Snapshot, unchanged
-from .steps import tensor_names
-from .substitutes import HOOK, FixedDraws
-from .target import columns
+from ...model import Model
+from .. import check
+from ..interpreter import values
+from ..modules import loaded
+from ..network import Network
+from ..objective import RECORDS, Objective, Score
+from ..refusals import ExportError
+from ..state import Snapshot, unchanged
+from ..steps import tensor_names
+from ..substitutes import HOOK, FixedDraws
+from ..target import columns
+from . import coupling
 
 STEPS = 4
 #: How far a step moves each element of a parameter, as Adam's first step does.

@@ -11,12 +11,12 @@ import torch
 from torch import Tensor
 from torch.overrides import TorchFunctionMode
 
-from . import check, refusals
-from .objective import RECORDS, Objective, Score
-from .refusals import Place
-from .state import unchanged
-from .substitutes import FixedDraws
-from .trace import training
+from .. import check, refusals
+from ..objective import RECORDS, Objective, Score
+from ..refusals import Place
+from ..state import unchanged
+from ..substitutes import FixedDraws
+from ..trace import training
 
 #: Functions that relate the records of a batch to each other, if they reduce over them.
 STATISTICS = ("var", "std", "cov", "corrcoef", "median", "matmul", "mm", "einsum", "logsumexp", "max", "min", "amax")

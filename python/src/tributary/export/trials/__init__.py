@@ -1,0 +1,1 @@
+"""Trial runs of the unmodified module, which find behaviour that its exported graph would lose."""
