@@ -26,12 +26,12 @@ from .objective import (
     tensors_of,
 )
 from .refusals import ExportError
-from .trials import coupling
-from .trials.rehearsal import check_repeatable, rehearse
 from .state import unchanged
 from .steps import Value
 from .substitutes import FixedDraws
 from .trace import Program, training
+from .trials import coupling
+from .trials.rehearsal import check_repeatable, rehearse
 
 #: A metric's function and its bounds.
 Metric = tuple[Score, float, float]
