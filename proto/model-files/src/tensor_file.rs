@@ -115,14 +115,17 @@ pub fn check_origin(
     model: &[u8],
     frozen: Option<&[u8]>,
 ) -> Result<(), TensorFileError> {
-    let mut known = HashSet::new();
-    for source in frozen.into_iter().chain([model]) {
-        let file = SafeTensors::deserialize(source).map_err(damaged)?;
-        known.extend(file.tensors().into_iter().map(|(_, tensor)| sha256(tensor.data())));
-    }
     let file = SafeTensors::deserialize(bytes).map_err(damaged)?;
     let model = SafeTensors::deserialize(model).map_err(damaged)?;
     let released = model.tensors();
+    let mut known: HashSet<_> = released.iter().map(|(_, tensor)| sha256(tensor.data())).collect();
+    if let Some(frozen) = frozen {
+        // That file also has the starting values of the tensors that the job has trained since.
+        let carried = SafeTensors::deserialize(frozen).map_err(damaged)?;
+        let untrained =
+            carried.tensors().into_iter().filter(|(name, _)| model.tensor(name).is_err());
+        known.extend(untrained.map(|(_, tensor)| sha256(tensor.data())));
+    }
     let others = file.tensors().into_iter().filter(|(_, tensor)| {
         !known.contains(&sha256(tensor.data()))
             && !released.iter().any(|(_, table)| has_one_row_cleared(tensor, table))
