@@ -331,6 +331,8 @@ fn custom_network_hashes_and_plans_are_unchanged() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/family/graph/samples");
     let mut samples = BTreeMap::new();
     jobs_in(&folder, &mut samples);
+    // These manifest versions predate own losses.
+    samples.retain(|_, spec| !spec.model.has_own_loss());
     let mut out = String::new();
     for (name, spec) in &samples {
         describe(&mut out, name, spec, RECORDS, &CUSTOM_NETWORK_VERSIONS);
