@@ -137,7 +137,7 @@ fn a_networks_schedule_follows_from_records_and_epsilon() {
     let mut file = draft(OWN_LOSS, PRIVATE);
     assert_eq!(
         [600, 1600, 12_000].map(|records| schedule(&file, records)),
-        [(100, 0.1), (200, 0.05), (300, 0.033)]
+        [(100, 0.1), (200, 0.05), (300, 0.067)]
     );
     assert_eq!(schedule(&draft(OWN_LOSS, &PRIVATE.replace("3.0", "0.2")), 12_000), (100, 0.1));
     assert_eq!(

@@ -158,7 +158,7 @@ const BALANCED_NOISE: f64 = 0.2;
 /// only add noise. `docs/reference/results.md` has the trials.
 const GRAPH_ROUNDS_RANGE: (f64, f64) = (100.0, 300.0);
 
-/// The passes of a custom network with noise, and its most passes without noise.
+/// The fewest passes of a custom network, and its most passes without noise.
 const GRAPH_PASSES: (f64, f64) = (10.0, 100.0);
 
 /// The records in a round of a custom network without noise, as far as [`GRAPH_PASSES`] allows.
@@ -240,14 +240,19 @@ pub(super) fn whole_network(job: &JobSpec) -> Option<&Graph> {
     network.filter(|network| !(network.trains_head_alone() && job.data.has_label()))
 }
 
-/// Returns a custom network's rounds and sampling rate. More rounds are smaller ones, so that the work does not grow.
+/// Returns a custom network's rounds and sampling rate. A stronger signal first gives more and smaller rounds, and then up
+/// to twice the passes.
 fn graph_schedule(job: &JobSpec, records: f64) -> (u32, f64) {
     let (fewest, most) = GRAPH_ROUNDS_RANGE;
-    let usual = (50.0 * (records * mu(job) / 1000.0).floor()).clamp(fewest, most);
+    let earned = 50.0 * (records * mu(job) / 1000.0).floor();
+    let usual = earned.clamp(fewest, most);
     // Stated rounds beyond these limits change the passes instead of the batches.
     let rounds = job.open.explicit_rounds(job).map_or(usual, f64::from).clamp(fewest, usual);
-    let batch = if job.privacy.mode.is_private() { 0.0 } else { NOISELESS_BATCH_SIZE };
-    let rate = (batch / records).clamp(GRAPH_PASSES.0 / rounds, GRAPH_PASSES.1 / rounds);
+    let rate = if job.privacy.mode.is_private() {
+        GRAPH_PASSES.0 * (earned / most).clamp(1.0, 2.0) / rounds
+    } else {
+        (NOISELESS_BATCH_SIZE / records).clamp(GRAPH_PASSES.0 / rounds, GRAPH_PASSES.1 / rounds)
+    };
     (usual as u32, round_to_two_digits(rate))
 }
 
