@@ -219,6 +219,8 @@ mod tests {
         let (model, changed) = (file("w", [1, 2], 0.5), file("w", [1, 2], 0.500_001));
         check_origin(&file("body.w", [1, 2], 0.5), &model, None).unwrap();
         check_origin(&changed, &model, None).unwrap_err();
-        check_origin(&changed, &model, Some(&changed)).unwrap();
+        check_origin(&changed, &model, Some(&file("frozen", [1, 2], 0.500_001))).unwrap();
+        // The job's file holds the starting values of `w`, which are not its result.
+        check_origin(&changed, &model, Some(&changed)).unwrap_err();
     }
 }

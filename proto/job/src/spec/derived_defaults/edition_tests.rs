@@ -18,7 +18,9 @@ const LANGUAGE: &str = include_str!("../../family/transformers/llama-8b.toml");
 /// Returns a draft with the data and model of `job`, in which `sections` replace those of the same name.
 fn draft(job: &str, sections: &str) -> Table {
     let mut file: Table = job.parse().unwrap();
-    file.retain(|key, _| !["training", "evaluation", "secure_aggregation"].contains(&key));
+    file.retain(|key, _| {
+        !["training", "evaluation", "fairness", "secure_aggregation"].contains(&key)
+    });
     file.extend(format!("defaults = 2\n{sections}").parse::<Table>().unwrap());
     file
 }
@@ -51,7 +53,10 @@ fn examples() -> Vec<(String, String)> {
         (OWN_LOSS, ""),
         (&language, ""),
         (&language, "passes = 'auto'"),
-        (include_str!("../../../../../simulations/scenarios/states-job.toml"), "evaluation = {}"),
+        (
+            include_str!("../../../../../simulations/scenarios/states-job.toml"),
+            "evaluation = {}\nfairness = {}",
+        ),
         (include_str!("../../../../../simulations/scenarios/demo/digits-cnn.toml"), ""),
         (include_str!("../../../../../simulations/scenarios/demo/survival.toml"), ""),
         (include_str!("../../../../../simulations/scenarios/gaps-job.toml"), ""),
@@ -169,6 +174,8 @@ fn only_a_new_network_without_noise_widens_its_clip_norm() {
 #[test]
 fn a_large_clip_norm_does_not_round_gradients_away() {
     let job = resolve(&draft(OWN_LOSS, &format!("{NOISELESS}\nprivacy.clip_norm = 1e6")), 100);
-    let plan = Plan::expected(&job, &[100; 5], false).unwrap();
-    assert!(plan.main().scale() > 1.0);
+    let scale =
+        |version| Plan::derive(&job, &[100; 5], version, false, [0; 32]).unwrap().main().scale();
+    let (released, new) = (scale(Version::OF_RELEASE_0_6), scale(Version::SIXTEEN));
+    assert!(released < 0.01 && new > 1.0, "{released}, {new}, {:?}", Version::minimum_for(&job));
 }
