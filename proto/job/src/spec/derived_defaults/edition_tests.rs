@@ -9,6 +9,8 @@ use crate::Plan;
 
 const PRIVATE: &str = "privacy = { mode = 'record', epsilon = 3.0, delta = 1e-6 }";
 const NOISELESS: &str = "privacy.mode = 'none'";
+const GATE: &str =
+    "evaluation = {}\nfairness.gate = [{ by = 'sex', metric = 'true_positive_rate', ratio = 0.8 }]";
 const TABLE: &str = crate::plan::tests::JOB;
 const NETWORK: &str = crate::family::graph::tests::DIGITS;
 const NUMBER: &str = "column = 'y'\nmin = 0\nmax = 9";
@@ -53,10 +55,7 @@ fn examples() -> Vec<(String, String)> {
         (OWN_LOSS, ""),
         (&language, ""),
         (&language, "passes = 'auto'"),
-        (
-            include_str!("../../../../../simulations/scenarios/states-job.toml"),
-            "evaluation = {}\nfairness = {}",
-        ),
+        (include_str!("../../../../../simulations/scenarios/states-job.toml"), GATE),
         (include_str!("../../../../../simulations/scenarios/demo/digits-cnn.toml"), ""),
         (include_str!("../../../../../simulations/scenarios/demo/survival.toml"), ""),
         (include_str!("../../../../../simulations/scenarios/gaps-job.toml"), ""),
