@@ -62,7 +62,9 @@ fn examples() -> Vec<(String, String)> {
         (include_str!("../../../../../simulations/scenarios/babble-job.toml"), ""),
     ];
     let modes = |(job, more): (&str, &str)| {
-        [PRIVATE, NOISELESS].map(|mode| (job.to_owned(), format!("{mode}\n{more}")))
+        let unit = if job.contains("\nperson_column") { "person" } else { "record" };
+        [PRIVATE.replace("record", unit).as_str(), NOISELESS]
+            .map(|mode| (job.to_owned(), format!("{mode}\n{more}")))
     };
     jobs.into_iter().flat_map(modes).collect()
 }
