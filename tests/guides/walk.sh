@@ -103,7 +103,7 @@ administer_aggregator() {
   follow central central/install.md "Check the service" 1 " -f" ""
   follow central central/troubleshoot.md "Troubleshoot the aggregator" 1 JOB "$job"
   follow central operations/back-up-aggregator.md "Back up and restore the aggregator" 1
-  follow central central/jobs.md "Archive old jobs" 1 "--older-than 90" "$job" readmission-fd522d77 "$job"
+  follow central central/jobs.md "Free disk space" 1 "--older-than 30" "$job" "--older-than 90" "$job" readmission-fd522d77 "$job"
   follow central central/projects.md "Create a project" 1 "tributary project create --data-dir aggregator" \
     "sudo tributary project create --data-dir $aggregator_dir"
 }

@@ -60,13 +60,12 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
         add("a", &pooled).ok().contains("a: 200 records"),
         "the table must come from the public schema, despite PGOPTIONS"
     );
-    // One database query suffices to count the records and to check that they do not duplicate another dataset of the
-    // node.
+    // One database query suffices to count the records.
     assert_eq!(server.query_count(), before + 1);
-    // Adding `b` takes two queries: one reads `b`, and one reads `a` for the duplicate check.
+    // Adding `b` does not read `a` again.
     let other = write("b.toml", "", 5432, "SELECT id, dose + 1 AS dose FROM t");
     add("b", &other).ok();
-    assert_eq!(server.query_count(), before + 3);
+    assert_eq!(server.query_count(), before + 2);
     let wrong = write("c.toml", "", 5432, "SELECT id FROM nothing");
     let message = add("c", &wrong)
         .refused(&["c.toml could not be registered", "PostgreSQL: preparing the query: relation"]);
