@@ -41,7 +41,7 @@ PASSES_ALONE = 10
 Records = tuple[Tensor, Tensor]
 
 
-class Intensities(nn.Module):
+class Intensities(nn.Module):  # type: ignore[misc]
     """Scales bytes to values from 0 to 1."""
 
     def forward(self, x: Tensor) -> Tensor:
