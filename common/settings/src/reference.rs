@@ -17,7 +17,8 @@ pub fn markdown<T: JsonSchema>(level: usize) -> String {
 /// Like [`markdown`], for an existing schema.
 pub fn schema_markdown(schema: &Schema, level: usize) -> String {
     let root = schema.as_value();
-    let page = Page { definitions: root.get("$defs"), heading: "#".repeat(level.clamp(1, 6)) };
+    let heading = "#".repeat(level.clamp(1, 6));
+    let mut page = Page { definitions: root.get("$defs"), heading, sections: Vec::new() };
     let mut out = String::new();
     page.write_section(&mut out, "", SectionForm::Table, root);
     out
@@ -27,6 +28,8 @@ pub fn schema_markdown(schema: &Schema, level: usize) -> String {
 struct Page<'a> {
     definitions: Option<&'a Value>,
     heading: String,
+    /// The title and schema of each section that has been written.
+    sections: Vec<(String, &'a Value)>,
 }
 
 /// How a section is written in the settings file: `[section]`, `[[section]]` or `[section.NAME]`.
@@ -49,14 +52,28 @@ impl<'a> Page<'a> {
         resolve(self.definitions, schema)
     }
 
-    fn write_section(&self, out: &mut String, path: &str, form: SectionForm, schema: &'a Value) {
+    /// Writes a section, or refers to an earlier one with the same settings.
+    fn write_section(
+        &mut self,
+        out: &mut String,
+        path: &str,
+        form: SectionForm,
+        schema: &'a Value,
+    ) {
         if !path.is_empty() {
             let title = match form {
                 SectionForm::Table => format!("`[{path}]`"),
                 SectionForm::Array => format!("`[[{path}]]`"),
                 SectionForm::Named => format!("`[{path}.NAME]`"),
             };
+            if let Some((first, _)) = self.sections.iter().find(|(_, known)| *known == schema) {
+                if *first != title {
+                    let _ = writeln!(out, "{title} has the same settings as {first}.\n");
+                }
+                return;
+            }
             let _ = writeln!(out, "{} {title}\n", self.heading);
+            self.sections.push((title, schema));
         }
         // Skip the top level's description, because the caller writes the introduction to the whole file.
         if let Some(text) = description(schema).filter(|_| !path.is_empty()) {
@@ -80,7 +97,7 @@ impl<'a> Page<'a> {
 
     /// Writes the Markdown table of a section's settings, followed by its subsections. The setting whose name is passed
     /// in `tag`, which selects an enum's variant, is omitted.
-    fn write_table(&self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
+    fn write_table(&mut self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
         let no_properties = Map::new();
         let settings =
             schema.get("properties").and_then(Value::as_object).unwrap_or(&no_properties);
@@ -298,6 +315,7 @@ mod tests {
         mode: Mode,
         /// Perhaps.
         limits: Option<Limits>,
+        more_limits: Option<Limits>,
         /// Several.
         #[serde(default)]
         shapes: Vec<Shape>,
@@ -365,6 +383,7 @@ mod tests {
             "`\"later\"`",
             "| `limits` | section `[limits]` | – | Perhaps. |",
             "### `[limits]`",
+            "`[more_limits]` has the same settings as `[limits]`.",
             "| `rate` | number | `0.1` | Most of it. |",
             "| `from` | number or text | – | Where it begins. |",
             "| `first` | one of `{ drawn = .. }`: number, `{ fixed = .. }`: `true` or `false` | required | What it is. |",
@@ -374,5 +393,6 @@ mod tests {
         ] {
             assert!(text.contains(expected), "{expected}\n{text}");
         }
+        assert_eq!(text.matches("| `rate` |").count(), 1, "{text}");
     }
 }

@@ -19,6 +19,7 @@ Every file with settings has a page with all of them, their defaults and what th
 that the programs parse the files into, by `tributary node reference FILE` and `tributary aggregator reference FILE`, which print the same text.
 Unknown settings are refused everywhere. A dash means that a setting has no default value, or that its description explains
 what happens without it. Samples with comments are in [deploy/config](../../../deploy/config/).
+[Upgrading](../upgrading.md#releases) lists the manifest version that each release supports.
 
 | page | |
 |---|---|

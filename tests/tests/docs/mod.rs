@@ -3,6 +3,7 @@
 mod configuration;
 mod descriptive;
 pub(crate) mod documents;
+mod earlier_releases;
 mod guide;
 mod maintenance;
 mod readme;

@@ -50,9 +50,9 @@ pub enum FeatureSpec {
         /// Public upper bound, which is scaled to 1.
         max: f64,
     },
-    /// A column whose cells are lists of numbers, such as embeddings, for the families `mlp` and `cox`. A row is left out
-    /// if its vector is missing, has another length, or has a value that is not a finite number. Needs version 0.5.0 at
-    /// every agency.
+    /// A column whose cells are lists of numbers, such as embeddings, for the families `mlp` and `cox`. A row is left
+    /// out if its vector is missing, has another length, or has a value that is not a finite number. Needs manifest
+    /// version 14.
     Vector {
         /// Source column.
         column: String,
@@ -64,7 +64,7 @@ pub enum FeatureSpec {
     },
     /// A column whose cells are arrays of one shape, such as scans or series, for the family `graph`. The model reads
     /// each element clamped to `[min, max]` but not scaled, and NaN where it is missing. A row is left out if its whole
-    /// array is missing or has another shape. Needs version 0.6.0 at every agency.
+    /// array is missing or has another shape. Needs manifest version 15.
     Array {
         /// Source column.
         column: String,

@@ -23,8 +23,8 @@ pub struct Origin {
     pub licence: Option<String>,
     /// Size of the weights file, in bytes.
     pub bytes: u64,
-    /// The model's other files, which a copy of it needs: its configuration, the tokenizer's settings and
-    /// licences. A job is submitted without them if an agency has a version before 0.6.0.
+    /// The model's other files, which a copy of it needs: its configuration, the tokenizer's settings and licences. A
+    /// job is submitted without them if an agency lacks manifest version 15.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub companions: Vec<PublicFile>,
 }

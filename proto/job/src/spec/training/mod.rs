@@ -48,14 +48,14 @@ pub struct TrainingSpec {
     /// With early stopping it is less than `evaluation.every`. 0 turns it off. Needs manifest version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub centring_rounds: Option<u32>,
-    /// Whether every training round also counts the usable records, so that the job is held if their total collapses. It
-    /// adds at most 2 % to the noise, and has no effect in the modes `none` and `silo`. It is the default if the job has at
-    /// least 20 rounds and omits a derived setting, and all parties have version 0.7.0.
+    /// Whether every training round also counts the usable records, so that the job is held if their total collapses.
+    /// It adds at most 2 % to the noise, and has no effect in the modes `none` and `silo`. It is the default if the job
+    /// has at least 20 rounds and omits a derived setting, and all parties support manifest version 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recount: Option<bool>,
-    /// Whether the row account of a job on texts or pictures counts the files that agencies cannot use. It is the default
-    /// of a private job that omits a derived setting, if all parties have version 0.7.0, and of any job that needs that
-    /// version anyway.
+    /// Whether the row account of a job on texts or pictures counts the files that agencies cannot use. It is the
+    /// default of a private job that omits a derived setting, if all parties support manifest version 16, and of any
+    /// job that needs that version anyway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_unusable_files: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
