@@ -143,14 +143,17 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
 
     // Untrusted text, here a withdrawal reason, must be escaped in chat and mail notifications.
     north.call(&["dataset", "withdraw", "--name", "toy", "--reason", INJECTION_TEXT, "--yes"]).ok();
-    let chat = servers.wait_for_json("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
+    // Notices about the job's release may arrive before or after this one.
+    let chats = servers.wait_for_json("chat.jsonl", &["\"dataset-withdrawn\""]);
+    let chat = chats.iter().find(|notice| notice["kind"] == "withdrawn").unwrap();
     let text = chat["text"].as_str().unwrap();
     assert!(
         text.contains("!channel") && !text.contains(['<', '@']) && !text.contains("]("),
         "{text}"
     );
     assert_eq!(chat["entry"]["body"]["reason"], INJECTION_TEXT);
-    let mail = servers.wait_for_json("mail.jsonl", &["withdrew toy"]).pop().unwrap();
+    let mails = servers.wait_for_json("mail.jsonl", &["withdrew toy"]);
+    let mail = mails.iter().find(|mail| mail.to_string().contains("withdrew toy")).unwrap();
     let subject = mail["subject"].as_str().unwrap();
     assert!(
         subject.contains("=0D=0A") && mail["text"].as_str().unwrap().contains(INJECTION_TEXT),
