@@ -102,7 +102,7 @@ impl Federation {
         Job::new(self.agencies(), rounds)
     }
 
-    /// Waits until the aggregator has recorded that every agency collected the release of a job.
+    /// Waits until every node has stored the release of a job, and the aggregator has recorded each delivery.
     pub fn wait_for_delivery(&self, job: &str) {
         crate::eventually("every agency has collected the release", crate::SHORT_TIMEOUT, || {
             let lineage = self.aggregator.daemon.json(&["lineage", job]).unwrap();
@@ -111,6 +111,15 @@ impl Federation {
                 |node: &Node| given.iter().any(|export| export["to"] == node.agency());
             if self.nodes.iter().all(has_collected) { Ok(()) } else { Err(lineage) }
         });
+        for node in &self.nodes {
+            crate::eventually("the node has stored the release", crate::SHORT_TIMEOUT, || {
+                let models = node.daemon.json(&["model", "list"]).unwrap();
+                let is_stored = models.as_array().into_iter().flatten().any(|model| {
+                    model["identifier"] == job && model["delivery"]["state"] == "received"
+                });
+                if is_stored { Ok(()) } else { Err(models) }
+            });
+        }
     }
 
     /// Exports a job's evidence and checks it.

@@ -109,7 +109,11 @@ fn check_job_ended_while_offline(federation: &mut Federation) {
 
 /// Checks that the audit log is complete and contains no data values or keys.
 fn check_audit_log(node: &Node, hash: &str, rounds: usize) {
-    let entries = node.audit();
+    let entries = eventually("the node has recorded the job's end", SHORT_TIMEOUT, || {
+        let entries = node.audit();
+        let has_ended = entries.iter().any(|entry| entry.kind == "job-ended");
+        if has_ended { Ok(entries) } else { Err(format!("{entries:?}")) }
+    });
     let kinds: Vec<_> = entries.iter().map(|e| e.kind.as_str()).collect();
     let expected = ["enrolled", "dataset-added", "peer", "steward", "policy-loaded", "offer-seen"];
     for kind in expected.iter().chain(&["request-opened", "approved", "job-accepted", "job-ended"])

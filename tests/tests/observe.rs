@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -41,9 +41,9 @@ fn poll_until(
     }
 }
 
-/// Returns an unused address.
+/// Reserves an unused address.
 pub(crate) fn unused_address() -> SocketAddr {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
+    tributary_launcher::free_address().unwrap()
 }
 
 /// Returns a federation, and the metrics addresses of its aggregator and its first node. Both get a `[[follow]]` target

@@ -72,6 +72,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let [damaged, intact] = [2, 1].map(|rounds| {
         let job = federation.aggregator.submit(&federation.job(rounds));
         federation.aggregator.wait_until_done(&job);
+        federation.wait_for_delivery(&job);
         job
     });
     let sum = federation.export(&damaged).join("sums/0001.bin");

@@ -304,7 +304,9 @@ fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator()
         if inbox.contains("wrong labels") { Ok(()) } else { Err(inbox) }
     });
     let node = &federation.nodes[0];
-    await_states(node, &["current", "recalled"]);
+    for holder in &federation.nodes[..2] {
+        await_states(holder, &["current", "recalled"]);
+    }
     for model in ["toy@2", text(&copy)] {
         node.call(&["model", "predict", model, "--dataset", "toy", "--out", "-"])
             .refused(&["wrong labels"]);

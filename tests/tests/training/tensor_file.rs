@@ -128,6 +128,8 @@ fn tensors_need_an_origin_an_intact_file_and_room_at_the_nodes() {
     assert!(federation.evidence(&unstated).job.spec().model.tensor_file().is_none());
 
     write_job(&federation, &HEAD, false);
+    // A node that has not closed the first job would ask for its approval too.
+    federation.nodes[0].settled_budget("toy");
     federation.nodes[0].kill();
     federation.nodes[0].require_approval();
     federation.nodes[0].serve();

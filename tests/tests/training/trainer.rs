@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::process::Command;
 
 use tributary_federation::trainers::trainer_is_built;
-use tributary_tests::{Federation, Node};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 const PIXELS: usize = 36;
@@ -102,5 +102,7 @@ fn killed_trainer_only_delays_the_node() {
     let status = federation.node("east").call(&["status"]).ok();
     assert!(status.contains("the separate trainer runs on the CPU"), "{status}");
     // The trainer process exits when the job ends.
-    assert_eq!(trainer_pid(federation.node("east")), None);
+    eventually("the trainer has exited", SHORT_TIMEOUT, || {
+        trainer_pid(federation.node("east")).map_or(Ok(()), Err)
+    });
 }
