@@ -66,7 +66,7 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
 /// Sets the default trainable parameters: adapters on the last transformer block, which take a few seconds per round to
 /// train, or only the classification head if `head_only` is set. `head_only` is set for jobs with differential privacy,
 /// except those that classify text pairs. With 2,700 texts at epsilon 4, the AUC is 0.1 higher with the head alone than
-/// with adapters (`docs/reference/accuracy.md`).
+/// with adapters (`simulations/scenarios/tuning/labels.toml`).
 pub(super) fn set_default_adapters(section: &mut Table, head_only: bool) {
     let default_lora =
         || Table::from_iter([("layers".to_owned(), i64::from(!head_only).into())]).into();

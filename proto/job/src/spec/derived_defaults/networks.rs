@@ -65,7 +65,7 @@ struct AdapterDefaults {
 /// Defaults for text generation, without and with noise. The clip norm is below almost all gradient norms, so gradients
 /// are effectively normalised, and Adam scales the sum (Bu et al. 2022, "Automatic clipping"). With so few rounds the
 /// number of steps limits the result more than the noise does, so the defaults with noise have moderate batches and low
-/// momentum (`docs/reference/accuracy.md` compares the settings).
+/// momentum.
 const GENERATION: [AdapterDefaults; 2] = [
     AdapterDefaults {
         batch: 16.0,
