@@ -10,7 +10,6 @@ use anyhow::{Context, bail, ensure};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
 use crate::commands::support::context::audit_command;
-use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::state::ledger_copy::{
     CopyError, CopyProblem, LedgerCopy, LedgerCopyConfig, SECTION, SERVICE_FOLDER,
@@ -264,30 +263,14 @@ pub(crate) fn save_settings(
     dir: &DataDir,
     settings: Option<&LedgerCopyConfig>,
 ) -> anyhow::Result<()> {
-    let config = dir.config()?;
-    if config.ledger_copy.as_ref() == settings {
+    if dir.config()?.ledger_copy.as_ref() == settings {
         return Ok(());
     }
     let file = dir.config_file().canonicalize()?;
     let original = tributary_files::read_text(&file)?;
-    let (title, mut is_inside) = (format!("[{SECTION}]"), false);
-    let kept = original.lines().filter(|line| {
-        let line = line.trim_start();
-        if line.starts_with('[') {
-            is_inside = line.starts_with(&title);
-        }
-        !is_inside || line.starts_with('#')
-    });
-    let mut text = kept.collect::<Vec<_>>().join("\n").trim_end().to_owned() + "\n";
-    if let Some(settings) = settings {
-        text += &format!("\n{title}\n{}", toml::to_string(settings)?);
-    }
-    let intended = Config { ledger_copy: settings.cloned(), ..config };
-    ensure!(
-        Config::parse(&text) == Ok(intended),
-        "{} does not set {SECTION} as a section of its own: change it there, and run the command again",
-        file.display()
-    );
+    let section = settings.map(toml::Value::try_from).transpose()?;
+    let text = tributary_settings::edit::set(&original, &[SECTION], section)
+        .with_context(|| format!("editing {}", file.display()))?;
     let mode = file.metadata()?.permissions().mode() & 0o777;
     tributary_files::replace(&file, text.as_bytes(), Some(mode))
         .with_context(|| format!("writing {}", file.display()))

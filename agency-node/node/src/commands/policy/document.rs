@@ -3,14 +3,14 @@
 //! Only the affected part of the text is changed, so comments and layout stay. An edit is accepted only if the result
 //! parses to exactly the intended policy.
 
-use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
-use toml::de::DeTable;
+use toml::Value;
 use tributary_job::Operation;
 use tributary_job::spec::PrivacyMode;
+use tributary_settings::edit;
 
 use super::preset::ROSTER_CORRUPT_FRACTION;
 use crate::commands::support::context;
@@ -115,11 +115,7 @@ impl Document {
             return Ok(());
         }
         list.splice(..0, new.iter().map(|name| (*name).to_owned()));
-        let items = Vec::from_iter(new.iter().map(|name| quote(name))).join(", ");
-        let mut candidates = self.prepend(&[key], &items);
-        candidates.push(format!("{key} = [{items}]\n{}", self.text));
-        let change = format!("`{key}` has {}", new.join(", "));
-        self.apply_matching_candidate(candidates, intended, change)
+        self.extend(key, list.clone().into(), &new.join(", "), intended)
     }
 
     /// Raises the top-level limit `key`, which is the policy's `field`. A higher limit is kept.
@@ -133,14 +129,7 @@ impl Document {
         if std::mem::replace(field(&mut intended), limit) >= limit {
             return Ok(());
         }
-        self.set(key, &format!("{limit:?}"), intended)
-    }
-
-    /// Writes the value of a top-level key, which gives the `intended` policy.
-    pub(super) fn set(&mut self, key: &str, value: &str, intended: Policy) -> anyhow::Result<()> {
-        let replaced = self.span(&[key]).and_then(|span| self.spliced(span, value));
-        let edited = replaced.unwrap_or_else(|| format!("{key} = {value}\n{}", self.text));
-        self.apply_matching_candidate(vec![edited], intended, format!("`{key}` is {value}"))
+        self.set(key, limit.into(), intended)
     }
 
     /// Adds a dataset to those whose small jobs are approved automatically, if the policy approves any.
@@ -148,9 +137,7 @@ impl Document {
         let mut intended = self.policy.clone();
         let Some(auto) = &mut intended.approval.auto else { return Ok(()) };
         auto.datasets.insert(0, dataset.to_owned());
-        let candidates = self.prepend(&["approval", "auto", "datasets"], &quote(dataset));
-        let change = format!("`approval.auto.datasets` has {dataset}");
-        self.apply_matching_candidate(candidates, intended, change)
+        self.extend("approval.auto.datasets", auto.datasets.clone().into(), dataset, intended)
     }
 
     pub(crate) fn add_dataset(&mut self, dataset: &str) -> anyhow::Result<()> {
@@ -163,11 +150,11 @@ impl Document {
         }
         let mut intended = self.policy.clone();
         intended.operations.insert(0, operation);
-        let candidates = self.prepend(&["operations"], &quote(operation.name()));
-        self.apply_matching_candidate(
-            candidates,
+        self.extend(
+            "operations",
+            Value::try_from(&intended.operations)?,
+            operation.name(),
             intended,
-            format!("`operations` has {}", operation.name()),
         )
     }
 
@@ -176,25 +163,10 @@ impl Document {
             return Ok(());
         }
         let mut intended = self.policy.clone();
-        intended
-            .approval
-            .stewards
-            .entry(steward.to_owned())
-            .or_default()
-            .insert(0, dataset.to_owned());
-        let entry = format!("{} = [{}]", quote(steward), quote(dataset));
-        // Try one edit for each possible layout: the steward already has a list, or `approval.stewards` is an inline
-        // table, a section, or missing.
-        let mut candidates = self.prepend(&["approval", "stewards", steward], &quote(dataset));
-        candidates.extend(self.prepend(&["approval", "stewards"], &format!(" {entry}")));
-        let header = "[approval.stewards]";
-        candidates.push(self.text.replacen(header, &format!("{header}\n{entry}"), 1));
-        candidates.push(format!("{}\n{header}\n{entry}\n", self.text));
-        self.apply_matching_candidate(
-            candidates,
-            intended,
-            format!("`approval.stewards` has {steward} for {dataset}"),
-        )
+        let datasets = intended.approval.stewards.entry(steward.to_owned()).or_default();
+        datasets.insert(0, dataset.to_owned());
+        let change = format!("`approval.stewards` has {steward} for {dataset}");
+        self.write(&["approval", "stewards", steward], datasets.clone().into(), intended, change)
     }
 
     pub(crate) fn lower_min_survivors(&mut self, count: u16) -> anyhow::Result<()> {
@@ -202,7 +174,7 @@ impl Document {
             return Ok(());
         }
         let intended = Policy { min_survivors: count, ..self.policy.clone() };
-        self.set("min_survivors", &count.to_string(), intended)
+        self.set("min_survivors", i64::from(count).into(), intended)
     }
 
     /// Raises the settings that protect against colluders and unconfined trainers to those of the presets.
@@ -210,32 +182,13 @@ impl Document {
         if self.policy.approval.roster_corrupt_fraction < ROSTER_CORRUPT_FRACTION {
             let mut intended = self.policy.clone();
             intended.approval.roster_corrupt_fraction = ROSTER_CORRUPT_FRACTION;
-            let (key, value) = ("roster_corrupt_fraction", ROSTER_CORRUPT_FRACTION.to_string());
-            let entry = format!("{key} = {value}");
-            // Try one edit for each possible layout: the key exists, or `approval` is an inline table, a section,
-            // missing, or written with dotted keys.
-            let replaced =
-                self.span(&["approval", key]).and_then(|span| self.spliced(span, &value));
-            let mut candidates = Vec::from_iter(replaced);
-            candidates.extend(self.prepend(&["approval"], &format!(" {entry}")));
-            candidates.push(self.text.replacen(
-                "\n[approval]",
-                &format!("\n[approval]\n{entry}"),
-                1,
-            ));
-            candidates.push(format!("{}\n[approval]\n{entry}\n", self.text));
-            candidates.push(format!("approval.{entry}\n{}", self.text));
-            self.apply_matching_candidate(
-                candidates,
-                intended,
-                format!("`approval.{key}` is {value}"),
-            )?;
+            self.set("approval.roster_corrupt_fraction", ROSTER_CORRUPT_FRACTION.into(), intended)?;
         }
         if self.policy.require_sandbox {
             return Ok(());
         }
         let intended = Policy { require_sandbox: true, ..self.policy.clone() };
-        self.set("require_sandbox", "true", intended)
+        self.set("require_sandbox", true.into(), intended)
     }
 
     /// Allows a privacy mode wherever the mode `record` or `person` is allowed. These modes differ only in their unit,
@@ -248,8 +201,7 @@ impl Document {
         if !self.policy.modes.contains(&mode) {
             let mut intended = self.policy.clone();
             intended.modes.insert(0, mode);
-            let candidates = self.prepend(&["modes"], &quote(name));
-            self.apply_matching_candidate(candidates, intended, format!("`modes` has {name}"))?;
+            self.extend("modes", Value::try_from(&intended.modes)?, name, intended)?;
         }
         let mut intended = self.policy.clone();
         let Some(auto) = &mut intended.approval.auto else { return Ok(()) };
@@ -260,12 +212,7 @@ impl Document {
             return Ok(());
         }
         auto.modes.insert(0, mode);
-        let candidates = self.prepend(&["approval", "auto", "modes"], &quote(name));
-        self.apply_matching_candidate(
-            candidates,
-            intended,
-            format!("`approval.auto.modes` has {name}"),
-        )
+        self.extend("approval.auto.modes", Value::try_from(&auto.modes)?, name, intended)
     }
 
     fn set_person_column(&mut self, dataset: &str, column: &str) -> anyhow::Result<()> {
@@ -275,62 +222,40 @@ impl Document {
         {
             return Ok(());
         }
-        let entry = format!("{} = {}", quote(dataset), quote(column));
-        // Try one edit for each possible layout: the dataset has an entry, or `person_columns` is an inline table, a
-        // section, missing, or written with dotted keys.
-        let replaced = self
-            .span(&["person_columns", dataset])
-            .and_then(|span| self.spliced(span, &quote(column)));
-        let mut candidates = Vec::from_iter(replaced);
-        candidates.extend(self.prepend(&["person_columns"], &format!(" {entry}")));
-        let header = "[person_columns]";
-        candidates.push(self.text.replacen(header, &format!("{header}\n{entry}"), 1));
-        candidates.push(format!("{}\n{header}\n{entry}\n", self.text));
-        candidates.push(format!("person_columns.{entry}\n{}", self.text));
-        self.apply_matching_candidate(candidates, intended, format!("`person_columns` has {entry}"))
+        let change =
+            format!("`person_columns` has {} = {}", Value::from(dataset), Value::from(column));
+        self.write(&["person_columns", dataset], column.into(), intended, change)
     }
 
-    /// Returns two candidate texts that insert an item after the opening bracket of a list or inline table: one without
-    /// a comma after the new item, and one with that comma.
-    fn prepend(&self, keys: &[&str], item: &str) -> Vec<String> {
-        let Some(span) = self.span(keys) else { return Vec::new() };
-        let insertion_point = span.start + 1..span.start + 1;
-        let items = [item.to_owned(), format!("{item}, ")];
-        items.iter().filter_map(|item| self.spliced(insertion_point.clone(), item)).collect()
+    /// Writes the value of a dotted key.
+    pub(super) fn set(&mut self, key: &str, value: Value, intended: Policy) -> anyhow::Result<()> {
+        let change = format!("`{key}` is {value}");
+        self.write(&Vec::from_iter(key.split('.')), value, intended, change)
     }
 
-    /// Returns the text with a byte range replaced.
-    fn spliced(&self, range: Range<usize>, new: &str) -> Option<String> {
-        Some([self.text.get(..range.start)?, new, self.text.get(range.end..)?].concat())
-    }
-
-    /// Returns the byte range of the value under these nested keys.
-    fn span(&self, keys: &[&str]) -> Option<Range<usize>> {
-        let root = DeTable::parse(&self.text).ok()?;
-        let (last, parents) = keys.split_last()?;
-        let mut table = root.get_ref();
-        for key in parents {
-            table = table.get(*key)?.get_ref().as_table()?;
-        }
-        Some(table.get(*last)?.span())
-    }
-
-    /// Adopts the first candidate text that parses to the `intended` policy, and records the `change`. Fails if none
-    /// does.
-    fn apply_matching_candidate(
+    /// Writes a list that has gained the items `added`.
+    fn extend(
         &mut self,
-        candidates: Vec<String>,
+        key: &str,
+        list: Value,
+        added: &str,
+        intended: Policy,
+    ) -> anyhow::Result<()> {
+        self.write(&Vec::from_iter(key.split('.')), list, intended, format!("`{key}` has {added}"))
+    }
+
+    /// Writes a value and records the `change`. Fails unless the result is the `intended` policy, defaults included.
+    fn write(
+        &mut self,
+        path: &[&str],
+        value: Value,
         intended: Policy,
         change: String,
     ) -> anyhow::Result<()> {
-        let is_intended =
-            |text: &String| Policy::parse(text).is_ok_and(|policy| policy == intended);
-        let text = candidates.into_iter().find(is_intended);
-        ensure!(
-            text.is_some(),
-            "the policy file's layout does not allow this edit: change it by hand so that {change}"
-        );
-        (self.text, self.policy) = (text.unwrap_or_default(), intended);
+        let remedy = || format!("the policy was not edited: change it by hand so that {change}");
+        let text = edit::set(&self.text, path, Some(value)).with_context(remedy)?;
+        ensure!(Policy::parse(&text).with_context(remedy)? == intended, remedy());
+        (self.text, self.policy) = (text, intended);
         self.changes.push(change);
         Ok(())
     }
@@ -339,10 +264,6 @@ impl Document {
 /// Whether a list of modes allows records or persons to be protected by noise that all agencies add together.
 pub(crate) fn has_distributed_mode(modes: &[PrivacyMode]) -> bool {
     modes.iter().any(|mode| matches!(mode, PrivacyMode::Record | PrivacyMode::Person))
-}
-
-fn quote(text: &str) -> String {
-    toml::Value::from(text).to_string()
 }
 
 #[cfg(test)]
@@ -362,6 +283,8 @@ mod tests {
             EXAMPLE.replace(stewards, "stewards = { \"jane.doe\" = [] }"),
             format!("{without_stewards}\n[approval.stewards]\njoe = [\"flights\"]\n"),
             without_stewards.clone(),
+            EXAMPLE.replace(stewards, "stewards.'data-steward' = ['flights']"),
+            format!("\u{feff}{}", EXAMPLE.replace('\n', "\r\n")),
         ] {
             let mut document = Document::parse(text.clone()).unwrap();
             for _ in 0..2 {

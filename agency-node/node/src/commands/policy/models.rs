@@ -76,7 +76,7 @@ impl Document {
         if self.policy().fetch_bases {
             return Ok(());
         }
-        self.set("fetch_bases", "true", Policy { fetch_bases: true, ..self.policy().clone() })
+        self.set("fetch_bases", true.into(), Policy { fetch_bases: true, ..self.policy().clone() })
     }
 
     pub(super) fn add_model_types(&mut self, types: &[&str]) -> anyhow::Result<()> {

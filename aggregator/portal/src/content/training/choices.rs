@@ -220,12 +220,7 @@ impl Choices {
                 format!("enter one line of at most {MAX_DESCRIPTION_CHARS} printable characters");
             return Err(FieldError::new("purpose", problem));
         }
-        let description = format!("description = {}\n", toml::Value::from(purpose));
-        let is_description =
-            |line: &str| line.split_once('=').is_some_and(|(key, _)| key.trim() == "description");
-        let lines = draft.split_inclusive('\n');
-        Ok(lines
-            .map(|line| if is_description(line) { description.as_str() } else { line })
-            .collect())
+        tributary_settings::edit::set(&draft, &["description"], Some(purpose.into()))
+            .map_err(|error| FieldError::new("purpose", error.problem))
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context;
 use toml::{Table, Value};
 use tributary_data::mapping::Mapping;
+use tributary_settings::edit;
 
 use crate::commands::dataset::card::toml_key;
 use crate::commands::dataset::format_detection;
@@ -43,7 +44,7 @@ impl MappingEdits {
         self.columns().into_iter().map(rule).collect()
     }
 
-    /// Returns the text of a mapping with the edits. Its comments are kept unless an existing rule changes.
+    /// Returns the text of a mapping with the edits. If all rules are new, they are appended as they were shown.
     pub(crate) fn add_to(&self, mapping: &str) -> anyhow::Result<String> {
         if self.is_empty() {
             return Ok(mapping.to_owned());
@@ -68,7 +69,7 @@ impl MappingEdits {
                 add_values(rule, values)?;
             }
         }
-        Ok(toml::to_string(&document)?)
+        Ok(edit::set(mapping, &["columns"], document.remove("columns"))?)
     }
 
     /// Returns a source whose mapping has the edits and keeps its detected format.

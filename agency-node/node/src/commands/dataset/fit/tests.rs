@@ -72,7 +72,8 @@ fn corrections_override_the_proposal_and_merge_with_the_owners_rules() {
     let expected = "[columns.age]\nfrom = \"a;b\"\n[columns.sex]\n\
                     values = { \"2,\\U0000001B\" = \"male\", \"9\" = \"\", \"w\" = \"female\" }\nkeep_others = true\n";
     assert_eq!(edits.add_to("# Our notes").unwrap(), format!("# Our notes\n{expected}"));
-    let merged = edits.add_to("[columns.SEX]\nfrom = 's'\nvalues = { 1 = 'w' }\n").unwrap();
+    let merged = edits.add_to("[columns.SEX]\nfrom = 's'\nvalues = { 1 = 'w' } # Ours\n").unwrap();
+    assert!(merged.contains("from = 's'\n") && merged.contains("} # Ours\n"), "{merged}");
     let rule = &merged.parse::<toml::Table>().unwrap()["columns"]["SEX"];
     assert_eq!((rule["values"]["1"].as_str(), rule.get("keep_others")), (Some("female"), None));
     for wrong in ["sex", "town = x", "sex: 1 = other", "age: 1 = 2", "sex: 1 =", "sex: 1"] {
