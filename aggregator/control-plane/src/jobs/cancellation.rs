@@ -1,6 +1,9 @@
 //! Cancels a waiting or running job.
 
-use tributary_store::{Commit, JobState, Store};
+use std::time::{Duration, Instant};
+
+use tributary_coordinator::record::KIND_END;
+use tributary_store::{Commit, JobState, Store, StoreError};
 use tributary_transport::Member;
 use tributary_wire::reasons::EndReason;
 
@@ -10,6 +13,12 @@ use crate::jobs::job_names::resolve_job;
 use crate::jobs::reasons;
 use crate::jobs::status::JobStatus;
 use crate::view::View;
+
+/// The longest wait for the end of a job's log. It never ends if no process runs the job.
+const MAX_END_WAIT: Duration = Duration::from_secs(5);
+
+/// Interval for reading the job's log during that wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Cancels a waiting or running job. `who` names the user or cause in the job's end reason. If `required_owner` is set,
 /// that member must have submitted the job.
@@ -43,7 +52,26 @@ pub async fn cancel(
     let reason_code = reasons::encode(&EndReason::Cancelled);
     store.commit(&job.id, &Commit { state, reason_code, ..Commit::default() }).await?;
     tracing::info!(job = %id, %who, "job cancelled");
-    Ok(actor.log_event(store, AuditEvent::JobCancelled { job: job.id.clone() }).await?)
+    actor.log_event(store, AuditEvent::JobCancelled { job: job.id.clone() }).await?;
+    if !job.is_known_query() {
+        wait_for_last_round(store, id).await?;
+    }
+    Ok(())
+}
+
+/// Waits until a cancelled job's model is final. Its task may certify rounds until it sees the cancellation.
+pub(crate) async fn wait_for_last_round(store: &Store, id: &str) -> Result<(), StoreError> {
+    let deadline = Instant::now() + MAX_END_WAIT;
+    loop {
+        let length = store.job_log_length(id).await?;
+        let line = store.job_log_range(id, length.saturating_sub(1)..length).await?.concat();
+        let is_open = serde_json::from_str::<serde_json::Value>(&line)
+            .is_ok_and(|entry| entry.get("kind").is_some_and(|kind| kind != KIND_END));
+        if !is_open || Instant::now() >= deadline {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 #[cfg(test)]
@@ -91,5 +119,29 @@ mod tests {
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
         cancel(&store, &unique_hash[..12], "ada", None, &actor).await.unwrap();
         assert_eq!(store.job("toy-1").await.unwrap().unwrap().state, JobState::Failed);
+    }
+
+    #[tokio::test]
+    async fn cancellation_returns_after_the_jobs_task_has_ended_its_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("a.db")).await.unwrap();
+        store.submit("toy-1", "toy", JOB, LOCAL, 1, None).await.unwrap();
+        let append = async |number: u64, kind: &str| {
+            let log_entries = vec![(number, serde_json::json!({ "kind": kind }).to_string())];
+            store.commit("toy-1", &Commit { log_entries, ..Commit::default() }).await.unwrap();
+        };
+        append(0, "round").await;
+        let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
+        let user = async {
+            cancel(&store, "toy-1", "ada", None, &actor).await.unwrap();
+            assert_eq!(store.job_log_length("toy-1").await.unwrap(), 3);
+        };
+        let task = async {
+            for (number, kind) in [(1, "round"), (2, KIND_END)] {
+                tokio::time::sleep(2 * POLL_INTERVAL).await;
+                append(number, kind).await;
+            }
+        };
+        tokio::join!(user, task);
     }
 }

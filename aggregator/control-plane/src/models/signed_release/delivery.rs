@@ -21,6 +21,7 @@ use tributary_wire::{AgencyName, v1};
 use crate::audit::{Actor, AuditEvent};
 use crate::error::OperationError;
 use crate::jobs::archived::check_not_archived;
+use crate::jobs::cancellation::wait_for_last_round;
 use crate::jobs::job_names::hash_of;
 use crate::models::fairness::gate;
 use crate::models::transfer::file_sender::FileSender;
@@ -90,6 +91,9 @@ impl Deliveries {
         check_not_archived(&job).map_err(|error| Status::not_found(error.to_string()))?;
         if !matches!(job.state, JobState::Done | JobState::Failed) {
             return Err(Status::failed_precondition(format!("job {} has not ended", job.id)));
+        }
+        if job.state == JobState::Failed {
+            wait_for_last_round(&self.store, &job.id).await.map_err(OperationError::from)?;
         }
         let certificate = self.store.state_certificate(&job.id).await;
         let certificate = certificate.map_err(OperationError::from)?;
