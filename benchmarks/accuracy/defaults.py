@@ -4,7 +4,7 @@
     python benchmarks/accuracy/defaults.py --files FOLDER
 
 FOLDER holds bank.csv.gz, concrete.csv.gz, diabetes.csv.gz and mammography.csv.gz, with the target in column `y` (see
-docs/reference/results.md for their sources). Without it these four tables are skipped.
+docs/reference/results/tables.md for their sources). Without it these four tables are skipped.
 
 Rows are shuffled once and every fifth is held out; all learners get the other rows. Tributary divides them at random among
 five agencies. XGBoost (depth 6, learning rate 0.1) holds out 1/8 of its rows for early stopping. DP-EBM has defaults,

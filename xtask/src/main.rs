@@ -42,6 +42,8 @@ enum Task {
     Setup(setup::SetupArgs),
     /// Run a federation of real processes on this machine and report what it achieved.
     Demo(demo::DemoArgs),
+    /// Create the virtual environment target/env, with the Python package and the programs that the demo has built.
+    Env,
     /// Repeatedly kill processes of a real federation, and check that no round or budget charge is lost.
     Chaos(chaos::ChaosArgs),
     /// Run benchmarks on this machine, optionally in comparison with other systems such as Flower.
@@ -100,6 +102,7 @@ fn perform(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Task::Setup(args) => setup::run(&repo, &args.plan()),
         Task::Demo(args) => demo::run(&repo, &args),
+        Task::Env => setup::environment::run(&repo),
         Task::Chaos(args) => chaos::run(&repo, &args),
         Task::Bench(args) => bench::run(&repo, &args),
         Task::Package(args) => package::run(&repo, &args),

@@ -48,7 +48,10 @@ impl Venv<'_> {
             return Ok(python);
         }
         let name = self.name;
-        println!("  installing {name} into {} (several minutes, first run only)", folder.display());
+        println!(
+            "  installing {name} into {} (first run only; this can take minutes)",
+            folder.display()
+        );
         let install = || {
             run("create", Command::new("python3").args(["-m", "venv", "--clear"]).arg(folder))?;
             let mut pip = Command::new(&python);

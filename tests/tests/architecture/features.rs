@@ -38,6 +38,9 @@ fn tests_of_one_crate_and_the_programs_reuse_the_workspace_build() {
     }
     // Programs are built without dev-dependencies.
     check(&["-p", "xtask", "--edges=no-dev"], "simulations/flights");
+    let demo =
+        ["-p", "tributary-server", "-p", "tributary-node", "-p", "tributary", "--edges=no-dev"];
+    check(&demo, "simulations/simulator");
     for name in ["tributary", "simulate"] {
         check(&["-p", name, "--edges=no-dev"], "simulations/simulator");
     }

@@ -6,7 +6,7 @@ pub(crate) mod documents;
 mod earlier_releases;
 mod guide;
 mod maintenance;
-mod readme;
+pub mod readme;
 mod recipes;
 mod regression;
 mod run_for_real;

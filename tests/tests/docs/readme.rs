@@ -1,12 +1,14 @@
 //! Checks that the programs accept the commands in the documentation.
 //!
 //! For every command line in a code fence, the subcommand must exist and its help must list every `--option` that is
-//! used. Only `--help` and the README's Python example are run.
+//! used. Only `--help` is run, and the README's Python example in the environment that the README sets up.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::process::Command;
 
 use tributary_tests::binaries::{self, Program};
@@ -23,6 +25,15 @@ const PROGRAMS: [(&[&str], Program); 5] = [
     (&["agency-node"], Program::AgencyNode),
     (&["simulate"], Program::Simulate),
 ];
+
+/// Replaces `cargo xtask` by the built program. pip finds the tests' NumPy, and no other package, without a network.
+const SHELL_PRELUDE: &str = r#"
+cargo() { shift; "$XTASK" "$@" >&2 || exit; }
+unset CARGO_MANIFEST_DIR TRIBUTARY_SIMULATE
+mkdir installed
+ln -s "$TESTS_VENV"/lib/python*/site-packages/numpy* installed
+export PYTHONPATH="$PWD/installed" PIP_NO_INDEX=1 PYTHONPYCACHEPREFIX="$PWD/bytecode"
+"#;
 
 /// A command line of a document.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,24 +58,50 @@ fn every_command_in_the_readme_exists() {
 
 #[test]
 fn the_python_example_of_the_readme_prints_what_it_shows() {
+    let clone = tempfile::tempdir().unwrap();
+    let script = "tributary --version >&2\npython -c \"$EXAMPLE\"";
+    let Some(mut shell) = newcomer_shell(clone.path(), script) else { return };
+    let read = |name: &str| fs::read_to_string(tributary_tests::root().join(name)).unwrap();
+    let text = read("README.md");
+    let block =
+        |language: &str| text.split_once(&format!("```{language}\n"))?.1.split("```").next();
+    shell.env("EXAMPLE", block("python").unwrap());
+    let outcome = call_within(&mut shell, tributary_tests::JOB_TIMEOUT);
+    assert_eq!(Some(outcome.stdout.as_str()), block("text"), "{}", outcome.stderr);
+
+    let requirements = read("python/build/requirements.txt");
+    let names: Vec<&str> = requirements.lines().filter(|line| !line.starts_with('#')).collect();
+    assert!(read("pyproject.toml").contains(&format!("\ndependencies = {names:?}\n")), "{names:?}");
+}
+
+/// Returns a shell that sets up the environment as the README says and then runs `script`, or `None` if the test is
+/// skipped. The empty folder `clone` imitates a clone after the demo, but has no workspace that cargo could compile.
+///
+/// # Panics
+/// If the README lacks the command, or the folder cannot be written.
+pub fn newcomer_shell(clone: &Path, script: &str) -> Option<Command> {
     let root = tributary_tests::root();
     if !root.join(".cache/data/flights-v1").is_dir() {
         println!("skipped: no flights data; `cargo xtask setup` downloads it");
-        return;
+        return None;
     }
-    let Some(python) = python::interpreter() else { return };
+    let python = python::interpreter()?;
+    for name in ["xtask", "python", ".cache"] {
+        symlink(root.join(name), clone.join(name)).unwrap();
+    }
+    // Asking for a program builds it if it is missing or stale.
+    let _built = (binaries::folder(), binaries::path(Program::Tributary));
     let text = fs::read_to_string(root.join("README.md")).unwrap();
-    let block =
-        |language: &str| text.split_once(&format!("```{language}\n"))?.1.split("```").next();
-    let mut command = Command::new(python);
-    // numpy is the only required dependency of the Python package, so the optional ones are hidden.
-    let optional = "'pandas polars pyarrow matplotlib scipy sklearn tqdm'.split()";
-    let hide = format!("import sys; sys.modules.update(dict.fromkeys({optional}))\n");
-    command.args(["-c", &(hide + block("python").unwrap())]).current_dir(&root);
-    command.env("PYTHONPATH", root.join("python/src"));
-    command.env("TRIBUTARY_SIMULATE", binaries::path(Program::Simulate));
-    let outcome = call_within(&mut command, tributary_tests::JOB_TIMEOUT);
-    assert_eq!(Some(outcome.stdout.as_str()), block("text"), "{}", outcome.stderr);
+    let set_up = text.lines().find(|line| line.starts_with("cargo xtask env")).unwrap();
+    let mut shell = Command::new("bash");
+    // Running the line twice checks that it can be repeated in the active environment.
+    shell
+        .args(["-ec", &format!("{SHELL_PRELUDE}\n{set_up}\n{set_up}\n{script}")])
+        .current_dir(clone);
+    shell
+        .env("XTASK", binaries::path(Program::Xtask))
+        .env("TESTS_VENV", python.ancestors().nth(2).unwrap());
+    Some(shell)
 }
 
 #[test]

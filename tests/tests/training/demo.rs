@@ -98,8 +98,9 @@ fn demo_survives_a_killed_node_and_writes_verifiable_results() {
 fn demo_open_serves_a_federation_until_interrupted() {
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("demo");
-    let mut demo = Command::new(binaries::path(Program::Simulate));
-    demo.args(["demo", "--open", "--rounds", "1", "--out"]).arg(&out);
+    let script = "exec tributary demo --open --rounds 1 --out \"$OUT\"";
+    let Some(mut demo) = crate::docs::readme::newcomer_shell(folder.path(), script) else { return };
+    demo.env("OUT", &out);
     // Do not open a real browser.
     demo.env("BROWSER", "true").env_remove("DISPLAY");
     let mut demo = Process::spawn("the demo", &mut demo, &folder.path().join("log"));

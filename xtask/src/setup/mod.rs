@@ -5,6 +5,7 @@
 
 pub mod apt;
 mod assemble;
+pub mod environment;
 pub mod libtorch;
 mod packages;
 mod prerequisites;

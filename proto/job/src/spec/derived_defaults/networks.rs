@@ -155,7 +155,7 @@ const TARGET_CLIP_NORM: f64 = 0.1;
 const BALANCED_NOISE: f64 = 0.2;
 
 /// A custom network gets 50 rounds for each 1,000 of its records times mu, within this range. With a weak signal, further steps
-/// only add noise. `docs/reference/results.md` has the trials.
+/// only add noise. `docs/reference/results/networks.md` has the trials.
 const GRAPH_ROUNDS_RANGE: (f64, f64) = (100.0, 300.0);
 
 /// The fewest passes of a custom network, and its most passes without noise.
