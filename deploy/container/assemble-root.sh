@@ -1,6 +1,6 @@
 #!/bin/sh
 # Assembles the root file system of the distroless images, except for the program. Requires the Debian packages
-# ca-certificates and tzdata. Usage: assemble-root.sh FOLDER
+# ca-certificates and tzdata, Python and cargo. Usage, in the root of the repository: assemble-root.sh FOLDER
 set -eu
 root=$1
 
@@ -15,4 +15,11 @@ echo 'tributary:x:65532:65532::/var/lib/tributary:/sbin/nologin' > "$root/etc/pa
 echo 'tributary:x:65532:' > "$root/etc/group"
 # A statically linked program has only two of glibc's name lookup services, `files` and `dns`.
 printf 'passwd: files\ngroup: files\nhosts: files dns\n' > "$root/etc/nsswitch.conf"
+# The licences of the program, of the system libraries that it links statically, and of the files above.
+install -D -m 0644 LICENSE "$root/usr/share/doc/tributary/copyright"
+python3 python/build/tributary_notices.py >> "$root/usr/share/doc/tributary/copyright"
+for package in libc6 libgcc-s1 ca-certificates tzdata; do
+  install -D -m 0644 "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
+done
+cp -R /usr/share/common-licenses "$root/usr/share/"
 chmod -R a+rX "$root"

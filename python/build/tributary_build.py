@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Mapping, Optional
 
 import maturin
+import tributary_notices
 from maturin import get_requires_for_build_sdist, get_requires_for_build_wheel
 
 __all__ = [
@@ -34,6 +35,7 @@ __all__ = [
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = ROOT / "target" / "wheel.data" / "scripts"
+NOTICES = ROOT / "target" / "THIRD-PARTY-NOTICES"
 ALIAS = "tributary-alias"
 OTHER_NAMES = ["simulate", "agency-node", "aggregator"]
 TRAINER = "tributary-trainer"
@@ -52,14 +54,14 @@ Settings = Optional[Mapping[str, object]]
 
 def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: Settings = None) -> str:
     """Name, version and requirements, without building anything."""
-    SCRIPTS.mkdir(parents=True, exist_ok=True)  # maturin wants the folder of its option `data`.
+    create_named_files()
     name: str = maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings)
     return name
 
 
 def build_sdist(sdist_directory: str, config_settings: Settings = None) -> str:
     """The sources, as they are committed."""
-    SCRIPTS.mkdir(parents=True, exist_ok=True)
+    create_named_files()
     name: str = maturin.build_sdist(sdist_directory, config_settings)
     return name
 
@@ -84,13 +86,22 @@ def build_wheel(
         wrapper.chmod(0o755)
     has_trainer = provide_libtorch()
     keep_programs_in_place()
-    SCRIPTS.mkdir(parents=True, exist_ok=True)
+    create_named_files()
     # Another build of the same checkout must not change the programs while they are packed.
     with open(SCRIPTS.parent.with_suffix(".lock"), "w", encoding="utf-8") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         lay_scripts(profile, has_trainer)
         name: str = maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
     return name
+
+
+def create_named_files() -> None:
+    """Creates what pyproject.toml names in `target`: the folder `data`, and the dependencies' licence notices."""
+    SCRIPTS.mkdir(parents=True, exist_ok=True)
+    # Another build of the same checkout may be packing the file.
+    partial = NOTICES.with_suffix(f".{os.getpid()}")
+    partial.write_text(tributary_notices.render(), encoding="utf-8")
+    partial.replace(NOTICES)
 
 
 def provide_libtorch() -> bool:

@@ -22,7 +22,7 @@ LICENCE_PATH = re.compile(r"(^|/)((un)?licen[cs]e|copying|copyright|notice|autho
 #: Code in other languages, which a crate may have taken from elsewhere with a licence only in a comment.
 BUNDLED_CODE = {".c", ".cc", ".cpp", ".h", ".hpp", ".css", ".js"}
 COMMENT = re.compile(r"/\*.*?\*/|(?://[^\n]*\n)+", re.DOTALL)
-GRANTS = ("Permission is hereby granted", "Permission to use, copy", "Redistribution and use", "author disclaims copyright")
+GRANTS = ("Permission is hereby granted", "Permission to use, copy", "Redistribution and use")
 
 INTRODUCTION = """Third-party notices
 

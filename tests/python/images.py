@@ -124,6 +124,13 @@ def check_tributary(centre, node):
         image.entry = entry
 
 
+def check_notices(*images):
+    """Checks that each image has the licences of the crates and of the C library."""
+    for image in images:
+        assert b": aws-lc/LICENSE" in (image.root / "usr/share/doc/tributary/copyright").read_bytes()
+        assert (image.root / "usr/share/doc/libc6/copyright").is_file()
+
+
 def check_federation(centre, node, ends):
     """Checks that both programs work as their image's `USER`, and that the node reads its image's time zone files."""
     port = free_port()
@@ -180,6 +187,7 @@ def main():
         folder = Path(name)
         build(folder, programs)
         centre, node = (Image(folder, name) for name in ("aggregator", "agency-node"))
+        check_notices(centre, node)
         check_tributary(centre, node)
         check_federation(centre, node, ends)
         check_authorities(folder, centre, node)

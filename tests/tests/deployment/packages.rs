@@ -109,8 +109,23 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
     call_within(check.arg(script).arg(out), TIMEOUT).ok();
 }
 
-/// Checks that an environment has the executable once, and a small program for each of its other names.
+/// Checks for a notice of each origin, and that the dependencies of tests are left out.
+fn assert_notices_are_complete(notices: &str) {
+    // The standard library, a crate, one without a licence file, a bundled C library, and a comment in another.
+    for expected in
+        ["The Rust Project", "Tokio Contributors", "\nmaud ", ": aws-lc/LICENSE", "Sean Barrett"]
+    {
+        assert!(notices.contains(expected), "{expected}");
+    }
+    assert!(!notices.contains("\nproptest "));
+}
+
+/// Checks that an environment has the executable once, a small program for each of its other names, and their notices.
 pub(super) fn assert_programs_are_installed(bin: &Path) {
+    let code = "from importlib.metadata import files\n\
+        print(*(file.locate() for file in files('tributary-federated') if file.name == 'THIRD-PARTY-NOTICES'))";
+    let notices = run(bin.join("python3"), &["-c".as_ref(), code.as_ref()]).last_line();
+    assert_notices_are_complete(&fs::read_to_string(notices).unwrap());
     for program in ["tributary", "agency-node", "aggregator", "simulate"] {
         let stdout = run(bin.join(program), &["--version".as_ref()]).ok();
         let prefix = format!("{program} {} (commit ", env!("CARGO_PKG_VERSION"));
@@ -161,7 +176,9 @@ fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
             let completions = root.join("usr/share/bash-completion/completions").join(program);
             assert!(fs::read_to_string(completions).unwrap().contains("complete -F"), "{program}");
         }
-        assert!(root.join("usr/share/doc").join(package).join("examples").is_dir(), "{package}");
+        let documents = root.join("usr/share/doc").join(package);
+        assert!(documents.join("examples").is_dir(), "{package}");
+        assert_notices_are_complete(&fs::read_to_string(documents.join("copyright")).unwrap());
     }
     // The source paths in an executable's panic messages show which crates it contains.
     let has_aggregator_code = roots.each_ref().map(|root| {

@@ -32,6 +32,9 @@ pub fn make_all(
     profile: Profile,
     out: &Path,
 ) -> Result<Vec<PathBuf>> {
+    // Minimal systems delete every file of a package's documentation except `copyright`.
+    let licence = files::read_text(&repo.root().join("LICENSE"))?;
+    let copyright = format!("{licence}\n{}", programs.collect_notices(repo)?);
     let mut earlier_files = BTreeSet::new();
     let mut packages = Vec::new();
     for package in contents::ALL {
@@ -39,6 +42,11 @@ pub fn make_all(
         files::remove_folder(&tree)?;
         let staging = StagingTree { root: &tree, deploy: repo.root().join("deploy") };
         staging.install_package(repo, package, programs)?;
+        staging.write(
+            &format!("usr/share/doc/{}/copyright", package.name),
+            copyright.as_bytes(),
+            0o644,
+        )?;
         let own_files = staging.list()?;
         let shared: Vec<_> = own_files.intersection(&earlier_files).cloned().collect();
         packages.push(pack(&staging, package, programs, &shared, profile)?);
@@ -154,7 +162,6 @@ impl StagingTree<'_> {
 
     fn install_documents(&self, repo: &Repo, package: &Package) -> Result<()> {
         let folder = format!("usr/share/doc/{}", package.name);
-        self.install(&repo.root().join("LICENSE"), &format!("{folder}/copyright"), 0o644)?;
         let changes = self.folder(&folder)?.join("changelog.gz");
         compress(&repo.root().join("CHANGELOG.md"), &changes)?;
         let manual = repo.root().join("docs");

@@ -9,6 +9,9 @@ use tributary_flights::python::runs;
 
 use crate::support::command::capture;
 
+/// The option of cargo that selects the FIPS module.
+pub const FEATURES: &str = "--features=tributary-node/fips,tributary-server/fips";
+
 /// Environment variable that names a prebuilt FIPS module, built from the source that its FIPS validation certificate
 /// specifies.
 const PREBUILT_MODULE_VARIABLE: &str = "AWS_LC_FIPS_SYS_SYSTEM_DIR";
@@ -28,7 +31,7 @@ pub fn check_tools() -> Result<()> {
 
 /// Configures a build command to use the FIPS module.
 pub fn with_module(build: &mut Command) {
-    build.args(["--features", "tributary-node/fips,tributary-server/fips"]);
+    build.arg(FEATURES);
     // A separate target folder keeps FIPS programs apart from ordinary ones.
     build.args(["--target-dir", "target/fips"]).env("AWS_LC_FIPS_SYS_STATIC", "1");
     if std::env::var_os(PREBUILT_MODULE_VARIABLE).is_none() {

@@ -9,7 +9,7 @@ use tributary_flights::files;
 use super::fips;
 use super::portable::Toolchain;
 use crate::demo::Profile;
-use crate::support::command::{build, cargo, executable};
+use crate::support::command::{build, capture, cargo, executable};
 use crate::support::repo::Repo;
 
 /// The program that links libtorch. It is packaged only if libtorch is installed.
@@ -66,6 +66,12 @@ impl Programs {
         } else {
             env!("CARGO_PKG_VERSION")
         }
+    }
+
+    /// Returns the licence notices of the code that these programs contain.
+    pub fn collect_notices(&self, repo: &Repo) -> Result<String> {
+        let script = repo.root().join("python/build/tributary_notices.py");
+        capture(Command::new("python3").arg(script).args(self.fips.then_some(fips::FEATURES)))
     }
 
     /// Returns the path of a program.
