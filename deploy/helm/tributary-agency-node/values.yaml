@@ -33,7 +33,7 @@ metrics:
 
 image:
   # Required: the repository of your image, built from deploy/container/Containerfile with the target `agency-node`, or
-  # `agency-node-transformers` for language models.
+  # `agency-node-transformers` for every model family.
   repository: ""
   # Default: the chart's appVersion.
   tag: ""
