@@ -88,7 +88,7 @@ pub fn run(repo: &Repo, args: &TestArgs) -> Result<()> {
             _ => pending.push(part),
         }
     }
-    Space::measure(repo.root())?.require(pending.iter().map(|part| part.gigabytes).sum())?;
+    Space::measure(repo.root())?.require(space::needed_by(repo.root(), &pending)?)?;
 
     let mut timings = Timings::default();
     let mut failures = Vec::new();
@@ -128,7 +128,7 @@ fn select<'a>(suites: &'a Suites, args: &TestArgs) -> Result<Vec<&'a Part>> {
 }
 
 fn run_quick(compiler: Compiler<'_>, base: Option<&str>) -> Result<()> {
-    Space::measure(compiler.repo.root())?.require(0)?;
+    Space::measure(compiler.repo.root())?.require(0.0)?;
     let mut timings = Timings::default();
     let totals = part::run_quick(compiler, base, &mut timings)?;
     println!(

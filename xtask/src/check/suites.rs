@@ -56,7 +56,10 @@ pub(super) struct Part {
     pub tools: Vec<Tool>,
     #[serde(default)]
     pub checks: Vec<Check>,
-    /// The disk space that this part needs besides the build.
+    /// The folders in `target` that this part fills and leaves for later runs, with their sizes in gigabytes.
+    #[serde(default)]
+    pub keeps: BTreeMap<String, u32>,
+    /// The further disk space that this part needs only while it runs.
     #[serde(default)]
     pub gigabytes: u32,
     #[serde(default)]
