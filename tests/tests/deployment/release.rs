@@ -17,7 +17,17 @@ use tributary_tests::{JOB_TIMEOUT, eventually, python, root};
 use super::packages::{assert_programs_are_installed, built_packages, has_tool, run, run_demo};
 
 /// Timeout for an optimised build of everything, on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(80 * 60);
+const TIMEOUT: Duration = Duration::from_secs(150 * 60);
+
+/// The variables that could lead an installed program to the files of a checkout.
+const DEVELOPER_VARIABLES: [&str; 6] = [
+    "LIBTORCH",
+    "LD_LIBRARY_PATH",
+    "PYTHONPATH",
+    "TRIBUTARY_PYTHON",
+    "TRIBUTARY_SIMULATE",
+    "TRIBUTARY_TRANSFORMERS_TRAINER",
+];
 
 #[test]
 #[ignore = "slow: builds optimised programs"]
@@ -59,7 +69,7 @@ fn released_packages_run_on_glibc_2_28() {
 
 #[test]
 #[ignore = "slow: builds optimised programs"]
-fn installation_from_a_git_url_runs_the_demo() {
+fn installation_from_a_git_url_runs_both_demos() {
     let clone = root().canonicalize().unwrap();
     if !(has_tool("python3", &["-m", "pip", "--version"])
         && has_tool("git", &["-C", clone.to_str().unwrap(), "rev-parse"]))
@@ -70,6 +80,8 @@ fn installation_from_a_git_url_runs_the_demo() {
     let mut install = python::environment(&folder.path().join("venv")).unwrap();
     // Cargo gives tests the path of libtorch, which a user's shell does not have.
     install.env_remove("LIBTORCH").arg(format!("git+file://{}", clone.display()));
+    // A later run reuses the compiled dependencies. Each clone's own crates are compiled anew.
+    install.env("CARGO_BUILD_BUILD_DIR", clone.join("target/installation"));
     call_within(&mut install, TIMEOUT).ok();
     let bin = folder.path().join("venv/bin");
     assert_programs_are_installed(&bin);
@@ -83,7 +95,10 @@ fn assert_extras_train_shared_models(folder: &Path) {
     let run = |program: &str, arguments: &[&str]| {
         let mut command = Command::new(folder.join("venv/bin").join(program));
         command.args(arguments).current_dir(folder);
-        call_within(command.env_remove("LIBTORCH").env_remove("LD_LIBRARY_PATH"), TIMEOUT)
+        for variable in DEVELOPER_VARIABLES {
+            command.env_remove(variable);
+        }
+        call_within(command.env("OMP_WAIT_POLICY", "PASSIVE"), TIMEOUT)
     };
     // An extra adds only other packages, so pip does not build this one again.
     let install = |extra: &str| {

@@ -21,7 +21,7 @@ use crate::support::ui;
 const TEST_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// The same limit for the slow tests.
-const SLOW_TEST_TIMEOUT: Duration = Duration::from_secs(90 * 60);
+const SLOW_TEST_TIMEOUT: Duration = Duration::from_secs(180 * 60);
 
 /// Runs a part. Failed tests are counted in the result, whereas any other failure is an error.
 pub(super) fn run(
