@@ -14,9 +14,17 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     # As root on Debian, the run installs the databases, the browser and the other programs that tests start.
-    container: rust:bookworm
-    timeout-minutes: 90
+    container:
+      image: rust:bookworm
+      # Tests wait for orphaned processes to disappear, which needs an init process.
+      options: --init
+      volumes:
+        - /usr/local/lib/android:/unused/android
+        - /usr/share/dotnet:/unused/dotnet
+    timeout-minutes: 180
     steps:
+      - name: Make room on the runner's disk
+        run: find /unused -mindepth 2 -delete
       - uses: actions/checkout@v4
         with:
           persist-credentials: false

@@ -1,5 +1,5 @@
-# Builds the Python wheel and the Debian packages. A tag `vX.Y.Z` also attaches them to a draft release, which a
-# maintainer publishes. All build logic is in `cargo xtask`, so the same commands work on a developer's machine.
+# Builds the Python wheel, the Debian packages, the Helm charts and the images. Only a tag `vX.Y.Z` uploads them, as
+# CONTRIBUTING.md describes, so a manual run on a branch is a rehearsal.
 name: release
 
 on:
@@ -14,9 +14,6 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
-  slow:
-    uses: ./.github/workflows/weekly.yml
-
   package:
     runs-on: ubuntu-24.04
     steps:
@@ -30,9 +27,16 @@ jobs:
       # The command installs a compiler for glibc 2.28 with micromamba, and starts each program on that glibc.
       - uses: mamba-org/setup-micromamba@v2
       - run: cargo xtask package --libc portable
+      - uses: azure/setup-helm@v4
+      - name: Package the charts
+        run: |
+          for chart in deploy/helm/*/; do
+            cp LICENSE "$chart"
+            helm package "$chart" --destination target/package
+          done
       - name: Write checksums
         working-directory: target/package
-        run: sha256sum -- *.whl *.deb > SHA256SUMS
+        run: sha256sum -- *.whl *.deb *.tgz > SHA256SUMS
       - uses: actions/upload-artifact@v4
         with:
           name: packages
@@ -40,11 +44,12 @@ jobs:
           path: |
             target/package/*.whl
             target/package/*.deb
+            target/package/*.tgz
             target/package/SHA256SUMS
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [test, slow, package]
+    needs: [test, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -52,7 +57,61 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           name: packages
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes -- *.whl *.deb SHA256SUMS
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes -- *.whl *.deb *.tgz SHA256SUMS
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
+
+  pypi:
+    # A maintainer sets this variable after registering the workflow as a trusted publisher.
+    if: github.ref_type == 'tag' && vars.PYPI_TRUSTED_PUBLISHER == 'true'
+    needs: [test, package]
+    runs-on: ubuntu-24.04
+    environment: pypi
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - run: mkdir dist && mv -- *.whl dist/
+      - uses: pypa/gh-action-pypi-publish@release/v1
+
+  images:
+    needs: [test, package]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      packages: write
+    env:
+      TARGETS: aggregator agency-node agency-node-transformers
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Make room on the runner's disk
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - name: Build and start each image
+        run: |
+          for target in $TARGETS; do
+            docker build --file deploy/container/Containerfile --build-arg "TRIBUTARY_COMMIT=${GITHUB_SHA::8}" \
+              --target "$target" --tag "tributary-$target" .
+            docker run --rm "tributary-$target" --version
+          done
+      - name: Start both trainers
+        run: |
+          image=tributary-agency-node-transformers
+          runtime=$(docker run --rm --entrypoint tributary-transformers-trainer "$image" runtime)
+          libtorch=$(jq -er 'if .refusal then error(.refusal) else .libtorch end' <<< "$runtime")
+          docker run --rm --env "LD_LIBRARY_PATH=$libtorch" --entrypoint tributary-trainer "$image" runtime
+      - name: Push the images
+        if: github.ref_type == 'tag'
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
+          for target in $TARGETS; do
+            name=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/tributary-$target:${GITHUB_REF_NAME#v}
+            docker tag "tributary-$target" "$name"
+            docker push "$name"
+          done
+        env:
+          GH_TOKEN: ${{ github.token }}

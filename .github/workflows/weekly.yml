@@ -1,16 +1,25 @@
-# Runs the parts of `cargo xtask test --all` that CI leaves out, every week and before a release.
+# Checks the dependencies' advisories and licences, and runs the parts of `cargo xtask test --all` that CI leaves out.
 name: weekly
 
 on:
   schedule:
     - cron: "17 3 * * 0"
-  workflow_call:
   workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup update stable
+      - run: cargo install --locked cargo-deny
+      - run: cargo deny --locked check
+
   part:
     # Each part has its own runner, because they do not fit one runner's disk together.
     strategy:
@@ -33,16 +42,24 @@ jobs:
           - references
     runs-on: ubuntu-24.04
     # As root on Debian, `cargo xtask test` installs the databases, the browser and the other programs that tests start.
-    container: rust:bookworm
-    timeout-minutes: 180
+    container:
+      image: rust:bookworm
+      # Benchmarks create network namespaces, which Docker's default profile denies.
+      options: --init --privileged
+      volumes:
+        - /usr/local/lib/android:/unused/android
+        - /usr/share/dotnet:/unused/dotnet
+    timeout-minutes: 300
     steps:
+      - name: Make room on the runner's disk
+        run: find /unused -mindepth 2 -delete
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
           # The part `released` builds an earlier commit.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
+      - run: apt-get update && apt-get install -y --no-install-recommends iproute2 python3-pip python3-venv
       - run: rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
       - run: cargo xtask test --part "$PART"
