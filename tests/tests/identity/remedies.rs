@@ -304,7 +304,11 @@ fn the_doctors_outcomes_are_what_requests_meet() {
         expect_words(command, &output, &["0.4 % of the budget is spent, and 99.6 % is left"]);
     }
     let budget = run("tributary node budget show --data-dir a").ok();
-    expect_words("budget show", &budget, &["so far is epsilon 0.19", "within the limit"]);
+    expect_words(
+        "budget show",
+        &budget,
+        &["so far is epsilon 0.19", "within the limit", "unused retries"],
+    );
     // The list of requests has headings, which scripts that read its standard output do not see.
     let list = run("tributary node study list --all --data-dir a");
     assert!(list.stderr.contains("request       state"), "{}", list.stderr);

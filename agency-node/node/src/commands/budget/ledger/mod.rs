@@ -31,6 +31,12 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         return print_json(&as_json(&ledger, &head)?);
     }
     print_accounts(&ledger);
+    if ledger.reported_accounts().any(|(_, account)| account.status().spent > 0.0) {
+        println!(
+            "a job's own epsilon can be higher, because it counts unused retries, or lower, because the ledger's also \
+             holds for jobs that were chosen after seeing earlier results; both are upper bounds"
+        );
+    }
     println!(
         "budget ledger: {} entries, head {head}; keep a note of the head off this machine",
         ledger.head().length
