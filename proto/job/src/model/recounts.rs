@@ -1,8 +1,8 @@
 //! The noisy counts of usable privacy units in training rounds, and the test that finds a collapse of their total.
 //!
-//! After each round, the mean of the newest 1, 2, ... [`MAX_WINDOW`] counts is compared with that of all earlier ones, with
+//! After each round, the mean of the newest 1, 2, ... `MAX_WINDOW` counts is compared with that of all earlier ones, with
 //! and without the statistics round's. A job of `T` rounds makes at most `m = 2 T min(T, MAX_WINDOW)` comparisons. Unless
-//! the true total has fallen by more than [`TOLERATED_LOSS`], each fails with probability at most
+//! the true total has fallen by more than `TOLERATED_LOSS`, each fails with probability at most
 //! `exp(-k^2 / 2) / (k sqrt(2 pi))`, where `k` is the margin in standard deviations. With `k >= 4` and
 //! `k^2 >= 2 ln(100 m)`, the union bound is below 1 in 1,000. The errors of sampling are approximated as Gaussian.
 //!

@@ -27,10 +27,10 @@ pub struct EvaluationSpec {
     /// bins.
     #[serde(default = "default_bins")]
     pub bins: u32,
-    /// Noise multiplier of each evaluation round. The default is derived from `privacy.epsilon`. Training never reads
-    /// held-out records, so they have that whole epsilon as their budget; the evaluations and the other rounds that
-    /// read them together use 95 % of that budget. In a job without `privacy.epsilon`, the default is 10. The job's
-    /// planned privacy cost includes the maximum number of attempts of these rounds.
+    /// Noise multiplier of each evaluation round. The default is derived from `privacy.epsilon`. The rounds that read
+    /// held-out records together use 95 % of that budget, because training never reads those records. If records have no
+    /// key, these costs add to that of training, and the share is 25 %. In a job without `privacy.epsilon`, the default
+    /// is 10. The job's planned privacy cost includes the maximum number of attempts of these rounds.
     #[serde(default = "default_noise")]
     #[schemars(default = "crate::serde_defaults::not_given")]
     pub noise_multiplier: f64,

@@ -71,8 +71,9 @@ const MAX_GREEDY_GRADIENT: f64 = 4.0;
 #[serde(deny_unknown_fields)]
 pub struct Trees {
     /// The method that chooses splits and leaf values. The default is `greedy` in privacy mode `none` and `centred` in
-    /// the other modes. However, the default is `random` if the job sets `trees_per_round`, `candidates` or
-    /// `privacy.clip_norm`, or if an agency's software is too old for the other two methods.
+    /// the other modes. It is `random` if an agency's software is too old for those, or if the job sets
+    /// `trees_per_round`, `candidates` or `privacy.clip_norm`. With `defaults = 2`, these settings select `random` only
+    /// in mode `none`, if `greedy` cannot use their values.
     #[serde(default, skip_serializing_if = "is_default")]
     pub method: Method,
     /// Tree depth, 1 to 8.

@@ -162,7 +162,7 @@ impl Plan {
     }
 
     /// Returns the most training rounds that may stay empty in the whole job. If the manifest version allows it, a user may
-    /// resume the job after every [`Plan::max_empty_rounds`] of them, which costs no privacy budget.
+    /// resume the job after every `max_empty_rounds` of them, which costs no privacy budget.
     #[must_use]
     pub fn max_total_empty_rounds(&self) -> u32 {
         if self.max_empty_rounds > 0 && self.main().version.resumes_after_empty_rounds() {
