@@ -108,7 +108,9 @@ fn assert_extras_train_shared_models(folder: &Path) {
     assert!(run("python3", &["-c", "import torch"]).stderr.contains("No module named 'torch'"));
     install("torch");
     run("tributary", &["demo", "weather"]).ok();
-    let script = crate::training::network::guide_script();
+    // The simulation has a default seed, but the initial weights come from PyTorch.
+    let script =
+        format!("import torch; torch.manual_seed(1)\n{}", crate::training::network::guide_script());
     let output = run("python3", &["-c", &script]).ok();
     let mut lines = output.lines().skip_while(|line| !line.starts_with("mean probability of rain"));
     let (wet, dry) = lines.nth(1).unwrap().split_once(' ').unwrap();
