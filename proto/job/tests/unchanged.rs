@@ -40,8 +40,8 @@ const ACCOUNTANT_VERSIONS: [u32; 2] = [10, 11];
 /// composes them in parallel.
 const COMPOSITION_VERSIONS: [u32; 2] = [11, 12];
 
-/// The newest versions of releases 0.4.0, 0.5.0 and 0.6.0.
-const RELEASE_VERSIONS: [u32; 3] = [13, 14, 15];
+/// The newest versions of releases 0.4.0 to 0.7.0.
+const RELEASE_VERSIONS: [u32; 4] = [13, 14, 15, 16];
 
 /// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;
