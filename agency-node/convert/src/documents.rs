@@ -3,7 +3,7 @@
 //! They are embedded, so that an installation without that package needs only their libraries.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::{fs, io};
 
 use serde_json::json;
@@ -118,8 +118,14 @@ fn convert(options: &Options, out: &Path) -> Result<(), ConvertError> {
         let mut command = Command::new(&python);
         command.args(["-X", "utf8", "-c", PRELUDE, &request.to_string()]).arg(modules.path());
         // The converter forks, so NumPy must start no threads.
-        command.env("OPENBLAS_NUM_THREADS", "1").stderr(Stdio::inherit());
-        let output = match command.output() {
+        command.env("OPENBLAS_NUM_THREADS", "1");
+        let relay = tributary_messages::events::relay(&mut command, "conversion")
+            .map_err(|error| ConvertError::for_path(&python, error))?;
+        let output = command.output();
+        // Wait until the converter's last warning has been passed on.
+        drop(command);
+        _ = relay.map(std::thread::JoinHandle::join);
+        let output = match output {
             Err(error) if error.kind() == io::ErrorKind::NotFound && options.python.is_none() => {
                 continue;
             }

@@ -24,6 +24,7 @@ use tempfile::NamedTempFile;
 use tributary_arguments::SharedOption as _;
 use tributary_data::source::signature::StatisticalFormat;
 use tributary_data::source::{Pattern, table_name};
+use tributary_messages::warning;
 use tributary_value::terminal::printable;
 
 use self::card::Card;
@@ -143,7 +144,7 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
     let card_summary = card.update(&declared.codebook, &out)?;
     let warnings = columns.iter().flat_map(|column| column.warnings(card.path()));
     for warning in warnings.chain(card.warning(&declared.codebook)).chain(declared.warnings) {
-        eprintln!("warning: {}", printable(&warning));
+        warning!("conversion", "{}", printable(&warning)).emit();
     }
     if let Some(catalog) = &input.catalog {
         println!("value labels are from {}", catalog.display());

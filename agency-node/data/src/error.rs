@@ -11,10 +11,6 @@ pub(crate) const NOT_UTF8: &str = "the text is not UTF-8: save the file as UTF-8
 pub(crate) const UNCLOSED_QUOTE: &str =
     "a quotation mark (\") is never closed: double it inside a quoted field, or remove it";
 
-/// Advice on declaring the date format. Commands that take no mapping file find this text in an error message and
-/// substitute their own advice.
-pub const DATE_ADVICE: &str = "set the file's date format in the mapping (date = \"DD.MM.YYYY\")";
-
 /// An error reading a table. It must not leave the agency, because line numbers depend on the data.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
@@ -50,6 +46,9 @@ pub enum DataError {
     /// The file cannot be read as it is: it needs a setting or a conversion, is damaged, or exceeds a limit.
     #[error("{0}")]
     Unsupported(String),
+    /// The file of a statistics package must first be converted.
+    #[error("{}", .0.describe("tributary node dataset convert"))]
+    Unconverted(Conversion),
     /// A row has a different number of cells from the header.
     #[error("{}the row has {found} {}, but the header has {expected}: quote fields that contain the \
         separator, and skip a note with --skip-rows COLUMN=TEXT and titles with --lines-above", line_prefix(*.line), if *.found == 1 { "cell" } else { "cells" })]
@@ -194,7 +193,8 @@ pub enum DataError {
         column: String,
     },
     /// A cell is derived from a date that cannot be parsed.
-    #[error("{}column {column:?} is derived from a date that cannot be read: {DATE_ADVICE}; if a date is missing, \
+    #[error("{}column {column:?} is derived from a date that cannot be read: specify its format with \
+        date(column, 'DD.MM.YYYY'), or in the mapping (date = \"DD.MM.YYYY\"); if a date is missing, \
         leave its cell empty", line_prefix(*.line))]
     Date {
         /// Line in the file, 1-based.
@@ -262,6 +262,26 @@ impl DataError {
 fn describe_array(shape: Option<&[u32]>) -> String {
     let other = || "is not a rectangular array of numbers".to_owned();
     shape.map_or_else(other, |shape| format!("has the shape {shape:?}"))
+}
+
+/// The conversion that a file needs.
+#[derive(Debug)]
+pub struct Conversion {
+    /// The name of the file's format.
+    pub(crate) format: &'static str,
+    /// The arguments of the command that converts it.
+    pub(crate) arguments: String,
+}
+
+impl Conversion {
+    /// Returns the advice for the user of a program that converts files with `command`.
+    pub fn describe(&self, command: &str) -> String {
+        let Self { format, arguments } = self;
+        format!(
+            "it is {format}. Convert it with `{command} {arguments}`, and use the new file. The conversion needs Python \
+             with pyreadstat (pip install pyreadstat)"
+        )
+    }
 }
 
 /// An error in a mapping or one of its rules. It names the rule and never includes a cell's value.

@@ -174,7 +174,7 @@ fn codes_keep_the_cards_order_and_are_not_averaged_in_silence() {
     };
     assert_eq!(model.inputs[0].levels, ["3", "1", "2"]);
     let (_, warning) = plan::<Table1Args>(&["--columns", "race"], &schema).unwrap();
-    assert!(warning.contains("Add --categorical race"), "{warning}");
+    assert!(warning.contains("Add --categorical \"race\""), "{warning}");
     assert_eq!(
         plan::<Table1Args>(&["--columns", "race", "--categorical", "race"], &schema).unwrap().1,
         ""

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use tributary_job::account::RowAccount;
+use tributary_messages::{events, note, say, warning};
 use tributary_render::{Section, format_sections};
 use tributary_sql::{Cost, DELTA, show};
 use tributary_value::terminal::printable;
@@ -70,7 +71,7 @@ impl AnalysisOutput {
     /// If the plot cannot be written. The result has been printed by then, so the spent privacy budget is not wasted.
     pub fn print(&self, format: OutputFormat, svg: Option<&Path>) -> anyhow::Result<()> {
         let Self { report, footer, .. } = self;
-        report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        report.warnings.iter().for_each(|warning| warning!("analysis_result", "{warning}").emit());
         let closing_lines = report.closing_lines();
         match format {
             OutputFormat::Table => {
@@ -87,24 +88,34 @@ impl AnalysisOutput {
                 if let Some(formula) = field("formula") {
                     let event =
                         field("event_value").map(|value| format!(", with the event {value:?}"));
-                    eprintln!("note: the formula is {formula}{}", event.unwrap_or_default());
+                    note!("formula", "the formula is {formula}{}", event.unwrap_or_default())
+                        .emit();
                 }
-                closing_lines.iter().for_each(|line| eprintln!("note: {line}"));
+                closing_lines.iter().for_each(|line| note!("analysis_result", "{line}").emit());
                 print!("{}", show::csv_rows(&report.csv));
             }
-            OutputFormat::Json => println!("{:#}", self.to_json()),
+            OutputFormat::Json => {
+                let notes = report
+                    .notes
+                    .iter()
+                    .map(|text| events::describe(&note!("analysis_result", "{text}")));
+                events::emit("result", json!({ "notes": Vec::from_iter(notes) }));
+                println!("{:#}", self.to_json());
+            }
         }
         if format != OutputFormat::Table {
-            eprintln!("{footer}");
+            say!("{footer}");
         }
         match (svg, &report.figure) {
             (Some(path), Some(figure)) => std::fs::write(path, &figure.svg)
                 .with_context(|| format!("--svg {}", path.display())),
             (Some(path), None) => {
-                eprintln!(
-                    "warning: this result has no plot, so {} was not written",
+                warning!(
+                    "no_plot",
+                    "this result has no plot, so {} was not written",
                     path.display()
-                );
+                )
+                .emit();
                 Ok(())
             }
             (None, _) => Ok(()),

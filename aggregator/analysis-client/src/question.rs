@@ -173,7 +173,7 @@ impl<'a> AnalysisQuery<'a> {
         let mut notes = Vec::new();
         if let (None, Some(person)) = (&self.options.person, person) {
             notes.push(format!(
-                "the cards say that {person} identifies persons, so the analysis runs as with --person {person}"
+                "the cards say that {person} identifies persons, so the analysis runs as with --person {person:?}"
             ));
         }
         if self.takes_all_columns() && !unusable.is_empty() {

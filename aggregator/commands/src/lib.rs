@@ -21,6 +21,7 @@ use tributary_arguments::{Output, Wait};
 use tributary_command_line::{ShellSupport, hide_subcommands, with_subsections};
 use tributary_control_plane::data_dir::DataDir;
 use tributary_daemon::process;
+use tributary_messages::warning;
 
 pub use self::research::catalogue::Catalogue;
 pub use self::research::command::{MemberCommand, ModelReport, ResearchCommand};
@@ -231,7 +232,7 @@ impl Cli {
                 for warning in
                     store_warnings.into_iter().chain(administration::check::check(&dir, &config)?)
                 {
-                    eprintln!("warning: {warning}");
+                    warning!("aggregator_settings", "{warning}").emit();
                 }
                 println!("{} is valid", dir.config_file().display());
                 Ok(())

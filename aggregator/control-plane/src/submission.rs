@@ -11,6 +11,7 @@ use tributary_job::plan::TuningTime;
 use tributary_job::spec::stage::Stage;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
+use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_store::Store;
 use tributary_value::calendar::format_utc_date;
 
@@ -45,9 +46,9 @@ pub struct Submission {
     /// The job's identifier.
     pub id: String,
     /// Which defaults were chosen, and why.
-    pub default_notes: Vec<String>,
+    pub default_notes: Vec<Diagnostic>,
     /// Other notes for the submitter.
-    pub notes: Vec<String>,
+    pub notes: Vec<Diagnostic>,
 }
 
 /// The predicted outcome of submitting a job now.
@@ -58,9 +59,9 @@ pub struct Preview {
     /// The job's plan, with placeholders for the agencies' record counts.
     pub plan: Plan,
     /// Which defaults were chosen, and why.
-    pub default_notes: Vec<String>,
+    pub default_notes: Vec<Diagnostic>,
     /// Notes on the job's privacy cost and resource needs, and warnings that do not prevent submission.
-    pub notes: Vec<String>,
+    pub notes: Vec<Diagnostic>,
     /// Every foreseeable refusal, one line each. The job is only queued if there is none.
     pub refusals: Vec<String>,
 }
@@ -206,8 +207,9 @@ pub async fn preview(
         predecessor::check_can_continue(store, parent_job, spec).await?;
     }
     if let Some(parent_job) = from_job.filter(|_| spec.continuation.is_none()) {
-        notes.push(format!(
-            "note: the job continues from the model of {parent_job}; for records that are in both jobs the privacy \
+        notes.push(note!(
+            "costs_add_up",
+            "the job continues from the model of {parent_job}; for records that are in both jobs the privacy \
              costs add up, and the plan covers only this job"
         ));
     }
@@ -252,19 +254,17 @@ pub async fn preview(
         .extend(forecast::format_findings(findings.iter().filter(|finding| finding.is_certain)));
     let possible_refusals =
         forecast::format_findings(findings.iter().filter(|finding| !finding.is_certain));
-    notes.extend(
-        possible_refusals
-            .iter()
-            .take(MAX_WARNINGS)
-            .map(|possible_refusal| format!("warning: the job may be refused {possible_refusal}")),
-    );
-    notes.extend(describe_plan(spec, &plan)?);
+    notes.extend(possible_refusals.iter().take(MAX_WARNINGS).map(|possible_refusal| {
+        warning!("possible_refusal", "the job may be refused {possible_refusal}")
+    }));
+    notes
+        .extend(describe_plan(spec, &plan)?.map(|text| Diagnostic::new(Level::Text, "plan", text)));
     let split = plan.describe_split(
         spec,
         &vec![PLACEHOLDER_RECORDS; spec.agencies.len()],
         from_job.is_some(),
     );
-    notes.extend(split.map(|text| format!("note: {text}")));
+    notes.extend(split.map(|text| note!("budget_split", "{text}")));
     if let Some(parent_job) = from_job.filter(|_| !spec.only_evaluates()) {
         // A predecessor whose certificate is invalid fails the job when it starts, with that reason.
         let total = predecessor::describe_total(store, parent_job, spec, PLACEHOLDER_RECORDS).await;
@@ -273,7 +273,10 @@ pub async fn preview(
     notes.extend(withdrawal_warning(view, spec).await?);
     if let Some(warning) = spec.data.bounds_from.warning() {
         // Use two notes, because the protocol limits the length of each.
-        notes.extend([format!("warning: {warning}"), format!("note: {}", BoundsFrom::REMEDY)]);
+        notes.extend([
+            warning!("bounds_from_records", "{warning}"),
+            note!("bounds_from_records", "{}", BoundsFrom::REMEDY),
+        ]);
     }
     notes.extend(
         ResourceEstimate::from_plan(&plan, &spec.training, Capacity::default().uploads).to_note(),
@@ -283,13 +286,14 @@ pub async fn preview(
     let unenrolled_agencies = spec.agencies.iter().filter(|a| !enrolled_agencies.contains(a));
     let unenrolled_agencies: Vec<&str> = unenrolled_agencies.map(String::as_str).collect();
     if !unenrolled_agencies.is_empty() {
-        notes.push(format!(
-            "note: not enrolled yet: {}; the job waits for them (`tributary aggregator enrol token`)",
+        notes.push(note!(
+            "agency_not_enrolled",
+            "not enrolled yet: {}; the job waits for them (`tributary aggregator enrol token`)",
             unenrolled_agencies.join(", ")
         ));
     }
     let disagreements = catalogue::job_cards::training_warnings(spec, &entries).into_iter();
-    notes.extend(disagreements.take(MAX_WARNINGS).map(|text| format!("warning: {text}")));
+    notes.extend(disagreements.take(MAX_WARNINGS).map(|text| warning!("cards_disagree", "{text}")));
     notes.extend(time_note(spec, &entries));
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
 }
@@ -301,7 +305,7 @@ async fn check_inherited_terms(
     from_job: Option<&str>,
     base_job: Option<&StoredJob>,
     entries: &[catalogue::Entry],
-) -> Result<Option<String>, OperationError> {
+) -> Result<Option<Diagnostic>, OperationError> {
     let continued = match from_job {
         Some(id) => Some(find_by_id(view, id).await?),
         None => None,
@@ -321,19 +325,19 @@ async fn check_inherited_terms(
 
 /// Returns a warning if the job's noise is too large for the records that its agencies declare in `entries`. Returns
 /// `None` if an agency has not declared any yet.
-pub fn learning_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<String> {
+pub fn learning_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Diagnostic> {
     let declared = declared_records(spec, entries)?;
     let warning = Plan::expected(spec, &declared, false).ok()?.learning_warning(spec)?;
-    Some(format!("warning: {warning}"))
+    Some(warning!("noise_too_large", "{warning}"))
 }
 
 /// Returns a note with the time that tuning a language model is expected to take at the agencies in `entries`. Returns `None`
 /// for other jobs, and if an agency has not declared any records yet.
-pub fn time_note(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<String> {
+pub fn time_note(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Diagnostic> {
     let declared = declared_records(spec, entries).filter(|_| spec.model.tunes_language_model())?;
     let plan = Plan::expected(spec, &declared, false).ok()?;
     let time = TuningTime::new(spec, &plan)?.describe_for_declared(&declared)?;
-    Some(format!("note: the job is expected to take {time}"))
+    Some(note!("expected_time", "the job is expected to take {time}"))
 }
 
 /// Returns the records that each of the job's agencies declares in `entries`, if all do.
@@ -370,13 +374,17 @@ pub fn describe_plan(spec: &JobSpec, plan: &Plan) -> Result<Option<String>, Oper
 }
 
 /// Returns a warning if some of the job's agencies have withdrawn its dataset.
-async fn withdrawal_warning(view: &View, spec: &JobSpec) -> Result<Option<String>, OperationError> {
+async fn withdrawal_warning(
+    view: &View,
+    spec: &JobSpec,
+) -> Result<Option<Diagnostic>, OperationError> {
     let mut withdrawals = view.withdrawals().await?;
     withdrawals.retain(|one| one.dataset == spec.dataset && spec.agencies.contains(&one.agency));
     let agencies: Vec<&str> = withdrawals.iter().map(|one| one.agency.as_str()).collect();
     Ok((!agencies.is_empty()).then(|| {
-        format!(
-            "warning: the dataset {} was withdrawn by {}, so no job can use it there again: change the job's `agencies`",
+        warning!(
+            "data_withdrawn",
+            "the dataset {} was withdrawn by {}, so no job can use it there again: change the job's `agencies`",
             spec.dataset,
             omitted_settings::short_list(&agencies)
         )
@@ -442,8 +450,9 @@ pub async fn request_study(
     let requested_end_date = study.until.clone();
     let study = projects::check_study(view, study).await?;
     let end_date_note = (study.until != requested_end_date).then(|| {
-        format!(
-            "note: the study ends with its project on {}, and not on {requested_end_date}",
+        note!(
+            "study",
+            "the study ends with its project on {}, and not on {requested_end_date}",
             study.until
         )
     });

@@ -22,7 +22,7 @@ pub use self::tree::command;
 
 /// Runs the program that the first argument names, or `default` if that is no program's name.
 pub fn run(default: Program, mut arguments: Vec<OsString>) -> ExitCode {
-    if let Some(code) = events::enter(&arguments) {
+    if let Some(code) = events::enter() {
         return code;
     }
     let program = default.select(&mut arguments);

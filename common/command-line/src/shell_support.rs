@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Command, Subcommand};
 use clap_complete::Shell;
+use tributary_messages::error;
 
 /// The commands that describe a program.
 #[derive(Debug, Clone, Subcommand)]
@@ -47,7 +48,7 @@ impl ShellSupport {
 fn exit_code(written: std::io::Result<()>, what: &str) -> ExitCode {
     match written {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            eprintln!("error: cannot write {what}: {error}");
+            error!("failed", "cannot write {what}: {error}").emit();
             ExitCode::FAILURE
         }
         _ => ExitCode::SUCCESS,

@@ -9,6 +9,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::Context as _;
 use nix::unistd::{self, User};
+use tributary_messages::error;
 
 /// A service as its package and its systemd unit set it up.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,7 +86,7 @@ pub fn enter(arguments: &[OsString], tree: fn() -> clap::Command) -> Option<Exit
             restart(service, &user, name, words, kept_environment(|name| std::env::var_os(name)))
         })
     };
-    eprintln!("error: this command has to run as the user {}: {error:#}", service.user);
+    error!("wrong_user", "this command has to run as the user {}: {error:#}", service.user).emit();
     Some(ExitCode::FAILURE)
 }
 

@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 
 use tracing_subscriber::EnvFilter;
+use tributary_messages::note;
 
 /// Initialises logging with the filter in `RUST_LOG`, or `info` by default.
 pub fn init(json: bool) {
@@ -21,10 +22,10 @@ pub fn init_with_moved_modules(json: bool, moved: &[(&str, &str)]) {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(colours)
-        .with_writer(std::io::stderr);
+        .with_writer(|| tributary_messages::events::Log);
     let result = if json { builder.json().try_init() } else { builder.try_init() };
     if let Err(error) = result {
-        eprintln!("note: logging was already initialised: {error}");
+        note!("log", "logging was already initialised: {error}").emit();
     }
 }
 

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use tokio::runtime::Builder;
+use tributary_messages::error;
 use tributary_process::format_error_chain;
 
 use crate::waiting::{EXIT_TIMED_OUT, TimedOut};
@@ -14,25 +15,26 @@ pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     command: impl Future<Output = Result<(), E>>,
 ) -> ExitCode {
     if let Err(error) = crate::fips::check_build() {
-        eprintln!("error: {error}");
+        error!("fips_unavailable", "{error}").emit();
         return ExitCode::FAILURE;
     }
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("error: cannot start: {error}");
+            error!("failed", "cannot start: {error}").emit();
             return ExitCode::FAILURE;
         }
     };
     match runtime.block_on(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {}", format_error_chain(error.as_ref()));
-            if TimedOut::is_cause_of(error.as_ref()) {
-                ExitCode::from(EXIT_TIMED_OUT)
+            let (code, exit) = if TimedOut::is_cause_of(error.as_ref()) {
+                ("timed_out", ExitCode::from(EXIT_TIMED_OUT))
             } else {
-                ExitCode::FAILURE
-            }
+                ("failed", ExitCode::FAILURE)
+            };
+            error!(code, "{}", format_error_chain(error.as_ref())).emit();
+            exit
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tributary_arguments::Wait;
+use tributary_messages::say;
 
 /// The exit code after `--timeout` has passed, as that of the program `timeout`.
 pub const EXIT_TIMED_OUT: u8 = 124;
@@ -86,7 +87,7 @@ pub async fn wait_until(
             return Err(TimedOut { limit, state }.into());
         }
         if state != noted_state && noted_at.elapsed() >= NOTE_INTERVAL {
-            eprintln!("waiting: {state}");
+            say!("waiting: {state}");
             noted_state = state;
             noted_at = Instant::now();
         }

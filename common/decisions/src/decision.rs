@@ -2,6 +2,7 @@
 //! guess is too risky.
 
 use serde::Serialize;
+use tributary_messages::{Diagnostic, Level};
 use tributary_value::terminal::printable;
 
 /// The subject of a [`Decision`].
@@ -81,12 +82,15 @@ impl Decision {
         Self { warning, ..self }
     }
 
-    /// Formats the decision as one line for a terminal. `quote` makes the option's value safe for a shell.
-    pub fn line(&self, quote: impl Fn(&str) -> String) -> String {
-        let prefix = if self.warning { "warning: " } else { "" };
-        let option = self.option.as_ref().and_then(|option| option.split_once(' '));
-        let option = option.map(|(flag, value)| format!(" [{flag} {}]", quote(value)));
-        printable(&format!("{prefix}{}{}", self.text, option.unwrap_or_default()))
+    /// Returns the decision as a message, whose code is its topic and whose suggested setting is its option.
+    pub fn to_diagnostic(&self) -> Diagnostic {
+        let level = if self.warning { Level::Warning } else { Level::Text };
+        let code = split_words(&format!("{:?}", self.topic)).join("_");
+        let message = Diagnostic::new(level, &code, printable(&self.text));
+        match self.option.as_ref().and_then(|option| option.split_once(' ')) {
+            Some((flag, value)) => message.suggest(flag.trim_start_matches('-'), &printable(value)),
+            None => message,
+        }
     }
 }
 
@@ -163,8 +167,8 @@ mod tests {
     #[test]
     fn a_line_shows_the_option_and_no_control_characters() {
         let decision = Decision::new(Topic::LeftOut, "a b", "Left\u{1b}out.");
-        let line =
-            decision.with_option("--keep", "a b").warn_if(true).line(|value| format!("'{value}'"));
-        assert_eq!(line, "warning: Left out. [--keep 'a b']");
+        let message = decision.with_option("--keep", "a b").warn_if(true).to_diagnostic();
+        assert_eq!(message.code, "left_out");
+        assert_eq!(message.to_string(), "warning: Left out. [--keep 'a b']");
     }
 }

@@ -56,6 +56,8 @@ impl Daemon {
         command.args(args).arg(self.option).arg(&self.dir);
         // Unset these variables, because they may point to the data directories of the user's own daemons.
         command.env_remove("TRIBUTARY_AGGREGATOR_DIR").env_remove("TRIBUTARY_NODE_DIR");
+        // The log is text, even if this program writes events.
+        command.env_remove("TRIBUTARY_EVENTS");
         command
     }
 

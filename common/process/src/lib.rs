@@ -1,15 +1,14 @@
-//! Process and terminal helpers for command-line programs: error formatting, JSON events, memory, the user's operating system
+//! Process and terminal helpers for command-line programs: error formatting, memory, the user's operating system
 //! account, shell quoting, prompts and the browser.
 //!
-//! This crate must not depend on an async runtime, networking, or any workspace crate except `tributary-files`.
+//! This crate must not depend on an async runtime, networking, or any workspace crate except `tributary-files` and
+//! `tributary-messages`.
 
 mod account;
 pub mod browser;
-pub mod events;
 mod exit;
 mod memory;
 pub mod prompt;
-pub mod shell;
 pub mod version;
 
 pub use account::describe_account;
@@ -17,3 +16,4 @@ pub use account::describe_account;
 pub use account::effective_uid;
 pub use exit::{exit_on_closed_pipe, format_error_chain};
 pub use memory::{ALLOCATOR, peak_resident_bytes, reexec_with_allocator_settings, resident_bytes};
+pub use tributary_messages::shell;

@@ -155,12 +155,6 @@ impl Release {
         }
     }
 
-    /// Returns the line that a command prints on standard error when it uses the model.
-    #[must_use]
-    pub fn notice(&self) -> String {
-        format!("{}: {self}", if self.needs_attention() { "warning" } else { "note" })
-    }
-
     /// Returns the entry as the commands print it, with its address and state.
     #[must_use]
     pub fn to_report(&self) -> serde_json::Value {

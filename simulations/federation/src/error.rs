@@ -39,6 +39,14 @@ pub enum SimulationError {
     /// A table is missing or does not fit the job.
     #[error("data: {0}")]
     Data(String),
+    /// A table cannot be read with its format settings, but perhaps with others.
+    #[error("data: {problem}")]
+    TableSetting {
+        /// The problem and its remedy.
+        problem: String,
+        /// The same for a command without a scenario, if that differs.
+        with_options: Option<String>,
+    },
     /// The simulated federation stopped before the last round.
     #[error("the federation stopped: {0}")]
     Federation(String),
@@ -71,6 +79,27 @@ impl SimulationError {
     pub fn io(path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { path, source }
+    }
+
+    /// Creates an error that asks for a format setting in the same words for every command.
+    pub fn table_setting(problem: String) -> Self {
+        Self::TableSetting { problem, with_options: None }
+    }
+
+    /// The code of the error's diagnostic.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Io { .. } => "file",
+            Self::Scenario { .. } => "scenario",
+            Self::Job { .. } => "job",
+            Self::Data(_) => "table",
+            Self::TableSetting { .. } => "table_setting",
+            Self::Federation(_) => "federation_stopped",
+            Self::Evidence { .. } => "not_verified",
+            Self::Settings(_) => "settings",
+            Self::Trainer(_) => "trainer",
+            Self::Results { .. } => "results",
+        }
     }
 
     /// Creates a settings error with the message of `problem`.

@@ -26,7 +26,7 @@ use tributary_federation::tables::user_tables::{
     NumberColumns, PictureReader, TableFormat, with_options,
 };
 use tributary_hub_client::{HubError, is_encoder};
-use tributary_process::events;
+use tributary_messages::events;
 use tributary_process::shell::quoted;
 use tributary_scenario_loader::pretrained::published_picture_size;
 use tributary_scenario_loader::scenario::Scenario;
@@ -264,7 +264,7 @@ fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<Str
     };
     let printed = decisions.iter().filter(is_printed);
     let mut lines: Vec<String> =
-        printed.map(|decision| decision.line(|value| quoted(value))).collect();
+        printed.map(|decision| decision.to_diagnostic().to_string()).collect();
     if lines.len() < decisions.len() {
         let (unprinted, file) = (decisions.len() - lines.len(), job.with_file_name(DECISIONS_FILE));
         lines.push(format!("{unprinted} more notes like these are in {}.", file.display()));

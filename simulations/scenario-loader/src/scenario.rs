@@ -25,6 +25,7 @@ use tributary_federation::tables::synthetic_text::SyntheticText;
 use tributary_federation::tables::user_tables::{TableFormat, UserTables};
 use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
+use tributary_messages::note;
 use tributary_process::shell::quoted;
 
 use crate::keys::{find_sweep_key, misplaced_job_key_advice};
@@ -371,7 +372,13 @@ impl Scenario {
             }
         }
         let source_error = match &self.source {
-            _ if !matches!(error, SimulationError::Data(_)) => None,
+            _ if !matches!(
+                error,
+                SimulationError::Data(_) | SimulationError::TableSetting { .. }
+            ) =>
+            {
+                None
+            }
             DataSource::Folder(own_tables) => {
                 let assets = own_tables.original_dir().with_assets(self.assets.as_deref()).assets();
                 own_tables.find_error(&self.job.agencies, spec, &assets)
@@ -394,7 +401,7 @@ pub fn load_job(path: &Path) -> Result<JobSpec, SimulationError> {
 
 /// Like [`load_job`], but also returns the job's base model, if it has one.
 fn job_with_base(path: &Path) -> Result<(JobSpec, Option<ResolvedJob>), SimulationError> {
-    let found = pretrained::find(path, &mut |text| eprintln!("note: {text}"))?;
+    let found = pretrained::find(path, &mut |text| note!("base_model", "{text}").emit())?;
     let text = found.as_ref().map_or_else(|| read_text(path), |found| Ok(found.text.clone()))?;
     let mut job = JobSpec::from_toml(&text)
         .and_then(|job| job.check_person_column(column_key).map(|()| job))

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use tributary_job::JobSpec;
+use tributary_messages::{note, warning};
 use tributary_model_files::adapted::is_adapted;
 use tributary_scenario_loader::pretrained::{self, ResolvedJob};
 
@@ -13,7 +14,7 @@ use tributary_scenario_loader::pretrained::{self, ResolvedJob};
 /// If the model is unavailable or cannot be the base of a real job, or the job is invalid.
 pub fn pin_file(job: &Path) -> Result<String> {
     let pinned = resolve(job)?;
-    eprintln!("note: the base model is {}", pinned.description);
+    note!("base_model", "the base model is {}", pinned.description).emit();
     Ok(pinned.text)
 }
 
@@ -33,7 +34,7 @@ pub(crate) fn run(job: &Path, out: &Path) -> Result<()> {
 }
 
 fn resolve(job: &Path) -> Result<ResolvedJob> {
-    let pinned = pretrained::find(job, &mut |text| eprintln!("note: {text}"))?;
+    let pinned = pretrained::find(job, &mut |text| note!("base_model", "{text}").emit())?;
     let pinned = pinned.with_context(|| {
         format!("{} names no base model: there is nothing to pin", job.display())
     })?;
@@ -46,7 +47,8 @@ fn resolve(job: &Path) -> Result<ResolvedJob> {
     }
     JobSpec::from_toml(&pinned.text).with_context(|| format!("job {}", job.display()))?;
     if pinned.release.as_ref().is_some_and(|release| release.is_simulated) {
-        eprintln!("warning: real agencies cannot build on the model of a simulation");
+        warning!("simulated_base", "real agencies cannot build on the model of a simulation")
+            .emit();
     }
     Ok(pinned)
 }

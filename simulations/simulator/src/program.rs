@@ -7,6 +7,7 @@ use tributary_analysis_client::LocalQuestion;
 use tributary_analysis_client::evaluation::EvaluateArgs;
 use tributary_federation::SimulationError;
 pub use tributary_federation::query::LocalFiles;
+use tributary_messages::error;
 use tributary_process::format_error_chain;
 
 pub use crate::cli::{CatalogueCommand, Command, JobCommand, ModelCommand, Task};
@@ -38,13 +39,17 @@ pub fn evaluate(args: &EvaluateArgs, files: &LocalFiles) -> ExitCode {
 fn run_with_logs(command: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
     tributary_process::exit_on_closed_pipe();
     let filter = EnvFilter::try_from_env("SIMULATE_LOG").unwrap_or_else(|_| EnvFilter::new("warn"));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(|| tributary_messages::events::Log)
+        .init();
     let outcome = command();
     tributary_federation::trainers::stop();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {}", format_error_chain(error.as_ref()));
+            let code = error.downcast_ref().map_or("failed", SimulationError::code);
+            error!(code, "{}", format_error_chain(error.as_ref())).emit();
             let verification_failed =
                 error.downcast_ref().is_some_and(SimulationError::is_verification_failure);
             if verification_failed { ExitCode::from(EXIT_NOT_VERIFIED) } else { ExitCode::FAILURE }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
+use tributary_messages::note;
 
 /// Redraw interval of the bar.
 const TICK: Duration = Duration::from_millis(120);
@@ -67,8 +68,10 @@ pub struct Progress {
 
 /// Prints a note while a bar may be shown. The bar is drawn again below it.
 pub fn note(text: &str) {
-    let erase_bar = if std::io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
-    eprintln!("{erase_bar}note: {text}");
+    if std::io::stderr().is_terminal() && !tributary_messages::events::is_enabled() {
+        eprint!("\r\x1b[K");
+    }
+    note!("progress", "{text}").emit();
 }
 
 /// Starts a spinner for a command without a `--progress` option.

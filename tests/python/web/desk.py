@@ -166,7 +166,6 @@ def request(*arguments):
 
 def walk(browser, inspector):
     stranger = Steward(browser, inspector, "3")
-    stranger.unfold("For operators and the command line")
     stranger.reads("no verified email address", "desk.stewards")
     job = request("job", "submit", SCENE["job"])
     jane, impostor = Steward(browser, inspector, "1"), Steward(browser, inspector, "2")

@@ -25,11 +25,11 @@ FIRST_SCREEN = {
     "#result:has(a.button):has(.metric)": ["#result .metrics", "#result a.button", "#result pre", "#result .narrow"],
 }
 
-# A page's text, without the section for operators and without the files that a user edits or has uploaded.
+# A page's own text, without the section for operators, the messages that commands also print, and a user's files.
 TEXT = """() => {
     const main = document.querySelector('main')?.cloneNode(true);
     if (!main || main.querySelector('h1').textContent == 'Operations') return '';
-    main.querySelectorAll('#operators, textarea, pre.text').forEach(part => part.remove());
+    main.querySelectorAll('#operators, .message, .wrong .note, textarea, pre.text').forEach(part => part.remove());
     const texts = [], walker = document.createTreeWalker(main, NodeFilter.SHOW_TEXT);
     while (walker.nextNode()) texts.push(walker.currentNode.data);
     return texts.join(' ');

@@ -21,6 +21,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-analysis-client",
         &[
+            "tributary-messages",
             "tributary-analysis-rounds",
             "tributary-arguments",
             "tributary-drafting",
@@ -52,10 +53,15 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         &["tributary-files", "tributary-job", "tributary-render", "tributary-secagg"],
         "released models must be readable without the rest of the system",
     ),
+    ("tributary-messages", &[], "every interface renders the same diagnostics"),
     ("tributary-files", &[], "file handling is independent of file contents"),
     ("tributary-arguments", &[], "an option must mean the same in every command"),
     ("tributary-commit", &[], "this procedural macro only reads the git commit at compile time"),
-    ("tributary-command-line", &[], "every executable uses this crate, so it must know no command"),
+    (
+        "tributary-command-line",
+        &["tributary-messages"],
+        "every executable uses this crate, so it must know no command",
+    ),
     ("tributary-proxy", &[], "every client must interpret the proxy variables alike"),
     (
         "tributary-hub-client",
@@ -64,12 +70,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-process",
-        &["tributary-files"],
+        &["tributary-messages", "tributary-files"],
         "daemons and the simulator share this crate, so it must depend on neither",
     ),
     (
         "tributary-daemon",
         &[
+            "tributary-messages",
             "tributary-arguments",
             "tributary-files",
             "tributary-process",
@@ -117,17 +124,23 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-decisions",
-        &["tributary-settings", "tributary-value"],
+        &["tributary-messages", "tributary-settings", "tributary-value"],
         "the agency's proposals and the researcher's drafts share it, so it must depend on neither",
     ),
     (
         "tributary-convert",
-        &["tributary-arguments", "tributary-data", "tributary-value", "tributary-job"],
+        &[
+            "tributary-messages",
+            "tributary-arguments",
+            "tributary-data",
+            "tributary-value",
+            "tributary-job",
+        ],
         "it sees records and writes them to a local file: it must have no way to send them",
     ),
     (
         "tributary-training",
-        &["tributary-data", "tributary-job", "tributary-dp"],
+        &["tributary-messages", "tributary-data", "tributary-job", "tributary-dp"],
         "a trainer reads records, so it must not depend on code that could send them",
     ),
     (

@@ -36,9 +36,7 @@ const PYTHON: [&str; 2] = ["python/src", "agency-node/convert/src"];
 
 /// Phrases that may be searched for, each with the reason why rewording a message cannot change it.
 const ALLOWED: &[(&str, &str)] = &[
-    ("error: ", "the label of a line on standard error, which scripts read too"),
-    ("note: ", "the label of a line on standard error, which scripts read too"),
-    ("warning: ", "the label of a line on standard error, which scripts read too"),
+    ("error: ", "the label of clap's errors"),
     ("extensions = ", "a key of a published codebook"),
     (" (uid ", "part of an operator's name in signed records"),
     (" from ", "part of the format in which a published card describes an array"),

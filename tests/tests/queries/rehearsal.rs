@@ -145,7 +145,7 @@ pub(super) fn a_script_for_synthetic_tables_runs_unchanged(federation: &Federati
     // The first interval of 500 days is divided at 50, 100 and 200. The 30,000 synthetic rows alone would give intervals
     // of 200 days.
     assert_eq!(curves["curves"][0]["points"][3]["time"], 500.0);
-    expect_words("table1", &table["warnings"].to_string(), &["--categorical stage"]);
+    expect_words("table1", &table["warnings"].to_string(), &[r#"--categorical \"stage"#]);
     let count = [
         "query",
         "SELECT COUNT(*) AS n FROM stays WHERE payer = '=self'",

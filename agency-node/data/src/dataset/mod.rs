@@ -25,7 +25,7 @@ use std::sync::OnceLock;
 use tributary_job::{LabelRange, LabelScale, Normalisation};
 
 use crate::chunked::ChunkedRows;
-pub use crate::error::{DATE_ADVICE, DataError};
+pub use crate::error::DataError;
 use crate::holdout::{ContentHash, SplitSecret};
 use crate::person_sample::splitmix;
 use crate::persons::Persons;

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use tributary_value::terminal::shell_word;
 
+use crate::error::{Conversion, DataError};
+
 /// Number of bytes at the start of a file that are enough to recognise its format.
 pub const SIGNATURE_BYTES: usize = 512;
 
@@ -16,12 +18,9 @@ pub(super) const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
 /// The start of SAS data sets and catalogs. The next byte tells them apart.
 const SAS: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\0\xc2\xea\x81";
 
-/// The conversion command that error messages suggest. The simulator replaces this text with `tributary convert`.
-pub const CONVERT_COMMAND: &str = "tributary node dataset convert";
-
 /// The message for a Parquet file that is read as text.
-pub const PARQUET: &str =
-    "a Parquet file: its name should end in .parquet, or use --format parquet";
+const PARQUET: &str =
+    "a Parquet file: its name should end in .parquet, or at a node, use --format parquet";
 
 /// Formats that cannot be read as delimited text, as (first bytes, message with the format's name and the remedy).
 const UNSUPPORTED: [(&[u8], &str); 20] = [
@@ -58,9 +57,8 @@ const UNSUPPORTED: [(&[u8], &str); 20] = [
 
 const R_DATA: &str = "an R data file: write the table as Parquet or CSV";
 
-/// The message for JSON that is read as text. Commands that have no `--format` option replace this message and
-/// [`PARQUET`] with their own advice.
-pub const JSON: &str = "JSON: its name should end in .jsonl, or use --format jsonl";
+/// The message for JSON that is read as text.
+const JSON: &str = "JSON: its name should end in .jsonl, or at a node, use --format jsonl";
 
 /// A file format of a statistics package. Such files are not read directly and must first be converted to Parquet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,17 +114,13 @@ impl StatisticalFormat {
         }
     }
 
-    /// Returns the error message for such a file, with the command that converts it.
-    pub(super) fn refusal(self, path: &Path, member: Option<&str>) -> String {
+    /// Returns the error for such a file, with the command that converts it.
+    pub(super) fn refusal(self, path: &Path, member: Option<&str>) -> DataError {
         let out = path.with_file_name(format!("{}.parquet", super::table_name(path)));
         let [path, out] = [path, &out].map(|path| shell_word(&path.to_string_lossy()));
         let member = member.map(|name| format!(" --member {}", shell_word(name)));
-        format!(
-            "it is {}. Convert it with `{CONVERT_COMMAND} {path}{} --out {out}`, and use the new file. The conversion \
-             needs Python with pyreadstat (pip install pyreadstat)",
-            self.description(),
-            member.unwrap_or_default()
-        )
+        let arguments = format!("{path}{} --out {out}", member.unwrap_or_default());
+        DataError::Unconverted(Conversion { format: self.description(), arguments })
     }
 }
 

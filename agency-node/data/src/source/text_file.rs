@@ -43,7 +43,7 @@ pub(super) fn open_text(
         (true, false) => &[],
     };
     if let Some(format) = StatisticalFormat::from_signature(signature) {
-        return Err(DataError::Unsupported(format.refusal(path, options.part.member.as_deref())));
+        return Err(format.refusal(path, options.part.member.as_deref()));
     }
     // Without a header the first bytes are a record, which may happen to start like another format. The signature then
     // counts only if the start of the file also contains NUL bytes, which indicate a binary file.
@@ -118,7 +118,7 @@ pub(super) fn misnamed_parquet(path: &Path, error: DataError) -> DataError {
             let start =
                 open_unpacked(path, &Part::default()).map(|file| file.start).unwrap_or_default();
             let Some(format) = StatisticalFormat::from_signature(&start) else { return error };
-            format.refusal(path, None)
+            return format.refusal(path, None);
         }
     };
     DataError::Unsupported(problem)

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use clap::Subcommand;
 use tributary_daemon::audit_check::{AuditLogCheck, LocalAuditLog};
+use tributary_messages::warning;
 
 use super::DataDirArg;
 use crate::commands::support::context;
@@ -54,7 +55,7 @@ impl Audit {
             Self::Export(dir) => {
                 let storage = dir.open()?.storage_unchecked().await?;
                 if let Err(error) = storage.check_audit().await {
-                    eprintln!("warning: {error}");
+                    warning!("audit_log", "{error}").emit();
                 }
                 storage.audit_lines().await?.iter().for_each(|line| println!("{line}"));
                 Ok(())

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
+use tributary_messages::say;
 use tributary_secagg::{Identity, VerifyingKey};
 
 use super::{DataDirArg, ListingArgs};
@@ -104,7 +105,7 @@ impl Steward {
                         // fail because key files are never overwritten.
                         register_steward(&context, name, public).await.inspect_err(|_| {
                             if std::fs::remove_file(&path).is_ok() {
-                                eprintln!(
+                                say!(
                                     "{}: removed, because the registration failed",
                                     path.display()
                                 );
@@ -151,7 +152,7 @@ fn create_key_file(
     key.save(path, passphrase.as_deref().map(String::as_str))?;
     let encryption_note =
         if passphrase.is_some() { "encrypted with the passphrase" } else { "NOT encrypted" };
-    eprintln!("{}: the key of {name}, {encryption_note}, mode 0600", path.display());
+    say!("{}: the key of {name}, {encryption_note}, mode 0600", path.display());
     Ok(key.identity.verifying_key())
 }
 

@@ -58,7 +58,7 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
         }
     };
     let name = &row.name;
-    if let Err(DataError::Unsupported(problem)) = records.open() {
+    if let Err(problem @ (DataError::Unsupported(_) | DataError::Unconverted(_))) = records.open() {
         return Some(format!(
             "the file cannot be read any more: {problem}. `tributary node dataset map {name} --mapping FILE` stores \
              new settings"

@@ -11,6 +11,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use tributary_messages::say;
+
 use crate::state::lock::{DirLock, LockError, is_daemon, is_ledger_held};
 use crate::stop::{ShutdownSignal, immediate_stop_requested, stop_requested};
 
@@ -52,9 +54,7 @@ pub async fn lock_directory(dir: &Path, command: &str) -> Result<DirLock, LockEr
     if !by_daemon || tributary_files::save(&request, command.as_bytes(), false).is_err() {
         return Err(held);
     }
-    eprintln!(
-        "the daemon is running: waiting until it releases the data directory between two rounds"
-    );
+    say!("the daemon is running: waiting until it releases the data directory between two rounds");
     let deadline = Instant::now() + HANDOVER_TIMEOUT;
     let result = loop {
         match DirLock::take(dir, command) {
@@ -96,9 +96,7 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
             None => tokio::time::sleep(PAUSE_POLL_INTERVAL).await,
         }
         if started.elapsed() > STALE_REQUEST_AGE && !std::mem::replace(&mut has_warned, true) {
-            eprintln!(
-                "the daemon is busy: waiting until it can pause; see `tributary node status`"
-            );
+            say!("the daemon is busy: waiting until it can pause; see `tributary node status`");
         }
     };
     clear_pause_request(dir);

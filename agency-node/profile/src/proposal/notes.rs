@@ -218,7 +218,7 @@ impl<'a> Notes<'a> {
         self.add(
             NoteTopic::Codes,
             format!("probably holds codes, because {evidence}"),
-            format!("An analysis uses them as numbers, unless it names a category, as in C({column}) or --categorical {column}"),
+            format!("An analysis uses them as numbers, unless it names a category, as in C({column}) or --categorical {column:?}"),
         );
     }
 

@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
@@ -359,10 +359,8 @@ impl Connection {
         let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &compute, libtorch.as_ref());
-        command
-            .stdin(OwnedFd::from(child_stream))
-            .stdout(OwnedFd::from(child_liveness))
-            .stderr(Stdio::inherit());
+        command.stdin(OwnedFd::from(child_stream)).stdout(OwnedFd::from(child_liveness));
+        tributary_messages::events::relay(&mut command, "trainer").map_err(failed)?;
         let child = command.spawn().map_err(failed)?;
         // `command` still holds the child's socket ends. While they are open, the child's exit cannot be detected.
         drop(command);

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tributary_messages::say;
 
 use crate::compute::Device;
 
@@ -145,7 +146,7 @@ fn parse_output(output: &str) -> Answer {
     let Some(runtime) = output.lines().find_map(parse) else {
         return Err(output.lines().next_back().unwrap_or("it printed nothing").to_owned());
     };
-    output.lines().filter(|line| parse(line).is_none()).for_each(|line| eprintln!("{line}"));
+    output.lines().filter(|line| parse(line).is_none()).for_each(|line| say!("{line}"));
     Ok(runtime)
 }
 

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use tributary_job::JobSpec;
+use tributary_messages::warning;
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::card::comparison::{Comparison, Evaluated};
 use tributary_value::terminal::printable;
@@ -21,7 +22,7 @@ impl Evaluation {
     /// Prints what the jobs would read and cost.
     pub fn print_plan(&self, args: &EvaluateArgs, agencies: &[String], delta: f64) {
         let per_job = self.epsilon_per_job(delta);
-        self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        self.warnings.iter().for_each(|warning| warning!("evaluation_result", "{warning}").emit());
         if args.output.is_json() {
             let jobs = self.jobs.iter().map(|job| {
                 serde_json::json!({ "model": job.candidate.name, "holdout": job.holdout, "epsilon": per_job })
@@ -65,7 +66,10 @@ impl Evaluation {
     /// If a metric cannot be written as JSON.
     pub fn print(&self, args: &EvaluateArgs, finished: &[FinishedJob]) -> Result<()> {
         let comparison = self.compare(finished);
-        comparison.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        comparison
+            .warnings
+            .iter()
+            .for_each(|warning| warning!("model_comparison", "{warning}").emit());
         if args.output.is_json() {
             println!("{}", serde_json::to_string_pretty(&comparison)?);
         } else {

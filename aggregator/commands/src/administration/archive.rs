@@ -13,6 +13,7 @@ use tributary_control_plane::models::archive;
 use tributary_control_plane::models::prune::PrunableSums;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
+use tributary_messages::{say, warning};
 use tributary_store::Store;
 use tributary_value::calendar::SECONDS_PER_DAY;
 
@@ -107,7 +108,7 @@ impl Prune {
                     pruned += 1;
                 }
                 Err(error) => {
-                    eprintln!("cannot prune job {id}: {error:#}");
+                    say!("cannot prune job {id}: {error:#}");
                     failed += 1;
                 }
             }
@@ -141,9 +142,11 @@ impl Prune {
 /// Shrinks the database. A failure loses nothing, because new jobs reuse the space.
 async fn compact(store: &Store) {
     if let Err(error) = store.compact().await {
-        eprintln!(
-            "warning: the database file keeps its size until the next `tributary job prune`: {error}"
-        );
+        warning!(
+            "database_size",
+            "the database file keeps its size until the next `tributary job prune`: {error}"
+        )
+        .emit();
     }
 }
 
@@ -160,7 +163,7 @@ impl Archive {
             successors.retain(|successor| !archived.contains(successor));
             if !successors.is_empty() {
                 let successors = successors.join(", ");
-                eprintln!(
+                say!(
                     "cannot archive job {id}: its model is the starting point of {successors}, which must be archived \
                      first"
                 );
@@ -171,7 +174,7 @@ impl Archive {
             match self.archive_one(&store, &job, &actor).await {
                 Ok(()) => drop(archived.insert(id)),
                 Err(error) => {
-                    eprintln!("cannot archive job {id}: {error:#}");
+                    say!("cannot archive job {id}: {error:#}");
                     failed += 1;
                 }
             }

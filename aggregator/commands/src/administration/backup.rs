@@ -20,6 +20,7 @@ use tributary_daemon::data_dir::lock::Lock;
 use tributary_daemon::data_dir::restore_marker::{
     RestoreMarker, has_database_files, set_database_aside,
 };
+use tributary_messages::warning;
 use tributary_process::shell::quoted;
 use tributary_store::{BackupIndex, JobState};
 
@@ -126,12 +127,13 @@ fn verify(file: &Path) -> anyhow::Result<()> {
     println!("all hashes match; a restore needs the files above");
     if let Some((newest, bases)) = chain.split_last() {
         for base in bases.iter().filter(|base| !base.is_in_same_folder(newest)) {
-            eprintln!(
-                "warning: the base backup {} is outside the folder of {}. That folder alone cannot be restored: copy \
+            warning!(
+                "backup_base_outside",
+                "the base backup {} is outside the folder of {}. That folder alone cannot be restored: copy \
                  the base backup into it",
                 base.path.display(),
                 file.display()
-            );
+            ).emit();
         }
     }
     if let Some(index) = chain.last().map(BackupFile::index).transpose()?.flatten() {
@@ -143,10 +145,12 @@ fn verify(file: &Path) -> anyhow::Result<()> {
 fn warn_of_incomplete_jobs(index: &BackupIndex) {
     for (job, count) in index.incomplete_jobs() {
         let objects = format_count(count, "lost object");
-        eprintln!(
-            "warning: the backup lacks {objects} of job {job}; run `tributary aggregator store check`. \
+        warning!(
+            "backup_incomplete",
+            "the backup lacks {objects} of job {job}; run `tributary aggregator store check`. \
              Keep the earlier backups: they may have the only copies"
-        );
+        )
+        .emit();
     }
 }
 

@@ -9,6 +9,7 @@ use tributary_control_plane::audit::{Actor, AuditEvent};
 use tributary_control_plane::config::Config;
 use tributary_control_plane::data_dir::DataDir;
 use tributary_control_plane::data_dir::running;
+use tributary_messages::warning;
 use tributary_process::shell::quoted;
 use tributary_store::{JobState, LostObject};
 
@@ -119,7 +120,7 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     );
     let target = dir.store_with(&settings).await?;
     describe_lost_objects(&target.lost_objects().await?)
-        .for_each(|line| eprintln!("warning: {line}"));
+        .for_each(|line| warning!("object_store", "{line}").emit());
     let event =
         AuditEvent::StateCopied { from: source_name, to: copied.database, objects: copied.objects };
     let audit_result = actor.log_event(&target, event).await;
@@ -199,7 +200,7 @@ async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
         "models and sums are kept in {} from now on",
         objects.as_deref().unwrap_or("the database")
     );
-    describe_lost_objects(&lost).for_each(|line| eprintln!("warning: {line}"));
+    describe_lost_objects(&lost).for_each(|line| warning!("objects_lost", "{line}").emit());
     actor.log_event(&store, AuditEvent::ObjectStoreAdopted { objects, lost: lost.len() }).await?;
     store.close().await;
     Ok(())

@@ -9,6 +9,7 @@ use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_job::catalogue::Study;
 use tributary_job::period::Period;
+use tributary_messages::warning;
 use tributary_wire::control::{
     AccessRequested, CatalogueEntry, CatalogueSearch, CloseStudy, LineageSubject, RequestAccess,
 };
@@ -38,9 +39,10 @@ impl Client {
             self.pinned.trusts(entry.agency.as_str(), &hex::encode(entry.signing_key))
         });
         for agency in unpinned.iter().map(|entry| &entry.agency).collect::<BTreeSet<_>>() {
-            eprintln!(
-                "warning: {agency} is left out, because its key is not on the roster that you pinned: {REMEDY}"
-            );
+            warning!(
+                "key_not_pinned",
+                "{agency} is left out, because its key is not on the roster that you pinned: {REMEDY}"
+            ).emit();
         }
         Ok(trusted)
     }
@@ -54,7 +56,12 @@ impl Client {
         let entries = self.catalogue(search.clone()).await?.into_iter().map(Entry::from_report);
         let entries: Vec<Entry> = entries.filter(|entry| entry.matches(&search)).collect();
         for entry in entries.iter().filter(|entry| entry.is_forged()) {
-            eprintln!("warning: the dataset card of {} is not valid and was ignored", entry.name());
+            warning!(
+                "card_invalid",
+                "the dataset card of {} is not valid and was ignored",
+                entry.name()
+            )
+            .emit();
         }
         Ok(entries)
     }

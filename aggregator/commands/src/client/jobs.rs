@@ -9,6 +9,7 @@ use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_job::family::{Graph, ModelSpec};
 use tributary_job::{JobSpec, Version};
+use tributary_messages::{Diagnostic, UNCODED, note};
 use tributary_model_files::release::stages_of_weights;
 use tributary_wire::control::{
     ArrangeJob, CatalogueSearch, JobAction, JobName, SubmissionReply, SubmitJob,
@@ -28,7 +29,7 @@ impl Client {
         &mut self,
         spec: &JobSpec,
         from_job: Option<&str>,
-    ) -> anyhow::Result<(String, Vec<String>)> {
+    ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
         let mut spec = with_base_stages(spec)?;
         if from_job.is_some() {
             // The job starts from the earlier job's model, and the aggregator gives it that job's tensor file.
@@ -49,7 +50,7 @@ impl Client {
         &mut self,
         mut spec: JobSpec,
         from_job: Option<&str>,
-    ) -> anyhow::Result<(String, Vec<String>)> {
+    ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
         match self.submit_as_given(&spec, from_job, None).await {
             Err(error)
                 if spec.defaults.is_some()
@@ -57,10 +58,10 @@ impl Client {
             {
                 spec.use_first_edition();
                 let (id, mut notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
-                notes.push(
-                    "note: the aggregator predates release 0.7.0, so the job has `defaults = 1`"
-                        .to_owned(),
-                );
+                notes.push(note!(
+                    "older_software",
+                    "the aggregator predates release 0.7.0, so the job has `defaults = 1`"
+                ));
                 Ok((id, notes))
             }
             // An older aggregator lacks the tuning recipe, so the client applies it.
@@ -89,7 +90,7 @@ impl Client {
     }
 
     /// Fills in the open settings from the records that the agencies declare, and returns notes for the submitter.
-    async fn choose_defaults(&mut self, spec: &mut JobSpec) -> anyhow::Result<Vec<String>> {
+    async fn choose_defaults(&mut self, spec: &mut JobSpec) -> anyhow::Result<Vec<Diagnostic>> {
         let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
         let offered = self.catalogue(search).await?.into_iter().map(|offer| {
             let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
@@ -103,7 +104,7 @@ impl Client {
         spec: &JobSpec,
         from_job: Option<&str>,
         tensors: Option<&[u8]>,
-    ) -> anyhow::Result<(String, Vec<String>)> {
+    ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
         let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
             // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
@@ -141,15 +142,19 @@ impl Client {
                 submission.job.as_str()
             );
         }
+        let mut codes = submission.note_codes.iter();
+        let mut read = |line: &Text| {
+            Diagnostic::from_line(codes.next().map_or(UNCODED, Text::as_str), line.as_str())
+        };
         // If the aggregator chose the defaults itself, its notes replace those about the values chosen here.
         if let Some(default_notes) = submission.default_notes {
-            notes = default_notes.into_iter().map(Text::into_string).collect();
+            notes = default_notes.iter().map(&mut read).collect();
             // The aggregator cannot know what the job would have gained from later versions.
             let version =
                 Version::shared_with(submission.max_manifest_version).max(Version::OF_RELEASE_0_6);
             notes.extend(downgrade_for_aggregator(&mut spec.clone(), version));
         }
-        notes.extend(submission.notes.into_iter().map(Text::into_string));
+        notes.extend(submission.notes.iter().map(read));
         Ok((submission.job.as_str().to_owned(), notes))
     }
 

@@ -29,7 +29,7 @@ async fn local_client_works_with_and_without_a_running_service() {
         assert_eq!(client.status(&job).await.unwrap().submitter, "local");
         (
             client.is_service_running().unwrap(),
-            notes.iter().any(|note| note.contains("until the service")),
+            notes.iter().any(|note| note.code == "service_not_running"),
         )
     };
     assert_eq!(submit().await, (false, true));

@@ -32,6 +32,7 @@ use tributary_control_plane::api::local;
 use tributary_control_plane::data_dir::{DataDir, running};
 use tributary_control_plane::submission::MAX_REFUSALS;
 use tributary_control_plane::view::LOCAL;
+use tributary_messages::note;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::client::address;
 use tributary_transport::v1::control_client::ControlClient;
@@ -164,7 +165,7 @@ async fn refresh_credentials(
     if let Err(error) =
         new_credentials.and_then(|new_credentials| Ok(new_credentials.save(folder)?))
     {
-        eprintln!("note: {failure_note}: {error:#}");
+        note!("request_failed", "{failure_note}: {error:#}").emit();
     }
 }
 

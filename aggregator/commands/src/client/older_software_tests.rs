@@ -8,6 +8,7 @@ use tributary_control_plane::api::control::ControlService;
 use tributary_control_plane::jobs::older_software::*;
 use tributary_job::family::trees::Method;
 use tributary_job::{JobSpec, Version};
+use tributary_messages::to_lines;
 use tributary_store::{CertifiedState, Commit, JobState, NewCertificate, Store};
 
 use crate::client::Client;
@@ -62,7 +63,7 @@ impl Aggregator {
     async fn submit(&mut self, spec: &JobSpec, from_job: Option<&str>) -> (JobSpec, String) {
         let (id, notes) = self.client.submit(spec, from_job).await.unwrap();
         let stored = self.store.job(&id).await.unwrap().unwrap();
-        (JobSpec::from_toml(&stored.specification).unwrap(), notes.join("\n"))
+        (JobSpec::from_toml(&stored.specification).unwrap(), to_lines(&notes).join("\n"))
     }
 
     /// Stores a job that has ended with a certified round.
@@ -163,7 +164,7 @@ fn note_about_many_agencies_with_older_software_fits_the_text_length_limit() {
     job.evaluation = job_with_defaults(TREES, &format!("{PRIVATE}\n[evaluation]")).evaluation;
     let notes = downgrade(&mut job, &versions);
     assert_eq!(notes.len(), 3, "{notes:?}");
-    for note in notes {
+    for note in to_lines(&notes) {
         assert!(note.contains("agency-7 and 92 more"), "{note}");
         assert!(note.len() <= tributary_wire::limits::MAX_TEXT_CHARS, "{note}");
     }
@@ -182,7 +183,10 @@ fn any_party_of_release_0_6_removes_the_defaults_of_version_16() {
         ("the aggregator", downgrade_for_aggregator(&mut c, Version::OF_RELEASE_0_6), c),
     ] {
         assert_eq!(version(&job), Version::FIFTEEN);
-        assert!(notes[0].contains(party) && notes[0].contains("unchanged tables"), "{notes:?}");
+        assert!(
+            notes[0].text.contains(party) && notes[0].text.contains("unchanged tables"),
+            "{notes:?}"
+        );
     }
     assert_eq!(version(&job), Version::SIXTEEN);
     explicit.data.refreshable = true;

@@ -14,6 +14,7 @@ use tributary_control_plane::identity::sign_in::codes::{
 };
 use tributary_daemon::https::{Client, parse_secure_url};
 use tributary_daemon::machine::host_name;
+use tributary_messages::{note, say};
 use zeroize::Zeroizing;
 
 /// Timeout of one HTTP request.
@@ -65,7 +66,7 @@ impl PortalClient {
             Code::parse(&authorisation.code).context("the portal has sent an invalid code")?;
         let validity = Duration::from_secs(authorisation.valid_seconds.into()).min(MAX_WAIT);
         let (minutes, deadline) = (validity.as_secs() / 60, Instant::now() + validity);
-        eprintln!(
+        say!(
             "within {minutes} minutes, open {}{} and type this code:",
             self.address,
             codes::PAGE_PATH
@@ -88,7 +89,7 @@ impl PortalClient {
                 // Keep polling, because the code stays valid across a restart of the service.
                 Err(error) => {
                     if last_error.is_none() {
-                        eprintln!("note: still waiting: {error:#}");
+                        note!("sign_in_pending", "still waiting: {error:#}").emit();
                     }
                     last_error = Some(error);
                 }

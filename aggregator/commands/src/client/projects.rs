@@ -2,6 +2,7 @@
 
 use tonic::Code;
 use tributary_control_plane::projects::{self, ProjectStatus};
+use tributary_messages::note;
 use tributary_wire::control::{ProjectChange, ProjectChanged};
 use tributary_wire::{Text, v1};
 
@@ -58,8 +59,10 @@ impl Client {
 
 /// Tells the user which project was chosen for them.
 pub fn note_default_project(project: &ProjectStatus) {
-    eprintln!(
-        "note: using your project {}; with `--project none`, all users could see what you submit",
+    note!(
+        "project_chosen",
+        "using your project {}; with `--project none`, all users could see what you submit",
         project.name()
-    );
+    )
+    .emit();
 }

@@ -7,6 +7,7 @@ use tokio_stream::StreamExt as _;
 use tonic::{Code, Status, Streaming};
 use tributary_control_plane::models::fairness;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
+use tributary_messages::note;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::Release;
 use tributary_wire::control::{FileChunk, JobName, WaiveModel};
@@ -45,7 +46,8 @@ impl Client {
         std::fs::create_dir_all(&folder)
             .with_context(|| format!("cannot create {}", folder.display()))?;
         files.save_model(&folder.join(MODEL)).await?;
-        eprintln!("note: the model of job {name} was exported to {}", folder.display());
+        note!("model_exported", "the model of job {name} was exported to {}", folder.display())
+            .emit();
         Ok(folder.to_string_lossy().into_owned())
     }
 

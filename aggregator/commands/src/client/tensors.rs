@@ -7,6 +7,7 @@ use tributary_control_plane::models::transfer::file_receiver::MODEL;
 use tributary_job::JobSpec;
 use tributary_job::family::Graph;
 use tributary_job::family::graph::{TensorFile, TensorOrigin};
+use tributary_messages::{Diagnostic, warning};
 use tributary_model_files::tensor_file;
 use tributary_wire::limits::MAX_FILE_CHUNK_BYTES;
 use tributary_wire::v1;
@@ -79,7 +80,7 @@ impl Client {
 }
 
 /// Removes a tensor file without an origin from the job, and returns a warning that names what is lost.
-pub(super) fn withhold_unstated(spec: &mut JobSpec) -> anyhow::Result<Option<String>> {
+pub(super) fn withhold_unstated(spec: &mut JobSpec) -> anyhow::Result<Option<Diagnostic>> {
     let Some(carried) = spec.model.tensor_file().filter(|carried| carried.origin.is_none()) else {
         return Ok(None);
     };
@@ -89,5 +90,8 @@ pub(super) fn withhold_unstated(spec: &mut JobSpec) -> anyhow::Result<Option<Str
     }
     let names = carried.trained.join(", ");
     spec.model.set_tensor_file(None);
-    Ok(Some(format!("warning: the starting values of {names} are lost, and drawn anew. {REMEDY}")))
+    Ok(Some(warning!(
+        "starting_values_lost",
+        "the starting values of {names} are lost, and drawn anew. {REMEDY}"
+    )))
 }

@@ -9,6 +9,7 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 use tributary_arguments::Output;
 use tributary_control_plane::identity::admission;
+use tributary_messages::note;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::client::address;
 use tributary_transport::roster::RosterFingerprint;
@@ -118,7 +119,7 @@ impl Invite {
                 continue;
             }
             let IssuedToken { token, notes } = client.issue_token(member, self.valid_hours).await?;
-            notes.iter().for_each(|note| eprintln!("note: {note}"));
+            notes.iter().for_each(|note| note!("name_reused", "{note}").emit());
             let invitation = Invitation {
                 aggregator: aggregator.clone(),
                 token: EnrolmentToken::parse(&token)?,

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use tributary_arguments::Output;
 use tributary_control_plane::identity::admission;
 use tributary_control_plane::identity::agencies::agency_line;
+use tributary_messages::{note, say};
 use tributary_secagg::VerifyingKey;
 use tributary_transport::Member;
 use tributary_value::calendar::format_utc;
@@ -59,8 +60,8 @@ pub(crate) async fn print_new_token(
     admission::check_token_validity(valid_hours)?;
     let IssuedToken { token, notes } =
         target.open().await?.issue_token(member, valid_hours).await?;
-    notes.iter().for_each(|note| eprintln!("note: {note}"));
-    eprintln!("one-time token for {name}, valid for {valid_hours} hours; deliver it securely:");
+    notes.iter().for_each(|note| note!("name_reused", "{note}").emit());
+    say!("one-time token for {name}, valid for {valid_hours} hours; deliver it securely:");
     println!("{}", *token);
     Ok(())
 }

@@ -10,6 +10,7 @@ use tributary_control_plane::identity::links;
 use tributary_control_plane::identity::sign_in::people;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::LOCAL;
+use tributary_messages::{note, say};
 use tributary_process::browser;
 use tributary_transport::{Member, PersonName, Role};
 use zeroize::Zeroizing;
@@ -39,7 +40,7 @@ impl Portal {
         let is_http_url = ["https://", "http://"].iter().any(|scheme| link.starts_with(scheme));
         let is_printable_ascii = link.bytes().all(|byte| byte.is_ascii_graphic());
         ensure!(is_http_url && is_printable_ascii, "the aggregator has sent an invalid link");
-        eprintln!("this sign-in link can be used once, and expires in a minute:");
+        say!("this sign-in link can be used once, and expires in a minute:");
         println!("{}", *link);
         if self.no_open {
             return Ok(());
@@ -47,7 +48,7 @@ impl Portal {
         match browser::open_link(&link) {
             // `_page` is the temporary file that the browser opens. Keep it until the browser has started.
             Ok(_page) => tokio::time::sleep(browser::STARTUP_TIME).await,
-            Err(problem) => eprintln!("note: {problem}: open the link yourself"),
+            Err(problem) => note!("browser_not_opened", "{problem}: open the link yourself").emit(),
         }
         Ok(())
     }
@@ -67,15 +68,18 @@ pub(crate) async fn create_link(
     let name = member.to_string();
     let users = store.persons().await?;
     if users.iter().any(|person| person.member == name && person.revoked_at.is_some()) {
-        eprintln!(
-            "note: {name} was revoked, and is now readmitted as a new user who does not own the earlier studies and jobs"
-        );
+        note!(
+            "user_readmitted",
+            "{name} was revoked, and is now readmitted as a new user who does not own the earlier studies and jobs"
+        ).emit();
     }
     store.admit_person(&name, unix_now()).await?;
     if running::find_service(dir)?.is_none() {
-        eprintln!(
-            "note: the portal is available once the service runs (`tributary aggregator serve`)"
-        );
+        note!(
+            "service_not_running",
+            "the portal is available once the service runs (`tributary aggregator serve`)"
+        )
+        .emit();
     }
     Ok(link)
 }

@@ -13,6 +13,7 @@ use tributary_control_plane::identity::links;
 use tributary_control_plane::identity::requesters::{self, Description};
 use tributary_control_plane::membership;
 use tributary_control_plane::unix_now;
+use tributary_messages::say;
 use tributary_process::shell::quoted;
 use tributary_store::access::accounts::Account;
 use tributary_transport::roster::RosterFingerprint;
@@ -150,9 +151,7 @@ impl RoleCommand {
                 let dir = dir.open()?;
                 let link =
                     super::portal::create_link(&dir, &member, links::HANDOVER_VALIDITY).await?;
-                eprintln!(
-                    "one-time sign-in link for {member}, valid for an hour; deliver it securely:"
-                );
+                say!("one-time sign-in link for {member}, valid for an hour; deliver it securely:");
                 println!("{}", *link);
                 Ok(())
             }

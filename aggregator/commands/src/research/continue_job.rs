@@ -5,6 +5,7 @@ use tributary_arguments::{Output, SharedOption as _, Wait};
 use tributary_control_plane::jobs::recovery::Remainder;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_job::JobSpec;
+use tributary_messages::{note, warning};
 use tributary_store::JobState;
 
 use super::submit;
@@ -53,12 +54,13 @@ impl Continue {
         if let Err(error) = spec.continue_without(&remainder.left_out) {
             bail!("job {id} cannot be continued: {}", error.0);
         }
-        eprintln!("note: the new job trains {}", remainder.describe());
+        note!("continuation", "the new job trains {}", remainder.describe()).emit();
         for agency in status.missing.iter().filter(|agency| spec.agencies.contains(agency)) {
-            eprintln!(
-                "warning: {agency} was not connected when the job ended, and the new job waits for it unless you give \
+            warning!(
+                "agency_disconnected",
+                "{agency} was not connected when the job ended, and the new job waits for it unless you give \
                  --without {agency}"
-            );
+            ).emit();
         }
         if self.plan {
             // The aggregator does this for a job that is submitted.

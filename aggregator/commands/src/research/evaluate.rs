@@ -12,6 +12,7 @@ use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_drafting::{JobOptions, TuningOptions};
 use tributary_job::{JobSpec, Operation};
+use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
 use tributary_wire::Text;
@@ -109,12 +110,15 @@ impl Evaluate {
                 Some(data.person_column.as_deref().unwrap_or("none").to_owned());
         }
         let frame = drafting::frame(&request, &scope).map_err(anyhow::Error::msg)?;
-        frame.notes.iter().for_each(|note| eprintln!("note: {note}"));
+        frame.notes.iter().for_each(|note| note!("participants", "{note}").emit());
         if args.plan {
             evaluation.print_plan(args, &frame.agencies, frame.delta);
             return Ok(());
         }
-        evaluation.describe(frame.delta).iter().for_each(|line| eprintln!("note: {line}"));
+        evaluation
+            .describe(frame.delta)
+            .iter()
+            .for_each(|line| note!("evaluation_plan", "{line}").emit());
         let files = evaluation.job_files(&frame.text, frame.delta)?;
         let mut specs = Vec::new();
         for (job, file) in evaluation.jobs.iter().zip(&files) {
@@ -186,10 +190,12 @@ impl Evaluate {
                     && job.state != JobState::Failed
             });
             if let Some(job) = same {
-                eprintln!(
-                    "note: reusing job {}, at no further cost; --again submits a new one",
+                note!(
+                    "job_reused",
+                    "reusing job {}, at no further cost; --again submits a new one",
                     job.id
-                );
+                )
+                .emit();
                 ids.push(job.id.clone());
                 continue;
             }
@@ -197,21 +203,24 @@ impl Evaluate {
                 Ok((id, notes)) => {
                     notes
                         .iter()
-                        .filter(|note| note.starts_with("warning") && !note.contains(SEEN_HOLDOUT))
-                        .for_each(|note| eprintln!("{note}"));
-                    eprintln!(
-                        "note: submitted job {id}; if you interrupt the wait, repeat the command to resume it"
-                    );
+                        .filter(|note| note.level == Level::Warning && note.code != SEEN_HOLDOUT)
+                        .for_each(Diagnostic::emit);
+                    note!(
+                        "job_submitted",
+                        "submitted job {id}; if you interrupt the wait, repeat the command to resume it"
+                    ).emit();
                     submitted.push(id.clone());
                     ids.push(id);
                 }
                 Err(refusal) => {
                     for id in &submitted {
                         match client.cancel(id).await {
-                            Ok(()) => eprintln!("note: cancelled job {id}"),
-                            Err(error) => {
-                                eprintln!("warning: job {id} could not be cancelled: {error:#}")
-                            }
+                            Ok(()) => note!("job_cancelled", "cancelled job {id}").emit(),
+                            Err(error) => warning!(
+                                "cancellation_failed",
+                                "job {id} could not be cancelled: {error:#}"
+                            )
+                            .emit(),
                         }
                     }
                     return Err(refusal);

@@ -10,6 +10,7 @@ use tributary_control_plane::studies::StudyStatus;
 use tributary_drafting::{EpsilonTarget, FAMILIES, Kind, describe_earlier_model};
 use tributary_hub_client::HubError;
 use tributary_job::{JobSpec, Operation};
+use tributary_messages::{Diagnostic, note, warning};
 use tributary_model_files::release::Release;
 use tributary_settings::edit::{self, Setting};
 use tributary_wire::Text;
@@ -225,13 +226,18 @@ pub(super) async fn draft(
     let (text, notes) = draft.map_err(anyhow::Error::msg)?;
     let is_classifier = request.options.tuning.base.is_some()
         && tributary_drafting::is_classifier(&request.options);
-    tributary_process::events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
+    tributary_messages::events::emit(
+        "draft",
+        serde_json::json!({ "is_classifier": is_classifier }),
+    );
     let text = settings.apply(&text)?;
-    notes.iter().for_each(|note| eprintln!("{note}"));
+    notes.iter().for_each(Diagnostic::emit);
     if request.evaluation.is_none() && !text.contains("\n[evaluation]") {
-        eprintln!(
-            "note: the job trains on all records; to measure the model's quality, add --evaluate"
-        );
+        note!(
+            "no_evaluation",
+            "the job trains on all records; to measure the model's quality, add --evaluate"
+        )
+        .emit();
     }
     Ok(text)
 }
@@ -255,10 +261,11 @@ fn with_kind_of_base(mut request: DraftRequest) -> anyhow::Result<DraftRequest> 
         // A folder without a configuration holds a tuned language model, or is reported when the job is pinned.
         None | Some(Err(HubError::File { .. })) => {}
         Some(Err(_)) if is_decided => {}
-        Some(Err(error)) => eprintln!(
-            "warning: unless the dataset has pictures, the base model is assumed to generate text, because its \
+        Some(Err(error)) => warning!(
+            "base_kind_assumed",
+            "unless the dataset has pictures, the base model is assumed to generate text, because its \
              configuration is not available ({error}); for a classifier on an encoder, add --kind classes"
-        ),
+        ).emit(),
     }
     Ok(request)
 }
@@ -274,11 +281,13 @@ pub(super) async fn choose_study(
         Some(NO_PROJECT) => None,
         Some(hash) => Some(client.study(hash).await?),
         None => newest_own_study(client, dataset, is_needed).await.inspect(|status| {
-            eprintln!(
-                "note: using your study {} ({}); --study names another, or none",
+            note!(
+                "study_chosen",
+                "using your study {} ({}); --study names another, or none",
                 status.short_hash(),
                 status.study.title
-            );
+            )
+            .emit();
         }),
     })
 }

@@ -6,6 +6,7 @@ use clap::Subcommand;
 use tributary_arguments::{Output, Wait};
 use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches, STATES};
 use tributary_control_plane::jobs::queue;
+use tributary_messages::say;
 use tributary_wire::control::JobAction;
 
 use crate::administration::archive;
@@ -184,7 +185,7 @@ impl JobCommand {
                     job_list::format_entry(job) + "\n"
                 })?;
                 if let Some(hint) = list_hint(&matches, &filter).filter(|_| !output.is_json()) {
-                    eprintln!("{hint}");
+                    say!("{hint}");
                 }
                 Ok(())
             }

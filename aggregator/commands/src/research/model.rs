@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 use tributary_arguments::Output;
 use tributary_control_plane::models::transfer::file_receiver::check_empty_folder;
+use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
@@ -129,7 +130,8 @@ async fn list(target: &TargetArgs, output: Output) -> anyhow::Result<()> {
 /// Prints the state of an exported model, and records it beside `file`.
 async fn report_state(client: &mut Client, job: &str, file: Option<&Path>) -> anyhow::Result<()> {
     for release in client.releases(job).await?.unwrap_or_default() {
-        eprintln!("{}", release.notice());
+        let level = Level::warning_if(release.needs_attention());
+        Diagnostic::new(level, "release_state", release.to_string()).emit();
         file.map(|file| release.save_beside(file)).transpose()?;
     }
     Ok(())
@@ -156,7 +158,7 @@ async fn export_merged(
     let download = tempfile::tempdir().context("cannot create a temporary folder")?;
     let file = match local {
         Some(file) => {
-            eprintln!("note: merging the local file {}", file.display());
+            note!("local_base", "merging the local file {}", file.display()).emit();
             file
         }
         None => {
@@ -175,7 +177,7 @@ async fn export_merged(
 }
 
 fn warn(warnings: &[String]) {
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    warnings.iter().for_each(|warning| warning!("model_export", "{warning}").emit());
 }
 
 /// Returns the folder of the base model at its pinned commit, and downloads it if necessary.
@@ -184,7 +186,7 @@ fn find_base(model: &TunedModel) -> anyhow::Result<PathBuf> {
     let (name, store) =
         ((base.name.as_str(), base.revision.as_deref()), tributary_hub_client::download_folder());
     let found = tributary_hub_client::find_whole(name, &store, &|_| Ok(()), &mut |text| {
-        eprintln!("note: {text}")
+        note!("download", "{text}").emit()
     });
     Ok(found
         .context("the base model is not available; --base names a folder with its files")?

@@ -12,6 +12,7 @@ use tributary_control_plane::studies::default_end_date;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::LOCAL;
 use tributary_job::catalogue::StudyRequester;
+use tributary_messages::{Diagnostic, say};
 use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
 use tributary_wire::control::ProjectChange;
@@ -106,7 +107,7 @@ impl ProjectCommand {
                 let visible_projects = target.open().await?.projects().await?;
                 output::print_list(output, &visible_projects, |project| project.to_line() + "\n")?;
                 if visible_projects.is_empty() && !output.is_json() {
-                    eprintln!("no projects: an operator can create one and add its members");
+                    say!("no projects: an operator can create one and add its members");
                 }
             }
             Self::Show { project, output, wait } => {
@@ -143,7 +144,7 @@ impl Members {
 
 async fn change(target: &TargetArgs, change: ProjectChange) -> anyhow::Result<()> {
     let notes = target.open().await?.change_project(change).await?;
-    notes.iter().for_each(|note| eprintln!("{note}"));
+    notes.iter().for_each(|note| Diagnostic::from_line("project", note).emit());
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use tributary_control_plane::studies::default_end_date;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::LOCAL;
 use tributary_job::catalogue::{Study, StudyRequester};
+use tributary_messages::Diagnostic;
 use tributary_render::format_sections;
 use tributary_value::calendar::format_utc_date;
 
@@ -120,7 +121,11 @@ impl StudyCommand {
             Self::Close { study } => {
                 let mut client = target.open().await?;
                 let study = client.study(&study).await?;
-                client.close_study(&study.hash).await?.iter().for_each(|note| eprintln!("{note}"));
+                client
+                    .close_study(&study.hash)
+                    .await?
+                    .iter()
+                    .for_each(|note| Diagnostic::from_line("study", note).emit());
                 println!("study {} is closed: {}", study.short_hash(), study.study.title);
                 Ok(())
             }
@@ -145,7 +150,7 @@ async fn request(
     // The aggregator fills in the requester.
     let text = toml::to_string(&Study { asked: StudyRequester::default(), ..study })?;
     let (hash, notes) = client.request_access(&text).await?;
-    notes.iter().for_each(|note| eprintln!("{note}"));
+    notes.iter().for_each(|note| Diagnostic::from_line("study", note).emit());
     println!("{hash}");
     Ok(hash)
 }

@@ -18,6 +18,7 @@ use tributary_control_plane::submission::{
 use tributary_job::JobSpec;
 use tributary_job::period::Period;
 use tributary_job::spec::DataSpec;
+use tributary_messages::{Diagnostic, note, say, warning};
 use tributary_model_files::tensor_file;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
@@ -165,10 +166,10 @@ pub(super) async fn submit(
     wait: Wait,
 ) -> anyhow::Result<()> {
     let (id, notes) = client.submit(spec, from_job).await?;
-    notes.iter().for_each(|note| eprintln!("{note}"));
+    notes.iter().for_each(Diagnostic::emit);
     // The identifier is printed before the wait, so that it survives an interruption.
     if output.is_json() {
-        eprintln!("submitted {id}");
+        say!("submitted {id}");
     } else {
         println!("{id}");
     }
@@ -194,17 +195,15 @@ pub(super) async fn print_plan(
             split.map(|split| DataSpec { key_column: split.key_column, ..DataSpec::default() });
         spec.inherit_split_from(earlier.as_ref());
     }
-    apply_default(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
-    apply_cards(&mut spec, &entries).iter().for_each(|note| eprintln!("{note}"));
+    apply_default(&mut spec, &entries).iter().for_each(Diagnostic::emit);
+    apply_cards(&mut spec, &entries).iter().for_each(Diagnostic::emit);
     let declared = entries.iter().map(|entry| {
         (entry.agency().to_owned(), entry.report.dataset.to_string(), entry.report.declared_records)
     });
-    omitted_settings::choose_defaults(&mut spec, declared)
-        .iter()
-        .for_each(|note| eprintln!("{note}"));
+    omitted_settings::choose_defaults(&mut spec, declared).iter().for_each(Diagnostic::emit);
     let plan = provisional_plan(&spec, from_job.is_some())?;
-    learning_warning(&spec, &entries).iter().for_each(|warning| eprintln!("{warning}"));
-    time_note(&spec, &entries).iter().for_each(|note| eprintln!("{note}"));
+    learning_warning(&spec, &entries).iter().for_each(Diagnostic::emit);
+    time_note(&spec, &entries).iter().for_each(Diagnostic::emit);
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
     let mut refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
     refusals.extend(picture_refusals(&spec, &entries));
@@ -221,18 +220,23 @@ pub(super) async fn print_plan(
         let summary = describe_plan(&spec, &plan)?;
         println!("{}", summary.as_deref().unwrap_or("plan: no differential privacy"));
         println!("agencies: {}", spec.agencies.join(", "));
-        warnings.iter().for_each(|warning| eprintln!("warning: the job may be refused {warning}"));
+        warnings.iter().for_each(|warning| {
+            warning!("possible_refusal", "the job may be refused {warning}").emit()
+        });
     }
     if let Some(earlier) = from_job.filter(|_| spec.continuation.is_none()) {
-        eprintln!(
-            "note: the plan covers only this job, whose cost adds to that of {earlier} for records that are in both; \
+        note!(
+            "costs_add_up",
+            "the plan covers only this job, whose cost adds to that of {earlier} for records that are in both; \
              whether the two models fit is checked when the job is submitted"
-        );
+        ).emit();
     }
     if spec.study.is_some() || spec.project.is_some() {
-        eprintln!(
-            "note: the limits of the job's study or project are checked only when it is submitted"
-        );
+        note!(
+            "limits_unchecked",
+            "the limits of the job's study or project are checked only when it is submitted"
+        )
+        .emit();
     }
     ensure!(refusals.is_empty(), "the job would be refused\n  {}", refusals.join("\n  "));
     Ok(())

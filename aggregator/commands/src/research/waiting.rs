@@ -8,6 +8,7 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::projects;
 use tributary_control_plane::studies::{AgencyDecision, ApprovalState};
 use tributary_daemon::waiting::{Progress, wait_until};
+use tributary_messages::say;
 use tributary_store::JobState;
 use tributary_transport::TransportError;
 
@@ -39,7 +40,7 @@ impl Outage {
             return Err(error);
         }
         if self.0.is_none() {
-            eprintln!("the aggregator does not answer; retrying for two minutes: {error:#}");
+            say!("the aggregator does not answer; retrying for two minutes: {error:#}");
             self.0 = Some(Instant::now());
         }
         Ok(None)

@@ -12,6 +12,7 @@ use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 use tributary_job::JobSpec;
 use tributary_job::period::{self, MAX_PERIODS, Period};
+use tributary_messages::note;
 use tributary_secagg::Identity;
 use tributary_store::Store;
 use tributary_transport::v1::control_server::Control;
@@ -130,26 +131,27 @@ impl ControlService {
         // The job is queued already, so a failure to describe its status is ignored.
         accepted.notes.extend(match self.location {
             ServiceLocation::NotRunning => {
-                vec![
-                    "note: the job waits until the service runs (`tributary aggregator serve`)"
-                        .to_owned(),
-                ]
+                vec![note!(
+                    "service_not_running",
+                    "the job waits until the service runs (`tributary aggregator serve`)"
+                )]
             }
             _ => queue::initial_status(&self.view(&caller), &accepted.id).await.unwrap_or_default(),
         });
         let job = JobName::parse("submitted.job", accepted.id).map_err(malformed)?;
-        let truncate_notes =
-            |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
-        let (default_notes, notes) = match parsed.open_job_toml {
-            Some(_) => {
-                (Some(truncate_notes(&accepted.default_notes)), truncate_notes(&accepted.notes))
-            }
-            // An older client does not read `default_notes`, so merge both lists into `notes`.
-            None => (None, truncate_notes(&[accepted.default_notes, accepted.notes].concat())),
-        };
+        // An older client does not read `default_notes`, so merge both lists into `notes`.
+        let reads_defaults = parsed.open_job_toml.is_some();
+        if !reads_defaults {
+            accepted.notes = [std::mem::take(&mut accepted.default_notes), accepted.notes].concat();
+        }
+        let sent = [&accepted.default_notes, &accepted.notes].map(|all| all.iter().take(MAX_NOTES));
+        let note_codes =
+            sent.clone().into_iter().flatten().map(|note| Text::clipped(&note.code)).collect();
+        let [default_notes, notes] = sent.map(|all| all.map(Text::clipped).collect::<Vec<_>>());
+        let default_notes = reads_defaults.then_some(default_notes);
         let max_manifest_version = tributary_job::Version::NEWEST.number();
         Ok(Response::new(
-            SubmissionReply { job, notes, default_notes, max_manifest_version }.into(),
+            SubmissionReply { job, notes, default_notes, note_codes, max_manifest_version }.into(),
         ))
     }
 }
@@ -404,8 +406,9 @@ impl Control for ControlService {
             submission::request_study(&self.store, &parsed.study_toml, &submitter, &actor).await?;
         self.location.wake_scheduler();
         if matches!(self.location, ServiceLocation::NotRunning) {
-            let note = "note: agencies receive the study when the service runs (`tributary aggregator serve`)";
-            accepted.submission_notes.push(note.to_owned());
+            let text =
+                "agencies receive the study when the service runs (`tributary aggregator serve`)";
+            accepted.submission_notes.push(note!("study", "{text}"));
         }
         let notes = accepted.submission_notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         Ok(Response::new(AccessRequested { study: accepted.hash.0, notes }.into()))

@@ -3,6 +3,7 @@
 use tributary_drafting::columns::{Columns, Subject};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
+use tributary_messages::{Diagnostic, Level};
 
 use super::Entry;
 
@@ -11,7 +12,7 @@ const MAX_NAMED_AGENCIES: usize = 5;
 
 /// Takes the length of the texts and `data.key_column` from the agencies' cards. Returns a note that names the agencies
 /// which have not confirmed the key.
-pub fn apply_cards(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> {
+pub fn apply_cards(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<Diagnostic> {
     let cards = cards_of_job(spec, catalogue);
     let lengths = cards.iter().filter_map(|(_, card)| {
         let (text, codebook) = (spec.data.text.as_ref()?, card.codebook());
@@ -29,15 +30,17 @@ pub fn apply_cards(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> {
         let others = lacking.split_off(MAX_NAMED_AGENCIES);
         lacking.push(format!("and {} more", others.len()));
     }
-    let problem = match &spec.data.key_column {
-        Some(_) => "warning: the job will be refused where its data.key_column is not confirmed",
+    let (level, problem) = match &spec.data.key_column {
+        Some(_) => {
+            (Level::Warning, "the job will be refused where its data.key_column is not confirmed")
+        }
         None if spec.privacy.mode.is_private() => {
-            "note: agencies that have not confirmed a common key"
+            (Level::Note, "agencies that have not confirmed a common key")
         }
         None => return None,
     };
-    (!lacking.is_empty())
-        .then(|| format!("{problem} (`tributary node dataset key`): {}", lacking.join(", ")))
+    let text = format!("{problem} (`tributary node dataset key`): {}", lacking.join(", "));
+    (!lacking.is_empty()).then(|| Diagnostic::new(level, "key_unconfirmed", text))
 }
 
 /// Returns the entry and the card of each of the job's agencies that has a card for its dataset.

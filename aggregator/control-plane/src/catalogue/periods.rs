@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use tributary_dp::Unit;
 use tributary_job::JobSpec;
 use tributary_job::period::{self, Period};
+use tributary_messages::{Diagnostic, note};
 
 use super::Entry;
 
@@ -74,7 +75,7 @@ pub fn difference_warning<'a>(entries: impl Iterator<Item = &'a Entry>) -> Optio
 
 /// Names the default periods in a training job, so that a later stage on other periods does not add to its epsilon. Returns
 /// a note if the job named none although an agency has periods.
-pub fn apply_default(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> {
+pub fn apply_default(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<Diagnostic> {
     let is_divided = super::job_cards::cards_of_job(spec, catalogue)
         .iter()
         .any(|(_, card)| !card.periods.is_empty());
@@ -86,8 +87,15 @@ pub fn apply_default(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<String> 
         spec.periods = choose(&[], &spec.dataset, &spec.agencies, catalogue);
     }
     Some(match spec.periods.as_slice() {
-        [] => "note: each agency uses all of its open periods, and any later stage adds to this job's epsilon; --periods names \
-               common ones".to_owned(),
-        all => format!("note: the job uses all open periods ({}); --periods names others", period::list(all)),
+        [] => note!(
+            "periods",
+            "each agency uses all of its open periods, and any later stage adds to this job's epsilon; --periods names \
+               common ones"
+        ),
+        all => note!(
+            "periods",
+            "the job uses all open periods ({}); --periods names others",
+            period::list(all)
+        ),
     })
 }

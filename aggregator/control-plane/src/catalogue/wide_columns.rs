@@ -5,6 +5,7 @@
 use tributary_job::JobSpec;
 use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::{FeatureSpec, ImageShape, printable};
+use tributary_messages::{Diagnostic, warning};
 
 use super::Entry;
 use super::job_cards::cards_of_job;
@@ -32,14 +33,14 @@ pub(crate) fn change_warnings(
     spec: &JobSpec,
     earlier: &[Codebook],
     catalogue: &[Entry],
-) -> Vec<String> {
+) -> Vec<Diagnostic> {
     let cards = cards_of_job(spec, catalogue).into_iter();
     let mut warnings: Vec<String> = cards
         .flat_map(|(_, card)| changes(&spec.data.features, earlier, &card.codebook()))
         .collect();
     warnings.sort();
     warnings.dedup();
-    warnings
+    warnings.iter().map(|text| warning!("column_changed", "{text}")).collect()
 }
 
 fn changes(features: &[FeatureSpec], earlier: &[Codebook], card: &Codebook) -> Vec<String> {
@@ -52,7 +53,7 @@ fn changes(features: &[FeatureSpec], earlier: &[Codebook], card: &Codebook) -> V
         });
         let then = before.first().filter(|_| !is_known)?;
         Some(printable(&format!(
-            "warning: {} has {}, but the model was trained on {}, so its predictions may be meaningless",
+            "{} has {}, but the model was trained on {}, so its predictions may be meaningless",
             feature.name(),
             now.describe_range(),
             then.describe_range()

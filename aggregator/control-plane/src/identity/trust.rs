@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
 
+use tributary_messages::note;
 use tributary_store::Store;
 use tributary_transport::pki::certificate;
 use tributary_transport::{
@@ -302,7 +303,7 @@ pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<()> {
     let current = issue_server_certificate(&authorities, config, FileStamps::new())?;
     let clients = load_client_trust(&authorities, dir, config)?;
     for (agency, reason) in clients.refused {
-        eprintln!("note: {agency} cannot connect: [[pki]]: {reason}");
+        note!("certificate_untrusted", "{agency} cannot connect: [[pki]]: {reason}").emit();
     }
     let domain = TrustDomain::default();
     ServerTls::new(&current.credentials, clients.authorities, domain, Revocations::new([]).list())?;

@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 
 use tributary_job::spec::{Party, describe_lost_defaults};
 use tributary_job::{JobSpec, Manifest, Version};
+use tributary_messages::{Diagnostic, Level, note};
 
 use crate::jobs::StoredJob;
 use crate::jobs::omitted_settings::short_list;
 
 /// Downgrades a job for its agencies, and for its submitter, whose version is the job's [`JobSpec::version_limit`].
 /// `versions` has the newest manifest version of each agency that has connected.
-pub fn downgrade(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<String> {
+pub fn downgrade(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<Diagnostic> {
     let names = spec.agencies.clone();
     let agencies = names.iter().map(|name| Party {
         name,
@@ -23,16 +24,22 @@ pub fn downgrade(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<St
     });
     let client =
         Party { name: "this client", version: Some(spec.version_limit()), can_be_awaited: false };
-    spec.downgrade(&std::iter::once(client).chain(agencies).collect::<Vec<_>>(), short_list)
+    downgrade_for(spec, &std::iter::once(client).chain(agencies).collect::<Vec<_>>())
 }
 
 /// Downgrades a job at the client, for an aggregator whose newest manifest version is `version`.
-pub fn downgrade_for_aggregator(spec: &mut JobSpec, version: Version) -> Vec<String> {
+pub fn downgrade_for_aggregator(spec: &mut JobSpec, version: Version) -> Vec<Diagnostic> {
     let aggregator =
         Party { name: "the aggregator", version: Some(version), can_be_awaited: false };
-    let messages = spec.downgrade(&[aggregator], short_list);
+    let messages = downgrade_for(spec, &[aggregator]);
     spec.secure_aggregation = spec.secure_aggregation.for_version(version);
     messages
+}
+
+fn downgrade_for(spec: &mut JobSpec, parties: &[Party<'_>]) -> Vec<Diagnostic> {
+    let describe =
+        |(is_warning, text)| Diagnostic::new(Level::warning_if(is_warning), "older_software", text);
+    spec.downgrade(parties, short_list).into_iter().map(describe).collect()
 }
 
 /// Returns a refusal if agencies could run the job, but cannot read the manifest of the job `parent`, from whose model it
@@ -79,20 +86,20 @@ pub fn specification_as_run(job: &StoredJob) -> String {
 
 /// Makes a job read its encoder as `parent_spec`, the job that it continues, if that one was pinned without the encoder's
 /// own pooling and prompts.
-pub fn inherit_pooling(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
+pub fn inherit_pooling(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<Diagnostic> {
     let mut unpinned_parent = parent_spec.clone();
     unpinned_parent.unpin_version_15();
     if spec.model.tunes_language_model() || unpinned_parent != *parent_spec {
         return None;
     }
     let loss = spec.unpin_version_15()?;
-    Some(format!("note: like the job that it continues, this job {loss}"))
+    Some(note!("older_defaults", "like the job that it continues, this job {loss}"))
 }
 
 /// Fills in the tree settings that the job file omits, with the values of `parent_spec`, the job that is continued.
-pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<String> {
+pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<Diagnostic> {
     let before = spec.clone();
     spec.inherit_defaults_from(parent_spec);
     let loss = describe_lost_defaults(&before, spec)?;
-    Some(format!("note: the starting model was trained with older defaults, so {loss}"))
+    Some(note!("older_defaults", "the starting model was trained with older defaults, so {loss}"))
 }

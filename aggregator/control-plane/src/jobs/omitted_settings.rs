@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::JobSpec;
 use tributary_job::spec::PLACEHOLDER_RECORDS;
+use tributary_messages::{Diagnostic, note};
 
 /// An agency, one of its datasets, and the declared record count of that dataset.
 pub type DeclaredCount = (String, String, u64);
@@ -33,7 +34,7 @@ pub fn short_list(names: &[&str]) -> String {
 pub fn choose_defaults(
     spec: &mut JobSpec,
     offered: impl IntoIterator<Item = DeclaredCount>,
-) -> Vec<String> {
+) -> Vec<Diagnostic> {
     if !spec.open.any() {
         return Vec::new();
     }
@@ -56,8 +57,9 @@ pub fn choose_defaults(
         .map(String::as_str)
         .collect();
     let assumption_note = (!agencies_without_count.is_empty()).then(|| {
-        format!(
-            "note: {} {} not offered {:?} yet: {mean_records} records each are assumed for the settings that the job omits",
+        note!(
+            "records_assumed",
+            "{} {} not offered {:?} yet: {mean_records} records each are assumed for the settings that the job omits",
             short_list(&agencies_without_count),
             if agencies_without_count.len() == 1 { "has" } else { "have" },
             spec.dataset
@@ -65,8 +67,8 @@ pub fn choose_defaults(
     });
     let choice_note = spec.resolve_defaults(&declared_records);
     // Report the assumed record counts only together with a note on the chosen defaults.
-    let choice_note =
-        choice_note.map(|choice_note| [assumption_note, Some(format!("note: {choice_note}"))]);
+    let choice_note = choice_note
+        .map(|choice_note| [assumption_note, Some(note!("defaults_chosen", "{choice_note}"))]);
     choice_note.into_iter().flatten().flatten().collect()
 }
 
@@ -92,7 +94,7 @@ mod tests {
             let mut job = spec.clone();
             let notes = choose_defaults(&mut job, offered);
             assert!(!job.open.any());
-            (job, notes.join("\n"))
+            (job, tributary_messages::to_lines(&notes).join("\n"))
         };
         let offers_from_all =
             |records| agencies.iter().map(|a| offer(a, &dataset, records)).collect::<Vec<_>>();

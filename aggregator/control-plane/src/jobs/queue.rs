@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use tributary_messages::{Diagnostic, note};
 use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
 use tributary_transport::Member;
 use tributary_wire::control::JobAction;
@@ -167,7 +168,7 @@ pub async fn status_of(view: &View, job: &StoredJob) -> Result<JobStatus, Operat
 ///
 /// # Errors
 /// From the store.
-pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, OperationError> {
+pub async fn initial_status(view: &View, id: &str) -> Result<Vec<Diagnostic>, OperationError> {
     let is_decided = |state, reason: &str| state != JobState::Waiting || !reason.is_empty();
     let decision = view.store().wait_for_job_state(id, MAX_DECISION_WAIT, is_decided).await?;
     let Some((JobState::Waiting, reason)) = decision.filter(|(_, reason)| !reason.is_empty())
@@ -175,10 +176,10 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<String>, Operat
         return Ok(Vec::new());
     };
     let reason = view.job_visibility().await?.redact(&reason);
-    let mut notes = vec![format!("note: the job is waiting: {reason}")];
+    let mut notes = vec![note!("job_waiting", "the job is waiting: {reason}")];
     let jobs_ahead = status(view, id).await?.before;
     if !jobs_ahead.is_empty() {
-        notes.push(format!("note: jobs ahead in the queue: {}", jobs_ahead.join(", ")));
+        notes.push(note!("jobs_ahead", "jobs ahead in the queue: {}", jobs_ahead.join(", ")));
     }
     Ok(notes)
 }

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 
 use tributary_job::Plan;
 use tributary_job::spec::TrainingSpec;
+use tributary_messages::{Diagnostic, note};
 
 /// The estimated memory or disk use, in bytes, above which the submitter gets a note.
 const NOTE_THRESHOLD_BYTES: u64 = 1 << 30;
@@ -45,12 +46,13 @@ impl ResourceEstimate {
     }
 
     /// Returns a note for the submitter, or `None` for a small job.
-    pub fn to_note(self) -> Option<String> {
+    pub fn to_note(self) -> Option<Diagnostic> {
         let Self { memory, disk } = self;
         let gigabytes = |bytes: u64| bytes as f64 / 1e9;
         (memory.max(disk) > NOTE_THRESHOLD_BYTES).then(|| {
-            format!(
-                "note: the aggregator needs up to {:.1} GB of memory for the job, and {:.1} GB of disk",
+            note!(
+                "resources",
+                "the aggregator needs up to {:.1} GB of memory for the job, and {:.1} GB of disk",
                 gigabytes(memory),
                 gigabytes(disk)
             )
@@ -117,7 +119,7 @@ mod tests {
     fn only_large_jobs_get_a_resource_note() {
         let estimate = |memory, disk| ResourceEstimate { memory, disk }.to_note();
         assert_eq!(estimate(1 << 20, 1 << 29), None);
-        let text = estimate(11_800_000_000, 5_000_000_000).unwrap();
+        let text = estimate(11_800_000_000, 5_000_000_000).unwrap().text;
         assert!(text.contains("11.8 GB of memory") && text.contains("5.0 GB of disk"), "{text}");
     }
 }

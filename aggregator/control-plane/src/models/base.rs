@@ -116,7 +116,9 @@ mod tests {
         let found = preview(&store, &older, None, LOCAL).await.unwrap();
         assert!(found.spec.base_stages.is_empty());
         assert!(
-            found.default_notes.concat().contains("will omit the privacy cost"),
+            tributary_messages::to_lines(&found.default_notes)
+                .concat()
+                .contains("will omit the privacy cost"),
             "{:?}",
             found.default_notes
         );

@@ -8,6 +8,7 @@ use tributary_job::check_continuation;
 use tributary_job::{
     Job, JobSpec, Manifest, Predecessor, RosterEntry, Start, StartError, StartModel, Version,
 };
+use tributary_messages::{Diagnostic, note, warning};
 use tributary_store::{JobState, Store};
 
 use crate::error::{OperationError, invalid};
@@ -19,8 +20,8 @@ use crate::view::View;
 /// The subfolder of a job's evidence that holds its predecessor's files.
 const FOLDER: &str = "start";
 
-/// Part of the warning about an earlier stage's training records. `evaluate` replaces that warning with its own.
-pub const SEEN_HOLDOUT: &str = "may have trained on records that this job holds out";
+/// The code of the warning that an earlier job may have trained on held-out records.
+pub const SEEN_HOLDOUT: &str = "holdout_seen";
 
 /// A job that has ended, successfully or not, with its last certified model state.
 #[derive(Debug, Clone)]
@@ -69,7 +70,7 @@ pub async fn warnings(
     from_job: Option<&str>,
     base_job: Option<StoredJob>,
     spec: &JobSpec,
-) -> Result<Vec<String>, OperationError> {
+) -> Result<Vec<Diagnostic>, OperationError> {
     let parent = match from_job {
         Some(id) => Some(load_finished_job(store, id).await?),
         None => base_job,
@@ -79,15 +80,17 @@ pub async fn warnings(
     let stages = earlier.stages().map_err(invalid)?;
     let mut warnings = Vec::new();
     if let Some(stage) = stages.iter().find(|stage| stage.may_have_trained_on_holdout_of(spec)) {
-        warnings.push(format!(
-            "warning: job {} {SEEN_HOLDOUT}, so the measured quality may be too high",
+        warnings.push(warning!(
+SEEN_HOLDOUT,
+"job {} may have trained on records that this job holds out, so the measured quality may be too high",
             stage.job
         ));
     }
     // A lineage that cannot be built does not prevent training. The export reports it.
     if let Ok(Some(_)) = lineage::load_if_withdrawn(store, &job).await {
-        warnings.push(format!(
-            "warning: data in the model of {id} were withdrawn, and the card of this job's model will say so"
+        warnings.push(warning!(
+            "data_withdrawn",
+            "data in the model of {id} were withdrawn, and the card of this job's model will say so"
         ));
     }
     Ok(warnings)
@@ -103,7 +106,7 @@ pub async fn describe_total(
     id: &str,
     spec: &JobSpec,
     declared_records: u64,
-) -> Result<Option<String>, OperationError> {
+) -> Result<Option<Diagnostic>, OperationError> {
     let earlier = parse_manifest(&*load_finished_job(store, id).await?)?;
     let certificate = store.state_certificate(id).await?.ok_or_else(|| no_model_error(id))?;
     // The sampling of a very large table, and so whether a continuation stays within its plan, depends on its size.
@@ -127,7 +130,7 @@ pub async fn describe_total(
     manifest.start =
         Some(Start::from_certificate(&earlier, &certificate, &manifest).map_err(invalid)?);
     let total = Job::new(manifest).map_err(invalid)?.model_total().map_err(invalid)?;
-    Ok(total.map(|total| format!("note: the model's privacy over all stages: {total}")))
+    Ok(total.map(|total| note!("total_privacy", "the model's privacy over all stages: {total}")))
 }
 
 /// Returns the descriptions of columns on the cards that the agencies had when they accepted the job `id`.

@@ -3,6 +3,7 @@
 //! Each operation makes several separate database writes, and can be repeated after an interruption.
 
 use tributary_job::catalogue::{StudyRequester, study_digest};
+use tributary_messages::{Diagnostic, note};
 use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
 use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;
@@ -27,7 +28,7 @@ pub async fn change(
     change: ProjectChange,
     who: &str,
     actor: &Actor,
-) -> Result<Vec<String>, OperationError> {
+) -> Result<Vec<Diagnostic>, OperationError> {
     let texts = |all: Vec<Text>| all.into_iter().map(Text::into_string).collect();
     match change {
         ProjectChange::Create(file) => create(store, &file, who, actor).await,
@@ -43,7 +44,7 @@ async fn create(
     file: &str,
     who: &str,
     actor: &Actor,
-) -> Result<Vec<String>, OperationError> {
+) -> Result<Vec<Diagnostic>, OperationError> {
     let now = unix_now();
     let requester = StudyRequester { by: who.to_owned(), on: format_utc_date(now) };
     let mut project = Project::from_toml(file, &requester).map_err(OperationError::Invalid)?;
@@ -69,9 +70,10 @@ async fn create(
                  name: choose another name"
             ))
         })?;
-        notes.push(
-            "note: the project already exists; `tributary project add` changes members".to_owned(),
-        );
+        notes.push(note!(
+            "project",
+            "the project already exists; `tributary project add` changes members"
+        ));
     }
     for text in definition.project.charters(&definition.asked).map_err(OperationError::Invalid)? {
         let (hash, submitter) = (study_digest(text.as_bytes()).0, charter_submitter(&name));
@@ -86,8 +88,9 @@ async fn create(
     let missing = project.datasets.iter().filter(|dataset| !is_offered(dataset));
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     if !missing.is_empty() {
-        notes.push(format!(
-            "note: none of the project's agencies offers {} yet",
+        notes.push(note!(
+            "project",
+            "none of the project's agencies offers {} yet",
             missing.join(", ")
         ));
     }
@@ -99,7 +102,7 @@ async fn change_members(
     name: &str,
     (added, removed): (Vec<String>, Vec<String>),
     actor: &Actor,
-) -> Result<Vec<String>, OperationError> {
+) -> Result<Vec<Diagnostic>, OperationError> {
     let before = status(&View::unrestricted(store), name).await?.project.members;
     let mut all = before.clone();
     // A mistyped name must not look like a successful removal.
@@ -136,14 +139,17 @@ async fn change_members(
     ended.jobs.extend(ended_after_change.jobs);
     ended.held.extend(ended_after_change.held);
     ended.studies.extend(ended_after_change.studies);
-    let mut notes: Vec<String> = unknown_members_note(store, &added).await?.into_iter().collect();
+    let mut notes: Vec<_> = unknown_members_note(store, &added).await?.into_iter().collect();
     if !ended.held.is_empty() {
-        notes.push(format!("note: {HELD_JOBS}: {}", ended.held.join(", ")));
+        notes.push(note!("project", "{HELD_JOBS}: {}", ended.held.join(", ")));
     }
     for (work_kind, all) in [("jobs", ended.jobs), ("studies", ended.studies)] {
         if !all.is_empty() {
             let all = all.join(", ");
-            notes.push(format!("note: these {work_kind} of the removed members have ended: {all}"));
+            notes.push(note!(
+                "project",
+                "these {work_kind} of the removed members have ended: {all}"
+            ));
         }
     }
     tracing::info!(project = %name, "project members changed");
@@ -154,7 +160,11 @@ async fn change_members(
 }
 
 /// Closes a project and ends its jobs and studies. Members can still see the results of its jobs.
-async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, OperationError> {
+async fn close(
+    store: &Store,
+    name: &str,
+    actor: &Actor,
+) -> Result<Vec<Diagnostic>, OperationError> {
     let (project, now) = (status(&View::unrestricted(store), name).await?.project, unix_now());
     if store.close_project(name, now).await? {
         tracing::info!(project = %name, "project closed");
@@ -164,13 +174,15 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
     let ended = end_work(store, name, None, &cancelled_by, actor).await?.jobs;
     let mut notes = Vec::new();
     if !ended.is_empty() {
-        notes.push(format!(
-            "note: these jobs were cancelled with the project: {}",
+        notes.push(note!(
+            "project",
+            "these jobs were cancelled with the project: {}",
             ended.join(", ")
         ));
     }
     if project.hide_datasets {
-        notes.push("note: the project's datasets are no longer hidden in the catalogue".to_owned());
+        notes
+            .push(note!("project", "the project's datasets are no longer hidden in the catalogue"));
     }
     Ok(notes)
 }
@@ -179,7 +191,7 @@ async fn close(store: &Store, name: &str, actor: &Actor) -> Result<Vec<String>, 
 async fn unknown_members_note(
     store: &Store,
     members: &[String],
-) -> Result<Option<String>, StoreError> {
+) -> Result<Option<Diagnostic>, StoreError> {
     let known = store.persons().await?;
     let is_known = |member: &String| {
         member.starts_with(GROUP_PREFIX)
@@ -188,8 +200,9 @@ async fn unknown_members_note(
     let unknown_members: Vec<&str> =
         members.iter().filter(|m| !is_known(m)).map(String::as_str).collect();
     Ok((!unknown_members.is_empty()).then(|| {
-        format!(
-            "note: these members are not users yet: {}; membership starts when the user is granted access to the \
+        note!(
+            "project",
+            "these members are not users yet: {}; membership starts when the user is granted access to the \
              aggregator",
             unknown_members.join(", ")
         )

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::JobSpec;
 use tributary_job::catalogue::Study;
+use tributary_messages::{Diagnostic, note};
 use tributary_store::{Store, StoreError};
 
 use super::{ProjectStatus, status};
@@ -17,7 +18,7 @@ use crate::view::{HiddenDatasets, View};
 /// # Errors
 /// [`OperationError::Unknown`] for a project or a dataset that the submitter does not see, [`OperationError::Refused`]
 /// for a project that is over, [`OperationError::Invalid`] for one that does not cover the job.
-pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, OperationError> {
+pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<Diagnostic>, OperationError> {
     let Some(name) = &spec.project else {
         return visible_holders(view, &spec.dataset, &spec.agencies).await.map(|_| Vec::new());
     };
@@ -31,8 +32,9 @@ pub async fn check_job(view: &View, spec: &JobSpec) -> Result<Vec<String>, Opera
     let not_joined =
         spec.agencies.iter().filter(|a| project.exclusion_reason(a, &spec.dataset).is_some());
     let not_joined: Vec<&str> = not_joined.map(String::as_str).collect();
-    let note = format!(
-        "note: the job waits for {} to join project {name}; `tributary project show {name}` shows their decisions",
+    let note = note!(
+        "project_not_joined",
+        "the job waits for {} to join project {name}; `tributary project show {name}` shows their decisions",
         not_joined.join(", ")
     );
     Ok(if not_joined.is_empty() { Vec::new() } else { vec![note] })

@@ -1,6 +1,7 @@
 //! Tests of project isolation: what happens to the jobs and studies of users who are removed from a project, and which
 //! agencies receive a study.
 
+use tributary_messages::to_lines;
 use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, NewCertificate, Offer, Store};
 use tributary_wire::control::ProjectChange;
@@ -59,7 +60,8 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
         let study = request_study(&store, &format!("project = \"{project}\""), who).await.unwrap();
         cases.push((submit(&store, &job(project), who).await.unwrap(), study, should_end));
     }
-    let notes = change_members(&store, &[], &[ADA, "group:hearts"]).await.unwrap().join("\n");
+    let notes =
+        to_lines(&change_members(&store, &[], &[ADA, "group:hearts"]).await.unwrap()).join("\n");
     for (id, study, should_end) in cases {
         let (job, study) =
             (store.job(&id).await.unwrap().unwrap(), study_status(&store, &study).await);
@@ -79,14 +81,14 @@ async fn study_waits_until_the_agency_joins_its_project() {
     create(&store, "cardio", "").await.unwrap();
     let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(
-        study.submission_notes,
+        to_lines(&study.submission_notes),
         ["note: the request goes to these agencies when they join its project: nih"]
     );
     assert_eq!(study_status(&store, &study).await.agencies[0].standing, ApprovalState::NotJoined);
     join(&store, "cardio", &["nih"]).await;
     let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(
-        study.submission_notes,
+        to_lines(&study.submission_notes),
         ["note: the request goes to these agencies when they connect: nih"]
     );
     assert_eq!(study_status(&store, &study).await.agencies[0].standing, ApprovalState::Away);
@@ -132,7 +134,12 @@ async fn a_study_ends_with_its_project_at_the_latest() {
         .unwrap();
     let study = request_study(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(study_status(&store, &study).await.study.until, "2998-01-01");
-    assert!(study.submission_notes.last().unwrap().contains("ends with its project on 2998-01-01"));
+    assert!(
+        to_lines(&study.submission_notes)
+            .last()
+            .unwrap()
+            .contains("ends with its project on 2998-01-01")
+    );
 }
 
 #[tokio::test]

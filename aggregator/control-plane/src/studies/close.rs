@@ -1,5 +1,6 @@
 //! Closes a study early, so that no new job can use it.
 
+use tributary_messages::{Diagnostic, note};
 use tributary_store::{JobState, Store};
 
 use super::{StudyStatus, is_operator, status};
@@ -18,7 +19,7 @@ pub async fn close(
     hash: &str,
     submitter: &str,
     actor: &Actor,
-) -> Result<(StudyStatus, Vec<String>), OperationError> {
+) -> Result<(StudyStatus, Vec<Diagnostic>), OperationError> {
     let view = &View::for_submitter(store, submitter);
     let study = status(view, hash).await?;
     let short_hash = study.short_hash();
@@ -42,8 +43,9 @@ pub async fn close(
     let open = open_jobs(view, &study.hash).await?;
     if !open.is_empty() {
         let open = open.join(", ");
-        notes.push(format!(
-            "note: these jobs of the study continue: {open}; `tributary job cancel` ends them"
+        notes.push(note!(
+            "study",
+            "these jobs of the study continue: {open}; `tributary job cancel` ends them"
         ));
     }
     Ok((study, notes))

@@ -3,6 +3,7 @@
 use tributary_job::catalogue::Study;
 use tributary_job::plan::{TableSize, TuningTime};
 use tributary_job::{JobSpec, Plan};
+use tributary_messages::{Diagnostic, warning};
 use tributary_value::calendar::format_utc_date;
 
 use super::is_over;
@@ -17,7 +18,7 @@ pub(crate) fn deadline_warning(
     (spec, plan): (&JobSpec, &Plan),
     declared: &[u64],
     now: i64,
-) -> Option<String> {
+) -> Option<Diagnostic> {
     if spec.is_query() || is_over(study, now) {
         return None;
     }
@@ -26,8 +27,9 @@ pub(crate) fn deadline_warning(
     // The conversion saturates, which keeps the date within the calendar.
     let end = now.saturating_add((seconds as u32).into());
     is_over(study, end).then(|| {
-        format!(
-            "warning: the study's last day is {} (UTC), but the job may run until {}; it would be held until stewards \
+        warning!(
+            "study_ends_early",
+            "the study's last day is {} (UTC), but the job may run until {}; it would be held until stewards \
              approve it again. To avoid that, use a longer study (`tributary study request --until`)",
             study.until,
             format_utc_date(end)
@@ -59,7 +61,7 @@ mod tests {
         };
         let small = include_str!("../../../../simulations/scenarios/toy-job.toml");
         let large = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
-        assert!(warning(small, 3).unwrap().contains("may run until 1970-01-03"));
+        assert!(warning(small, 3).unwrap().text.contains("may run until 1970-01-03"));
         assert_eq!((warning(small, 86_400), warning(small, 0)), (None, None));
         assert!(warning(&large.replace("rounds = 10", "rounds = 100"), 86_400).is_some());
     }

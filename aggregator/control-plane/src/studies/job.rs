@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::catalogue::{DatasetCard, TermsMatch, UnpublishedColumns, fit};
 use tributary_job::{JobSpec, Operation};
+use tributary_messages::{Diagnostic, note};
 use tributary_store::Store;
 
 use super::catalogue_text::group_by_key;
@@ -23,7 +24,7 @@ pub async fn check_job(
     spec: &JobSpec,
     kinds: &[Operation],
     submitter: &str,
-) -> Result<Vec<String>, OperationError> {
+) -> Result<Vec<Diagnostic>, OperationError> {
     let Some(hash) = &spec.study else { return Ok(Vec::new()) };
     let view = &View::for_submitter(store, submitter);
     let status = status(view, hash).await?;
@@ -91,18 +92,23 @@ pub async fn check_job(
     let without_approval: Vec<&str> = without_approval.map(String::as_str).collect();
     let mut notes = uncovered_column_notes(view, spec, &status).await?;
     if let Some(base) = study.unlisted_base(&spec.model) {
-        notes.push(format!(
-            "note: the job uses the pretrained model {base}, which study {short_hash} does not name: the job waits for a \
+        notes.push(note!(
+            "outside_study",
+            "the job uses the pretrained model {base}, which study {short_hash} does not name: the job waits for a \
              data steward at each agency"
         ));
     }
     if spec.card.as_ref().is_some_and(|card| card.name_agencies) {
         let why = "the model's documents name the agencies (`name_agencies`)";
-        notes.push(format!("note: {why}: the job waits for a data steward at each agency"));
+        notes.push(note!(
+            "steward_needed",
+            "{why}: the job waits for a data steward at each agency"
+        ));
     }
     if !without_approval.is_empty() {
-        notes.push(format!(
-            "note: study {short_hash} is not approved at {}; `tributary study status {short_hash}` shows the reasons",
+        notes.push(note!(
+            "study_not_approved",
+            "study {short_hash} is not approved at {}; `tributary study status {short_hash}` shows the reasons",
             without_approval.join(", ")
         ));
     }
@@ -156,14 +162,15 @@ async fn uncovered_column_notes(
     view: &View,
     spec: &JobSpec,
     status: &StudyStatus,
-) -> Result<Vec<String>, OperationError> {
+) -> Result<Vec<Diagnostic>, OperationError> {
     let (short_hash, study) = (status.short_hash(), &status.study);
     // The study need not list the column that identifies persons, because each agency's policy governs its use.
     let person_column = spec.person_column().map(String::as_str);
     let uncovered = study.uncovered_columns(spec, person_column);
     if !uncovered.is_empty() {
-        return Ok(vec![format!(
-            "note: the job reads {}, which study {short_hash} does not name: the job waits for a data steward at each \
+        return Ok(vec![note!(
+            "outside_study",
+            "the job reads {}, which study {short_hash} does not name: the job waits for a data steward at each \
              agency",
             uncovered.join(", ")
         )]);
@@ -186,8 +193,9 @@ async fn uncovered_column_notes(
     }
     let note = |(columns, agencies): (String, Vec<String>)| {
         let agencies = agencies.join(", ");
-        format!(
-            "note: no dataset card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
+        note!(
+            "column_unpublished",
+            "no dataset card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
              even if they have approved the study"
         )
     };

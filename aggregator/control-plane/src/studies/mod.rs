@@ -19,6 +19,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_job::catalogue::{Study, TermsMatch, UnpublishedColumns, fit, study_digest};
+use tributary_messages::{Diagnostic, note};
 use tributary_secagg::Digest;
 use tributary_settings::nearest::nearest;
 use tributary_store::{Store, StoreError, StoredStudy};
@@ -68,7 +69,7 @@ pub struct SubmittedStudy {
     pub hash: Digest,
     /// Notes for the requester on the agencies that receive the study, disconnected agencies, and datasets whose terms
     /// of use exclude the study.
-    pub submission_notes: Vec<String>,
+    pub submission_notes: Vec<Diagnostic>,
 }
 
 /// Stores a study for later delivery to the agencies that it addresses. The study must already have passed the checks
@@ -270,7 +271,7 @@ fn addresses_agency(study: &Study, agency: &str) -> bool {
 
 /// Builds the requester's notes on the recipients, disconnected agencies, hidden columns, and terms that exclude the
 /// study.
-fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) -> Vec<String> {
+fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) -> Vec<Diagnostic> {
     let has_dataset = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
     let (withheld, recipients): (Vec<&Entry>, Vec<&Entry>) =
         entries.iter().partition(|entry| joined.withholds(study, entry.report.agency.as_str()));
@@ -289,7 +290,7 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
         ("these agencies have no such dataset:", without_dataset),
     ] {
         if !agencies.is_empty() {
-            notes.push(format!("note: {label} {}", agencies.join(", ")));
+            notes.push(note!("study", "{label} {}", agencies.join(", ")));
         }
     }
     let mut excluded: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -309,11 +310,14 @@ fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) 
     }
     notes.extend(hidden.into_iter().map(|(columns, agencies)| {
         let agencies = agencies.join(", ");
-        format!("note: the cards of {agencies} hide {columns}: a study gives no access to hidden columns")
+        note!(
+            "study",
+            "the cards of {agencies} hide {columns}: a study gives no access to hidden columns"
+        )
     }));
     let excluded = excluded.into_iter();
     notes.extend(excluded.map(|(why, agencies)| {
-        format!("note: the terms of {} exclude the study: {why}", agencies.join(", "))
+        note!("study", "the terms of {} exclude the study: {why}", agencies.join(", "))
     }));
     notes
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tributary_job::catalogue::card_digest;
 use tributary_job::{JobSpec, Operation};
+use tributary_messages::to_lines;
 use tributary_secagg::Identity;
 use tributary_store::{ConnectedAgency, Offer, SignedCard, Store, StoredAnswer};
 use tributary_value::calendar::format_utc_date;
@@ -62,7 +63,7 @@ async fn submission_notes_list_recipients_missing_datasets_and_conflicting_terms
     let fixture = Fixture::new().await;
     let done = fixture.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!(
-        done.submission_notes,
+        to_lines(&done.submission_notes),
         ["note: the request goes to these agencies when they connect: nih"]
     );
     let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
@@ -74,7 +75,7 @@ async fn submission_notes_list_recipients_missing_datasets_and_conflicting_terms
         "note: these agencies have no such dataset: va",
         "note: the terms of nih exclude the study: NCU: no commercial use",
     ];
-    assert_eq!(other.submission_notes, expected);
+    assert_eq!(to_lines(&other.submission_notes), expected);
     let same = fixture.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!(
         (same.hash, all(&View::unrestricted(&fixture.store)).await.unwrap().len()),
@@ -262,7 +263,7 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
     };
     let submit = async |spec: &JobSpec, who: &str| {
         let done = submission::submit(&fixture.store, spec, None, who, &fixture.actor).await;
-        done.map(|done| done.notes).map_err(|error| error.to_string())
+        done.map(|done| to_lines(&done.notes)).map_err(|error| error.to_string())
     };
     let flights = spec(&unrestricted_study, "flights");
     for who in ["researcher/ada", "operator/joe", LOCAL] {
@@ -333,7 +334,7 @@ async fn requester_can_close_a_study_which_then_accepts_no_jobs() {
     let running = submit().await.unwrap().id;
     let close = async |who: &str| {
         let done = close(&fixture.store, &study[..8], who, &fixture.actor).await;
-        done.map(|(_, notes)| notes).map_err(|error| error.to_string())
+        done.map(|(_, notes)| to_lines(&notes)).map_err(|error| error.to_string())
     };
     assert!(close("researcher/eve").await.unwrap_err().contains("belongs to researcher/ada"));
     let notes = close("researcher/ada").await.unwrap();

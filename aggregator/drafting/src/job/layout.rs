@@ -147,7 +147,7 @@ pub(super) fn choose(
         return Err(format!(
             "column {name:?} may mark rejected answers with false or 0, as in preference data, and the model would learn \
              those too. Remove such rows from the data, and list only the remaining value on the card. If every row is to \
-             be learned, add --ignore {name}"
+             be learned, add --ignore {name:?}"
         ));
     }
     let left_out = unused.map(|column| {

@@ -114,7 +114,7 @@ fn answers_that_a_label_may_reject_are_not_learned_by_default() {
         assert_eq!(draft([card.as_str(); 3], &tuning(None)).is_err(), is_refused, "{label}");
     }
     let names = "prompt completion label";
-    assert!(tune(names, &tuning(Some("completion"))).unwrap_err().contains("--ignore label"));
+    assert!(tune(names, &tuning(Some("completion"))).unwrap_err().contains("--ignore \"label\""));
     tune(names, &JobOptions { ignore: vec!["label".into()], ..tuning(None) }).unwrap();
     tune(names, &JobOptions { keep: vec!["label".into()], ..tuning(None) }).unwrap();
     let mut evaluation = tuning(None);

@@ -7,52 +7,69 @@ use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::selection::AgencyChoice;
 use tributary_control_plane::query::format_agency_count;
 use tributary_job::period::{self, Period};
-use tributary_render::checkbox_grid;
+use tributary_messages::{Diagnostic, Level, options};
 use tributary_render::forms::Field;
-use tributary_render::operators::{operator_note, plain_message};
+use tributary_render::operators::operator_note;
+use tributary_render::{checkbox_grid, message};
 
 /// The command-line options that messages name, with the labels of the fields that have the same effect.
 const FIELD_LABELS: [(&str, &str); 15] = [
-    ("--agencies", "Agencies"),
-    ("--base", "Pretrained model"),
-    ("--context", "Context"),
-    ("--duration", "Duration"),
-    ("--epsilon", "Epsilon"),
-    ("--event", "Positive value"),
-    ("--exposure", "Exposure"),
-    ("--family", "Model"),
-    ("--kind", "Kind of target"),
-    ("--periods", "Periods"),
-    ("--person", "Column with the person identifier"),
-    ("--positive", "Positive value"),
-    ("--prompt", "Prompt"),
-    ("--target", "Target"),
-    ("--within", "Accuracy in rows"),
+    ("agencies", "Agencies"),
+    ("base", "Pretrained model"),
+    ("context", "Context"),
+    ("duration", "Duration"),
+    ("epsilon", "Epsilon"),
+    ("event", "Positive value"),
+    ("exposure", "Exposure"),
+    ("family", "Model"),
+    ("kind", "Kind of target"),
+    ("periods", "Periods"),
+    ("person", "Column with the person identifier"),
+    ("positive", "Positive value"),
+    ("prompt", "Prompt"),
+    ("target", "Target"),
+    ("within", "Accuracy in rows"),
 ];
 
 /// The hint of a form whose agencies are chosen automatically if none is ticked.
 pub const LARGEST_GROUP: &str =
     "Tick none for the largest group of connected agencies that have confirmed each other's keys.";
 
-/// Rewrites a message for a form, so that it names the form's fields instead of command-line options. A hint in
-/// square brackets stays as it is, because pages leave it out.
-pub fn with_field_labels(message: &str) -> String {
-    let rename = |word: &str| {
-        let (opening, rest) = word.split_at(usize::from(word.starts_with('(')));
-        let option = rest.trim_end_matches([')', ',', '.', ';', ':']);
-        match FIELD_LABELS.iter().find(|(known, _)| *known == option) {
-            Some((_, label)) => format!("{opening}\"{label}\"{}", rest.split_at(option.len()).1),
-            None => word.to_owned(),
+/// Renders a diagnostic beside a form, with the fields of its suggested settings.
+pub fn diagnostic(diagnostic: &Diagnostic) -> Markup {
+    html! {
+        @if diagnostic.level >= Level::Warning { (diagnostic.level.name()) ": " }
+        (message(&with_field_labels(&diagnostic.text)))
+        @for setting in &diagnostic.settings {
+            @if let Some(label) = field_label(&setting.name) {
+                " The field \"" (label) "\" changes this."
+            } @else {
+                (operator_note(&diagnostic.to_string()))
+            }
         }
-    };
-    message.split(' ').map(rename).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// Renders a text's references to options as the labels of their fields.
+pub fn with_field_labels(text: &str) -> String {
+    let mut shown = text.to_owned();
+    for (start, name) in options::references(text).into_iter().rev() {
+        if let Some(label) = field_label(name) {
+            shown.replace_range(start..start + "--".len() + name.len(), &format!("\"{label}\""));
+        }
+    }
+    shown
+}
+
+fn field_label(option: &str) -> Option<&'static str> {
+    FIELD_LABELS.iter().find(|(name, _)| *name == option).map(|(_, label)| *label)
 }
 
 /// Prefixes a hint with the field's error, so that a screen reader announces both.
 pub fn hint(problem: Option<&str>, hint: &str) -> String {
     match problem {
         Some(problem) => {
-            format!("Invalid value: {}.\n{hint}", plain_message(&with_field_labels(problem)))
+            format!("Invalid value: {}.\n{hint}", with_field_labels(problem))
         }
         None => hint.to_owned(),
     }
@@ -60,7 +77,7 @@ pub fn hint(problem: Option<&str>, hint: &str) -> String {
 
 /// Highlights a field if it has an error.
 pub fn mark_invalid(problem: Option<&str>, field: &Markup) -> Markup {
-    html! { div.wrong[problem.is_some()] { (field) } @if let Some(problem) = problem { (operator_note(&with_field_labels(problem))) } }
+    html! { div.wrong[problem.is_some()] { (field) } }
 }
 
 /// Renders a field with its error, if any.
@@ -140,9 +157,10 @@ mod tests {
 
     #[test]
     fn options_become_the_labels_of_fields() {
-        assert_eq!(
-            with_field_labels("Use --duration. [--positive no] (--person) --personal"),
-            "Use \"Duration\". [--positive no] (\"Column with the person identifier\") --personal"
-        );
+        let text = "--duration, --personal, \"a --base\"".to_owned();
+        let note = Diagnostic::new(Level::Note, "test", text).suggest("positive", "no");
+        let page = diagnostic(&note).into_string().replace("&quot;", "'");
+        assert!(page.contains(">'Duration', --personal, 'a --base'<"), "{page}");
+        assert!(page.contains("'Positive value'") && !page.contains("--positive"), "{page}");
     }
 }

@@ -11,7 +11,8 @@ use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::view::View;
 use tributary_job::catalogue::{Study, StudyRequester};
-use tributary_render::{Table, Text, message, radio_buttons};
+use tributary_render::operators::operator_note;
+use tributary_render::{Table, Text, radio_buttons};
 
 use super::fields::{hint, mark_invalid};
 use crate::request::page_content::{ErrorPage, PageContent};
@@ -33,7 +34,8 @@ pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     };
     let main = html! {
         @if all.is_empty() {
-            p { (message("You have no projects. An operator creates one and adds its members (`tributary project`).")) }
+            p { "You have no projects. An operator creates one and adds its members." }
+            (operator_note("`tributary project` manages projects."))
         } @else {
             (Table::new_text("Projects", ["project", "title", "status"]).rows(all.iter().map(row)))
         }

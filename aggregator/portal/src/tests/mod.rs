@@ -164,6 +164,18 @@ fn check_no_commands(path: &str, response: &str) {
     let text = response.split("<details id=\"operators\">").next().unwrap();
     let text = text.split("<summary>The job file").next().unwrap();
     let text = text.split("<input type=\"hidden\" name=\"job\"").next().unwrap();
+    // Messages that commands also print are shown whole.
+    let mut text = text.to_owned();
+    for (start, end) in [
+        ("<span class=\"message\">", "</span>"),
+        ("<section class=\"message\">", "</section>"),
+        ("<details class=\"fold message\">", "</details>"),
+        ("Invalid value: ", "</p>"),
+    ] {
+        while let Some((before, rest)) = text.split_once(start) {
+            text = [before, rest.split_once(end).unwrap_or_default().1].concat();
+        }
+    }
     for sign in [" --", "(--", "[--", "`--", ">--", "tributary ", "<!--"] {
         assert!(!text.contains(sign), "{path}: {sign}: {text}");
     }

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use serde_json::{Value, json};
 use tributary_arguments::Output;
+use tributary_messages::warning;
 use tributary_value::terminal::align_columns;
 
 use super::follower::Source;
@@ -155,7 +156,7 @@ pub(super) async fn send_test_notifications(
         if report.dropped > 0 {
             failed.extend(warnings);
         } else {
-            warnings.for_each(|warning| eprintln!("warning: {warning}"));
+            warnings.for_each(|warning| warning!("notifications", "{warning}").emit());
         }
         match result {
             Ok(()) if report.dropped > 0 => {}

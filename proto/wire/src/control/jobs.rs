@@ -3,7 +3,7 @@
 use super::{read_notes, write_notes};
 use crate::error::WireError;
 use crate::fields::bounded;
-use crate::limits::{MAX_JOB_BYTES, MAX_JOB_NAME_CHARS};
+use crate::limits::{MAX_JOB_BYTES, MAX_JOB_NAME_CHARS, MAX_NOTES};
 use crate::text::Text;
 use crate::v1;
 
@@ -100,6 +100,8 @@ pub struct SubmissionReply {
     /// Notes on the defaults that the aggregator chose for [`SubmitJob::open_job_toml`]; `None` if an older aggregator
     /// ignored that field.
     pub default_notes: Option<Vec<Text>>,
+    /// The codes of `default_notes`, and then those of `notes`. Releases up to 0.6.0 send none.
+    pub note_codes: Vec<Text>,
     /// The newest manifest version that the aggregator supports. Releases up to 0.6.0 leave it at 0.
     pub max_manifest_version: u32,
 }
@@ -116,6 +118,7 @@ impl TryFrom<v1::SubmitJobReply> for SubmissionReply {
             job: JobName::parse("submitted.job", m.job)?,
             notes,
             default_notes,
+            note_codes: m.note_codes.iter().take(2 * MAX_NOTES).map(Text::clipped).collect(),
         })
     }
 }
@@ -125,6 +128,7 @@ impl From<SubmissionReply> for v1::SubmitJobReply {
         Self {
             job: m.job.0,
             notes: write_notes(m.notes),
+            note_codes: write_notes(m.note_codes),
             chose_defaults: m.default_notes.is_some(),
             default_notes: write_notes(m.default_notes.unwrap_or_default()),
             max_manifest_version: m.max_manifest_version,

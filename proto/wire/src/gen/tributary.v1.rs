@@ -148,6 +148,9 @@ pub struct SubmitJobReply {
     /// The defaults that the aggregator chose for the job, with its reasons.
     #[prost(string, repeated, tag = "4")]
     pub default_notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The codes of `default_notes`, and then those of `notes`. Releases up to 0.6.0 send none.
+    #[prost(string, repeated, tag = "5")]
+    pub note_codes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The newest manifest version that the aggregator supports. Releases up to 0.6.0 leave it at 0.
     #[prost(uint32, tag = "70")]
     pub max_manifest_version: u32,

@@ -107,7 +107,9 @@ impl Tables {
     ) -> Result<(), SimulationError> {
         let columns: Vec<String> = columns.cloned().collect();
         let problem = |table: &AgencyTable| match table.check(&columns) {
-            Err(SimulationError::Data(problem)) => Some(problem),
+            Err(SimulationError::Data(problem) | SimulationError::TableSetting { problem, .. }) => {
+                Some(problem)
+            }
             checked => checked.err().map(|error| error.to_string()),
         };
         let problems: Vec<String> = self.agencies.iter().filter_map(problem).collect();

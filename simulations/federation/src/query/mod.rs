@@ -260,7 +260,7 @@ impl QueryRequest {
     fn privacy_unit(&self, tables: &Tables, notes: &mut Vec<String>) -> Option<Person> {
         self.person.clone().or_else(|| {
             let column = tables.person()?;
-            notes.push(format!("the cards say that {column} identifies persons, so the query runs as with --person {column}"));
+            notes.push(format!("the cards say that {column} identifies persons, so the query runs as with --person {column:?}"));
             Some(Person { column, records: 1 })
         })
     }

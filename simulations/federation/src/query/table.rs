@@ -6,7 +6,6 @@ use std::path::Path;
 
 use rand_core::{CryptoRng, RngCore};
 use tributary_data::DataError;
-use tributary_data::mapping::Mapping;
 use tributary_data::query::{self, QuerySums};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey, survey_columns};
@@ -14,6 +13,7 @@ use tributary_data::source::{Row, Table, column_key};
 use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_profile::DistinctLimits;
+use tributary_value::calendar::Pattern;
 
 use super::rows::{FirstRows, StrictTable, SurveyingTable};
 use super::survey::{TableSurvey, survey_table};
@@ -46,11 +46,15 @@ impl FileSettings {
         if self.date.is_none() && self.first_year.is_some() {
             return Err(problem("--first-year requires --date".to_owned()));
         }
-        // Validate the date options by parsing a mapping that applies them to a dummy column.
-        let column_format = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
-        let findings = Findings { column_formats: column_format.collect(), ..Findings::default() };
-        let checked = Mapping::parse(&findings.to_toml());
-        checked.map(drop).map_err(|e| problem(with_date_options(&e.problem)))
+        let Some(date) = &self.date else { return Ok(()) };
+        let why = match Pattern::new(date, self.first_year) {
+            Ok(_) => return Ok(()),
+            Err(_) if self.first_year.is_none() && Pattern::new(date, Some(1930)).is_ok() => {
+                "YY may be in any century: --first-year 1930 means the years from 1930 to 2029"
+            }
+            Err(why) => why,
+        };
+        Err(problem(format!("--date {date:?}: {why}")))
     }
 
     /// Returns the column format for dates of this pattern.
@@ -69,12 +73,6 @@ fn asks_for_date(ambiguity: &Ambiguity) -> bool {
 /// phrase.
 pub(super) fn column_label(name: &str) -> String {
     format!("column {name:?}")
-}
-
-/// Rewrites advice on a mapping's date settings in terms of command-line options.
-fn with_date_options(text: &str) -> String {
-    let text = text.replace("set date = ", "use --date ").replace("date = ", "--date ");
-    text.replace("first_year = ", "--first-year ")
 }
 
 /// An agency with its table.
@@ -231,8 +229,8 @@ impl AgencyTable {
         };
         let two_digit_years =
             findings.ambiguous.iter().filter(|ambiguity| ambiguity.setting == Setting::FirstYear);
-        let remark = |Ambiguity { column: name, problem: what, .. }: &Ambiguity| {
-            let (what, path) = (with_date_options(what), self.path().display());
+        let remark = |Ambiguity { column: name, problem_with_options: what, .. }: &Ambiguity| {
+            let path = self.path().display();
             let remark = format!(
                 "{}: {path}: {} is read as text. If it holds dates, {what}",
                 self.agency,
@@ -433,7 +431,7 @@ impl AgencyTable {
 
     fn with_agency_name(&self, error: SimulationError) -> SimulationError {
         match with_options(error) {
-            SimulationError::Data(text) => {
+            SimulationError::Data(text) | SimulationError::TableSetting { problem: text, .. } => {
                 SimulationError::Data(format!("{}: {text}", self.agency))
             }
             other => other,

@@ -133,7 +133,7 @@ fn preference_data_are_refused_until_their_label_is_ignored() {
     for labels in [[json!(true), json!(false)], [json!(1), json!(0)]] {
         let rows = with_labels(labels);
         let error = draft_tuning(&rows, &[]).map(|_| ()).unwrap_err();
-        assert!(error.contains("--ignore label"), "{error}");
+        assert!(error.contains("--ignore \"label\""), "{error}");
         assert_eq!(tune(&rows, &["--ignore", "label"]).0["answer"].as_str(), Some("completion"));
     }
     assert_eq!(tune(&with_labels([json!("birds"), json!("weather")]), &[]).1.len(), 1);

@@ -33,6 +33,7 @@ use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, R
 use tributary_job::family::transformers::Task;
 use tributary_job::spec::ImageShape;
 use tributary_job::spec::recipe::BaseSize;
+use tributary_messages::note;
 
 use self::adapters::AdapterDefaults;
 use self::embedding::Embedding;
@@ -156,7 +157,7 @@ fn check_pinned(pinned: &[PublicFile], found: &[PublicFile], folder: &Path) -> R
 pub fn base_folder(base: BaseFiles<'_>) -> Result<PathBuf, String> {
     let base = (base.name.as_str(), base.revision.as_deref());
     let found = tributary_hub_client::find(base, &download_folder(), &|_| Ok(()), &mut |text| {
-        eprintln!("note: {text}")
+        note!("base_model", "{text}").emit()
     });
     found.map(|model| model.folder).map_err(|error| error.to_string())
 }
@@ -164,7 +165,7 @@ pub fn base_folder(base: BaseFiles<'_>) -> Result<PathBuf, String> {
 /// Returns the size of the pictures for which an encoder was published. It is `None` for a model that is unavailable or
 /// states no size, which resolving its job reports.
 pub fn published_picture_size(name: &str) -> Option<ImageShape> {
-    let mut on_note = |text: &str| eprintln!("note: {text}");
+    let mut on_note = |text: &str| note!("base_model", "{text}").emit();
     let model =
         tributary_hub_client::find((name, None), &download_folder(), &|_| Ok(()), &mut on_note)
             .ok()?;

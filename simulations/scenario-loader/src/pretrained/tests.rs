@@ -439,7 +439,11 @@ fn context_and_windows_follow_from_the_length_and_the_base() {
     let older = [tributary_job::spec::Party { name: "a", version, can_be_awaited: true }];
     for (job, windows) in [(&documents, Some(8)), (&persons, None)] {
         let mut job = resolve(job, "characters = 15000").unwrap();
-        let warnings = job.downgrade(&older, |names| names.concat()).concat();
+        let warnings = job
+            .downgrade(&older, |names| names.concat())
+            .into_iter()
+            .map(|(_, text)| text)
+            .collect::<String>();
         assert_eq!(job.data.max_windows_per_text, windows);
         assert_eq!(warnings.contains("instead of 32"), windows.is_none(), "{warnings}");
     }
@@ -460,8 +464,12 @@ fn text_marks_are_the_default_only_if_every_agency_honours_them() {
         let mut job = resolve_job(&gpt2(), JOB).unwrap();
         job.data.text_marks = text_marks;
         let agency = Party { name: "a", version: Some(version), can_be_awaited: true };
-        let is_warned =
-            job.downgrade(&[agency], |names| names.concat()).concat().contains("weights");
+        let is_warned = job
+            .downgrade(&[agency], |names| names.concat())
+            .into_iter()
+            .map(|(_, text)| text)
+            .collect::<String>()
+            .contains("weights");
         job.resolve_defaults(&[1000; 3]);
         (job.data.honours_text_marks(), Version::minimum_for(&job) <= version, is_warned)
     };

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use tributary_arguments::Output;
 use tributary_inference::adapt;
+use tributary_messages::warning;
 
 use super::experiment::with_progress;
 use crate::cli::WithTraining;
@@ -15,7 +16,7 @@ pub fn run(
 ) -> Result<()> {
     let card =
         with_progress(training, |trainer, on_status| released::adapt(options, trainer, on_status))?;
-    card.report.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    card.report.warnings.iter().for_each(|warning| warning!("adaptation", "{warning}").emit());
     print!("{}", adapt::format_card(&card, &options.request.out, output.is_json())?);
     Ok(())
 }

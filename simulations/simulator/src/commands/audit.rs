@@ -10,6 +10,7 @@ use tributary_audit::{
 };
 use tributary_data::Assets;
 use tributary_federation::SimulationError;
+use tributary_messages::{note, say, warning};
 use tributary_results::statement;
 use tributary_scenario_loader::scenario::{Scenario, load_job};
 
@@ -78,12 +79,14 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     }
     spinner.finish_and_clear();
     match own_model {
-        Some(Ok(())) => eprintln!(
-            "note: the checks `rounds.*` ran the job's own model; noise and sampling were checked with a linear model"
-        ),
-        Some(Err(error)) => eprintln!(
-            "warning: the job's own model was NOT audited, only a linear model in its place: {error}"
-        ),
+        Some(Ok(())) => note!(
+            "audit_scope",
+            "the checks `rounds.*` ran the job's own model; noise and sampling were checked with a linear model"
+        ).emit(),
+        Some(Err(error)) => warning!(
+            "audit_scope",
+            "the job's own model was NOT audited, only a linear model in its place: {error}"
+        ).emit(),
         None => {}
     }
     let json = serde_json::to_string_pretty(&report)? + "\n";
@@ -102,7 +105,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
     }
     if let Some(path) = &args.statement {
         let copy = write_annotated_statement(path, &subject, &report)?;
-        eprintln!("privacy statement with the audit's lower bound on epsilon: {}", copy.display());
+        say!("privacy statement with the audit's lower bound on epsilon: {}", copy.display());
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use tributary_arguments::Output;
+use tributary_messages::warning;
 
 use super::experiment::with_progress;
 use crate::cli::WithTraining;
@@ -15,7 +16,7 @@ pub fn run(
     let comparison = with_progress(training, |trainer, on_status| {
         released::compare(options, trainer, on_status)
     })?;
-    comparison.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    comparison.warnings.iter().for_each(|warning| warning!("model_comparison", "{warning}").emit());
     print!("{}", comparison.format(output.is_json()));
     Ok(())
 }

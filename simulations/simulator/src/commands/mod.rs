@@ -29,6 +29,7 @@ use tributary_federation::evidence::RunDir;
 use tributary_federation::query::LocalFiles;
 use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers::{self, TrainerKind};
+use tributary_messages::warning;
 use tributary_results::finish::{self, FinishTask, as_submitted, finish};
 use tributary_results::report;
 use tributary_results::results_folder::RunFolder;
@@ -102,7 +103,7 @@ fn run_model(command: ModelCommand) -> Result<()> {
         ModelCommand::Generate(args) => {
             let trainer = configure_trainer(&args.training)?;
             let texts = released::generate(&args.options, trainer)?;
-            texts.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+            texts.warnings.iter().for_each(|warning| warning!("generation", "{warning}").emit());
             println!("{texts}");
             Ok(())
         }

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use tributary_inference::prediction::STANDARD_OUTPUT;
+use tributary_messages::warning;
 
 use super::experiment::with_progress;
 use crate::cli::WithTraining;
@@ -13,7 +14,7 @@ pub fn run(WithTraining { options, training }: &WithTraining<PredictOptions>) ->
         on_status("reading and predicting");
         released::predict(options, trainer)
     })?;
-    notes.iter().for_each(|note| eprintln!("warning: {note}"));
+    notes.iter().for_each(|note| warning!("prediction", "{note}").emit());
     let out = &options.request.out;
     if out.as_os_str() != STANDARD_OUTPUT {
         println!("results    {}", out.display());

@@ -8,6 +8,7 @@ use serde::Serialize;
 use tributary_arguments::Output;
 use tributary_dp::PrivacyStatement;
 use tributary_federation::SimulationError;
+use tributary_messages::{note, warning};
 use tributary_render::format_sections;
 use tributary_results::{report, statement};
 use tributary_scenario_loader::scenario::load_job;
@@ -36,12 +37,15 @@ fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
     let assumed = || vec![ASSUMED_RECORDS; job.agencies.len()];
     let declared = if args.declared.is_empty() { assumed() } else { args.declared.clone() };
     if args.declared.is_empty() && !args.output.is_json() {
-        eprintln!(
-            "note: assuming {ASSUMED_RECORDS} records at each agency; pass the declared counts with --declared"
-        );
+        note!(
+            "records_assumed",
+            "assuming {ASSUMED_RECORDS} records at each agency; pass the declared counts with --declared"
+        ).emit();
     }
     let defaults_note = job.resolve_defaults(&declared).filter(|_| !args.output.is_json());
-    defaults_note.iter().for_each(|defaults_note| eprintln!("note: {defaults_note}"));
+    defaults_note
+        .iter()
+        .for_each(|defaults_note| note!("defaults_chosen", "{defaults_note}").emit());
     let report =
         PlanReport::new(&job, &declared).with_context(|| format!("job {}", path.display()))?;
     print(&report, args.output.is_json())
@@ -103,9 +107,11 @@ fn show(path: &Path, html: Option<&Path>, output: Output) -> Result<()> {
         print_statement(&stated);
     }
     if let Err(e) = verdict {
-        eprintln!(
-            "warning: the statement does NOT hold: {e} (`tributary privacy verify` refuses it)"
-        );
+        warning!(
+            "statement_invalid",
+            "the statement does NOT hold: {e} (`tributary privacy verify` refuses it)"
+        )
+        .emit();
     }
     Ok(())
 }

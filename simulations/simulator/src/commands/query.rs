@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use tributary_analysis_client::{AnswerFormat, Epsilon, QueryArgs, answer_as_markdown};
 use tributary_federation::query::{LocalFiles, QueryPlan, QueryRequest};
 use tributary_job::query::Person;
+use tributary_messages::{note, warning};
 use tributary_sql::report::{self, Report};
 use tributary_sql::{SIMULATION_NOTE, show};
 
@@ -40,12 +41,14 @@ pub fn run(sql: &str, args: &QueryArgs, files: &LocalFiles) -> Result<()> {
     notes.retain(|note| note != SIMULATION_NOTE || !matches!(args.output.0, AnswerFormat::Table));
     print_remarks(&notes, &result.warnings);
     if result.cost.is_none() {
-        eprintln!(
-            "warning: without noise every group is shown, however small: nothing is protected"
-        );
+        warning!(
+            "no_noise",
+            "without noise every group is shown, however small: nothing is protected"
+        )
+        .emit();
     }
     if matches!(args.output.0, AnswerFormat::Markdown | AnswerFormat::Csv | AnswerFormat::Json) {
-        eprintln!("note: {}", result.answer.row_summary());
+        note!("row_account", "{}", result.answer.row_summary()).emit();
     }
     let marked = result.cost.map(|_| show::with_simulation_column(&result.answer));
     let rows = marked.as_ref().unwrap_or(&result.answer);
@@ -74,6 +77,6 @@ pub fn run(sql: &str, args: &QueryArgs, files: &LocalFiles) -> Result<()> {
 }
 
 fn print_remarks(notes: &[String], warnings: &[String]) {
-    notes.iter().for_each(|note| eprintln!("note: {note}"));
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    notes.iter().for_each(|note| note!("local_tables", "{note}").emit());
+    warnings.iter().for_each(|warning| warning!("query_result", "{warning}").emit());
 }

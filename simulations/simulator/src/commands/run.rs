@@ -18,6 +18,7 @@ use tributary_federation::tables::data::DataDir;
 use tributary_federation::trainers;
 use tributary_job::plan::TableSize;
 use tributary_job::{JobSpec, ModelState, Plan};
+use tributary_messages::{Diagnostic, note, warning};
 use tributary_model_files::adapted::is_adapted;
 use tributary_model_files::xgboost;
 use tributary_results::finish::{BackgroundEvaluator, FinishTask, finish_simulated};
@@ -72,8 +73,10 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let PreparedTables { data, test, declared, sizes, remarks, mut findings } =
         prepare(&scenario, &folder.staging_dir(), &|step| spinner.set_message(step.to_owned()))?;
     spinner.finish_and_clear();
-    let chosen = scenario.choose_hyperparameters(&declared).map(|chosen| format!("note: {chosen}"));
-    remarks.iter().chain(&chosen).for_each(|remark| eprintln!("{remark}"));
+    let chosen = scenario
+        .choose_hyperparameters(&declared)
+        .map(|chosen| note!("defaults_chosen", "{chosen}"));
+    remarks.iter().chain(&chosen).for_each(Diagnostic::emit);
     let chosen_job = |path| {
         anyhow::Ok((
             path,
@@ -87,8 +90,8 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let plan = Plan::expected(&scenario.job, &declared, false)
         .with_context(|| format!("job {}", scenario.job_path.display()))?;
     if let Some(tuning) = TuningPlan::new(&scenario.job, &plan, &declared, &sizes) {
-        tuning.time_note().iter().for_each(|note| eprintln!("note: {note}"));
-        tuning.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
+        tuning.time_note().iter().for_each(|note| note!("expected_time", "{note}").emit());
+        tuning.warnings().iter().for_each(|warning| warning!("tuning_plan", "{warning}").emit());
     }
     trainers::check(trainer, (&scenario.job.model, &scenario.job.data))
         .map_err(anyhow::Error::msg)?;
@@ -104,7 +107,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
         conditions: &scenario.conditions,
     };
     let mut saved = SavedRounds::open(&folder.saved_rounds_dir(), &setup)?;
-    saved.describe(plan.rounds).iter().for_each(|text| eprintln!("note: {text}"));
+    saved.describe(plan.rounds).iter().for_each(|text| note!("resumed", "{text}").emit());
     let (restored_rounds, earlier_seconds) = (saved.rounds(), saved.seconds());
     let bar = progress_format.rounds(plan.rounds);
     bar.resume_at(restored_rounds);
@@ -127,7 +130,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
         rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut on_state)?;
     bar.finish_and_clear();
     if let Some(warning) = outcome.warning() {
-        eprintln!("warning: {warning}");
+        warning!("run_plan", "{warning}").emit();
         findings.warnings.push(warning);
     }
     timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier_seconds);
@@ -189,7 +192,7 @@ struct PreparedTables {
     /// The size of each agency's table.
     sizes: Vec<TableSize>,
     /// Notes and warnings to print before training.
-    remarks: Vec<String>,
+    remarks: Vec<Diagnostic>,
     findings: Findings,
 }
 
@@ -204,17 +207,18 @@ fn prepare(
     let JobSpec { agencies, data: spec, privacy, .. } = &job;
     let mut remarks = Vec::new();
     on_status("preparing tables");
-    let data = scenario.data_with_notes(out, &mut |note| remarks.push(format!("note: {note}")))?;
+    let data =
+        scenario.data_with_notes(out, &mut |note| remarks.push(note!("local_tables", "{note}")))?;
     on_status("counting records");
     let mut tables =
         data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
     let findings = tables.check(&job, &data)?;
     tables.check_test(spec)?;
     tables.test.use_real_targets(spec, &job.model);
-    remarks.extend(tables.preview(&job)?.map(|preview| format!("note: {preview}")));
-    remarks.extend(findings.warnings.iter().map(|warning| format!("warning: {warning}")));
+    remarks.extend(tables.preview(&job)?.map(|preview| note!("text_preview", "{preview}")));
+    remarks.extend(findings.warnings.iter().map(|warning| warning!("table_check", "{warning}")));
     let precision_note = xgboost::precision_note(&scenario.job.model, spec);
-    remarks.extend(precision_note.map(|note| format!("note: {note}")));
+    remarks.extend(precision_note.map(|note| note!("export_precision", "{note}")));
     Ok(PreparedTables {
         data,
         declared: tables.declared_records(privacy.mode),
@@ -251,7 +255,7 @@ pub fn table_sizes(scenario: &Scenario) -> Result<TableSizes> {
                 .context("cannot create a temporary folder for the generated tables")?;
             let PreparedTables { declared, sizes, remarks, .. } =
                 prepare(scenario, folder.path(), &|_| ())?;
-            remarks.iter().for_each(|remark| eprintln!("{remark}"));
+            remarks.iter().for_each(Diagnostic::emit);
             Ok(TableSizes { declared, sizes })
         }
     }

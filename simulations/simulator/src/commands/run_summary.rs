@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use serde_json::json;
-use tributary_process::events;
+use tributary_messages::{Diagnostic, Level, events};
 use tributary_results::report;
 use tributary_results::summary::Summary;
 use tributary_results::summary::lines::Finding;
@@ -21,9 +21,12 @@ pub(super) fn print_summary(summary: &Summary, out: &Path) {
         summary.rounds
     );
     for Finding { is_warning, topic, text } in summary.findings() {
-        let (level, text) = (if is_warning { "warning" } else { "note" }, printable(text));
-        println!("{level:<10} {text}");
-        events::emit(level, json!({ "text": text, "topic": topic }));
+        let (level, topic) = (Level::warning_if(is_warning), json!(topic));
+        let finding = Diagnostic::new(level, topic.as_str().unwrap_or_default(), printable(text));
+        println!("{:<10} {}", level.name(), finding.text);
+        let mut event = events::describe(&finding);
+        event["topic"] = topic;
+        events::emit(level.name(), event);
     }
     println!("results    {}", out.join(report::FILE).display());
 }

@@ -4,6 +4,7 @@ use std::path;
 
 use anyhow::Result;
 use serde::Serialize;
+use tributary_messages::{say, warning};
 use tributary_process::shell::quoted;
 use tributary_sweep::cluster::{Submission, kubernetes, slurm};
 use tributary_sweep::experiment::{self, CellsDone, InfeasibleCells};
@@ -38,13 +39,13 @@ pub fn run(args: &SweepArgs) -> Result<()> {
             }
             // A cluster task has no terminal, so write progress to its log.
             ProgressFormat::Bar if options.task.is_some() => {
-                eprintln!("{done} of {total} cells are done")
+                say!("{done} of {total} cells are done")
             }
             _ => {}
         }
     };
     let on_infeasible = |InfeasibleCells { name, problem }: &InfeasibleCells| {
-        eprintln!("warning: skipping {name}, running the other cells: {problem}");
+        warning!("cell_skipped", "skipping {name}, running the other cells: {problem}").emit();
     };
     let table = with_progress(training, |trainer, on_status| {
         let options = (options, args.assets.as_deref());

@@ -4,6 +4,7 @@ use anyhow::Result;
 use tributary_federation::query::catalogue::{self, LocalTable};
 use tributary_federation::query::write_card;
 use tributary_federation::tables::user_tables::NumberColumns;
+use tributary_messages::{note, warning};
 use tributary_value::number::format_thousands;
 use tributary_value::terminal::{align_columns, printable};
 
@@ -17,7 +18,7 @@ pub fn run(args: &TablesArgs) -> Result<()> {
                 catalogue::pool(&args.data, table, &args.files, &NumberColumns::every(), out)?;
             if !pooled.left_out.is_empty() {
                 let names = printable(&pooled.left_out.join(", "));
-                eprintln!("note: omitted columns that some agency lacks: {names}");
+                note!("columns_omitted", "omitted columns that some agency lacks: {names}").emit();
             }
             if args.output.is_json() {
                 println!("{}", serde_json::to_string(&pooled)?);
@@ -28,7 +29,10 @@ pub fn run(args: &TablesArgs) -> Result<()> {
         }
         (Some(table), None) if args.write_card => {
             let written = write_card(&args.data, table, &args.files)?;
-            written.notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
+            written
+                .notes
+                .iter()
+                .for_each(|note| note!("local_tables", "{}", printable(note)).emit());
             println!(
                 "Wrote {}. Check and edit it: local commands now read {table} with it.",
                 written.path.display()
@@ -38,7 +42,7 @@ pub fn run(args: &TablesArgs) -> Result<()> {
         (Some(table), None) => catalogue::describe(&args.data, table, &args.files)?,
         (None, _) => {
             let (tables, problems) = catalogue::list(&args.data, &args.files)?;
-            problems.iter().for_each(|problem| eprintln!("warning: {problem}"));
+            problems.iter().for_each(|problem| warning!("dataset_cards", "{problem}").emit());
             tables
         }
     };
@@ -46,7 +50,9 @@ pub fn run(args: &TablesArgs) -> Result<()> {
         // A misfit names its agency already.
         let prefix = format!("{}: ", table.agency);
         let notes = table.notes.iter().map(|note| note.strip_prefix(&prefix).unwrap_or(note));
-        notes.for_each(|note| eprintln!("note: {}", printable(&format!("{prefix}{note}"))));
+        notes.for_each(|note| {
+            note!("dataset_cards", "{}", printable(&format!("{prefix}{note}"))).emit()
+        });
     }
     if args.output.is_json() {
         println!("{}", serde_json::to_string_pretty(&tables)?);

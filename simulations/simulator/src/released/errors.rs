@@ -16,7 +16,9 @@ pub(super) fn to_simulation_error(error: InferenceError) -> SimulationError {
 pub(super) fn to_inference_error(error: SimulationError) -> InferenceError {
     match error {
         SimulationError::Io { path, source } => InferenceError::Io { path, source },
-        SimulationError::Data(problem) => InferenceError::Data(problem),
+        SimulationError::Data(problem) | SimulationError::TableSetting { problem, .. } => {
+            InferenceError::Data(problem)
+        }
         SimulationError::Trainer(problem) => InferenceError::Trainer(problem),
         other => InferenceError::Settings(other.to_string()),
     }

@@ -18,6 +18,7 @@ use tributary_inference::generate::GeneratedTexts;
 use tributary_inference::{
     adapt, exported_state_warning, generate, prediction, unfinished_warning,
 };
+use tributary_messages::warning;
 use tributary_model_files::adapted::AdaptedCard;
 use tributary_results::finish::MODEL;
 
@@ -164,7 +165,7 @@ pub fn compare(
 fn model_file(path: &Path) -> PathBuf {
     let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
     for warning in unfinished_warning(&file).into_iter().chain(exported_state_warning(&file)) {
-        eprintln!("warning: {warning}");
+        warning!("released_model", "{warning}").emit();
     }
     file
 }

@@ -1,6 +1,7 @@
 //! Opens a table for a released model, through an agency's mapping or in a detected format. That format defaults to the
 //! one that the model's file states.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 use tributary_data::DataError;
@@ -101,26 +102,41 @@ impl TableOptions {
             // A named card takes the place of the one beside the table.
             let named = format.fallback_card().filter(|_| card.is_some());
             let file = named.into_iter().fold(file, TableFile::with_codebook);
-            read(&DetectedFile(file)).map_err(to_simulation_error)
+            let file = DetectedFile { file, needs_setting: Cell::new(false) };
+            read(&file).map_err(|error| match error {
+                InferenceError::Data(problem) if file.needs_setting.get() => {
+                    SimulationError::table_setting(problem)
+                }
+                other => to_simulation_error(other),
+            })
         });
         found.map_err(|error| to_inference_error(with_options(error)))
     }
 }
 
 /// A file whose format has been detected.
-struct DetectedFile(TableFile);
+struct DetectedFile {
+    file: TableFile,
+    /// Whether the last error asked for a format setting.
+    needs_setting: Cell<bool>,
+}
 
 impl Source for DetectedFile {
     fn card_rules(&self) -> &CardRules {
-        self.0.mapping().card_rules()
+        self.file.mapping().card_rules()
     }
 
     fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
-        Ok(self.0.apply_mapping(self.0.open()?).with_person_column(spec.person_column.as_deref()))
+        Ok(self
+            .file
+            .apply_mapping(self.file.open()?)
+            .with_person_column(spec.person_column.as_deref()))
     }
 
     fn explain(&self, error: DataError) -> InferenceError {
-        to_inference_error(self.0.explain_error(&error))
+        let error = with_options(self.file.explain_error(&error));
+        self.needs_setting.set(matches!(error, SimulationError::TableSetting { .. }));
+        to_inference_error(error)
     }
 }
 

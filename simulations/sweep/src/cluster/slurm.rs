@@ -70,6 +70,7 @@ fn array_arguments(sweep: &Submission<'_>) -> [String; 2] {
 /// Submits the script; returns the Slurm job ID.
 fn sbatch(folder: &Path, arguments: &[String]) -> Result<String, SimulationError> {
     let mut command = Command::new("sbatch");
+    command.env_remove(tributary_messages::events::VARIABLE);
     command.current_dir(folder).arg("--parsable").args(arguments).arg(SCRIPT);
     let output = command.output().map_err(|e| {
         let advice =

@@ -219,14 +219,20 @@ impl ColumnStats {
                     .to_owned(),
             ),
         };
-        let (asks_for_setting, problem) = match unresolved {
-            UnresolvedSetting::Decimal => (true, format!("{problem}: {}", Ambiguity::SET_DECIMAL)),
-            UnresolvedSetting::DateOrder(_) => {
-                (true, format!("{problem}: {}", Ambiguity::SET_DATE_ORDER))
-            }
-            _ => (false, problem.to_owned()),
+        let advise = |advice| format!("{problem}: {advice}");
+        let (asks_for_setting, [problem, problem_with_options]) = match unresolved {
+            UnresolvedSetting::Decimal => (true, Ambiguity::SET_DECIMAL.map(advise)),
+            UnresolvedSetting::DateOrder(_) => (true, Ambiguity::SET_DATE_ORDER.map(advise)),
+            _ => (false, [problem; 2].map(str::to_owned)),
         };
-        Ambiguity { column: column.to_owned(), setting, asks_for_setting, problem, line }
+        Ambiguity {
+            column: column.to_owned(),
+            setting,
+            asks_for_setting,
+            problem,
+            problem_with_options,
+            line,
+        }
     }
 
     /// The setting that a column of dates with two-digit years needs. Their century is never inferred.
@@ -248,14 +254,18 @@ impl ColumnStats {
             (false, true) => (&month_first_pattern, format!("{month_first_pattern:?}")),
             _ => (pattern, format!("{pattern:?} or {month_first_pattern:?}")),
         };
+        let describe = |date: &str, first_year: &str| {
+            format!(
+                "two-digit years may be in any century: {date} {patterns} and the start of their 100-year range, as in \
+                 {first_year} 1930"
+            )
+        };
         Some(Ambiguity {
             column: column.to_owned(),
             setting: Setting::FirstYear,
             asks_for_setting: true,
-            problem: format!(
-                "two-digit years may be in any century: set date = {patterns} and the start of their 100-year range, \
-                 as in first_year = 1930"
-            ),
+            problem: describe("set date =", "first_year ="),
+            problem_with_options: describe("use --date", "--first-year"),
             line: format!("date = {suggested_pattern:?}\nfirst_year = 1930"),
         })
     }

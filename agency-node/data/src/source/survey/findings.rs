@@ -75,6 +75,8 @@ pub struct Ambiguity {
     pub asks_for_setting: bool,
     /// The problem, as a phrase that follows the column's name.
     pub problem: String,
+    /// The same for a command that takes options instead of a mapping.
+    pub problem_with_options: String,
     /// TOML for the column's `[written]` section, which gives `setting` its likelier value.
     pub line: String,
 }
@@ -100,13 +102,13 @@ fn toml_key(name: &str) -> String {
 }
 
 impl Ambiguity {
-    /// The advice to declare the decimal mark. Commands that take no mapping replace this text with the equivalent
-    /// command-line option.
-    pub const SET_DECIMAL: &'static str = "set decimal = \".\" or \",\"";
+    /// The advice to declare the decimal mark, by a setting and by an option.
+    pub(super) const SET_DECIMAL: [&'static str; 2] =
+        ["set decimal = \".\" or \",\"", "use --decimal \".\" or \",\""];
 
-    /// The advice to declare the order of day and month. Commands that take no mapping replace this text with the
-    /// equivalent command-line option.
-    pub const SET_DATE_ORDER: &'static str = "set date = \"M/D/YYYY\" or \"D/M/YYYY\"";
+    /// The advice to declare the order of day and month, by a setting and by an option.
+    pub(super) const SET_DATE_ORDER: [&'static str; 2] =
+        ["set date = \"M/D/YYYY\" or \"D/M/YYYY\"", "use --date \"M/D/YYYY\" or \"D/M/YYYY\""];
 
     /// Returns a mapping section that resolves the ambiguity with the setting's likelier value.
     pub fn section(&self) -> String {
@@ -169,14 +171,16 @@ impl Findings {
                 Ok(inferred) if stats.has_misread_part(inferred) => {
                     // A format that is stored already resolves the ambiguity, but may not suit a part that came later.
                     findings.outliers.push((name.clone(), Self::PARTS_DIFFER.to_owned()));
-                    let problem = format!(
-                        "{}. Only if 1234 is meant, {}",
-                        Self::PARTS_DIFFER,
-                        Ambiguity::SET_DECIMAL
-                    );
+                    let [problem, problem_with_options] = Ambiguity::SET_DECIMAL.map(|advice| {
+                        format!("{}. Only if 1234 is meant, {advice}", Self::PARTS_DIFFER)
+                    });
                     let ambiguity =
                         stats.ambiguity(name, UnresolvedSetting::Decimal, file.suggests_comma());
-                    findings.ambiguous.push(Ambiguity { problem, ..ambiguity });
+                    findings.ambiguous.push(Ambiguity {
+                        problem,
+                        problem_with_options,
+                        ..ambiguity
+                    });
                 }
                 Ok(inferred) => {
                     findings.add(name, stats, inferred);

@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use tributary_messages::warning;
 
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
@@ -207,10 +208,11 @@ async fn close(dir: &DataDir, storage: &Storage, copy: &LedgerCopy) -> anyhow::R
         Err(error) => bail!("{}; nothing was changed", error.explain()),
     };
     if let Err(error) = closed {
-        eprintln!(
-            "warning: {error}. That copy will lack later charges: delete it if it reappears, and make a new backup, \
+        warning!(
+            "ledger_copy",
+            "{error}. That copy will lack later charges: delete it if it reappears, and make a new backup, \
              because earlier ones name it"
-        );
+        ).emit();
     }
     Ok(())
 }
@@ -222,7 +224,7 @@ pub(crate) async fn close_at_head(dir: &DataDir, copy: &LedgerCopy) -> anyhow::R
         && copied.header.key == identity.verifying_key()
         && let Err(error) = copy.write(&copied.lines, &identity, true).await
     {
-        eprintln!("warning: {error}. That copy will lack later charges: delete it");
+        warning!("ledger_copy", "{error}. That copy will lack later charges: delete it").emit();
     }
     Ok(())
 }
@@ -250,10 +252,12 @@ fn prepare_folder(dir: &DataDir, folder: &Path) -> anyhow::Result<()> {
         );
     }
     if folder.metadata()?.dev() == dir.path().metadata()?.dev() {
-        eprintln!(
-            "warning: {} is on the same file system as the data directory, so a lost disk would take both",
+        warning!(
+            "ledger_copy",
+            "{} is on the same file system as the data directory, so a lost disk would take both",
             folder.display()
-        );
+        )
+        .emit();
     }
     Ok(())
 }

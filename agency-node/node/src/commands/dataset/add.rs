@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use tributary_messages::warning;
 use tributary_wire::DatasetName;
 
 use super::card::codebook;
@@ -141,7 +142,7 @@ impl AddArgs {
         let count_warning =
             self.declared_records.and_then(|n| declared_count_warning(name.as_str(), n, rows));
         if let Some(remark) = count_warning {
-            eprintln!("warning: {remark}");
+            warning!("dataset_registration", "{remark}").emit();
         }
         let name = name.as_str();
         register_dataset(&dir, name, &path, &source, declared, &budget).await?;
@@ -150,7 +151,7 @@ impl AddArgs {
         } else if let Some(warning) =
             share::unstated_budgets(&dir.storage().await?).await?.get(name)
         {
-            eprintln!("warning: {warning}");
+            warning!("dataset_registration", "{warning}").emit();
         }
         if self.declared_records.is_none() {
             println!(
@@ -344,7 +345,7 @@ async fn default_declared_records(dir: &DataDir, name: &str, rows: u64) -> anyho
     if let Some(warning) =
         super::disclosure::row_count_warning(rows).filter(|_| registered.is_none())
     {
-        eprintln!("warning: {warning}");
+        warning!("dataset_registration", "{warning}").emit();
     }
     Ok(registered.unwrap_or_else(|| declared::default_for(rows)))
 }

@@ -10,6 +10,7 @@ use tributary_data::periods::PeriodFilter;
 use tributary_data::records::{Extent, RegistrationError};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
+use tributary_messages::warning;
 use tributary_profile::conformance::Finding;
 
 use super::new_version::NewReading;
@@ -44,7 +45,10 @@ pub(super) fn check_conversion(row: &DatasetRow) -> anyhow::Result<()> {
     match conversion.describe_changes() {
         Ok(None) => {}
         Ok(Some(changes)) => bail!("{}: {changes}: run `{}`", row.name, conversion.command()),
-        Err(error) => eprintln!("warning: {error}: run `{}` where they can", conversion.command()),
+        Err(error) => {
+            warning!("dataset_check", "{error}: run `{}` where they can", conversion.command())
+                .emit()
+        }
     }
     Ok(())
 }
@@ -102,7 +106,7 @@ pub(super) fn check_dataset(
         return Ok(());
     }
     if let Some(warning) = spec.data.bounds_from.warning_with_remedy() {
-        eprintln!("warning: {warning}");
+        warning!("dataset_check", "{warning}").emit();
     }
     let start = Instant::now();
     if spec.data.text.is_some() {
@@ -126,7 +130,7 @@ pub(super) fn check_dataset(
     if spec.privacy.mode.is_private() {
         let warnings =
             super::extremes::bound_warnings(&spec.data, &records).with_context(error_context)?;
-        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        warnings.iter().for_each(|warning| warning!("dataset_check", "{warning}").emit());
     }
     let used_rows = report.used;
     report.verdict().with_context(error_context)?;
@@ -157,10 +161,10 @@ pub(super) async fn replace_mapping(
     let mapping = file.map(read_mapping).transpose()?;
     store_mapping(dir, &before, mapping.clone()).await?;
     if let Some(remark) = mapping.and_then(|new| dropped_rules_warning(&before.source, &new)) {
-        eprintln!("warning: {remark}");
+        warning!("dataset_check", "{remark}").emit();
     }
     if let Some(remark) = removed_mapping_warning(name, &before.source).filter(|_| file.is_none()) {
-        eprintln!("warning: {remark}");
+        warning!("dataset_check", "{remark}").emit();
     }
     Ok(())
 }
@@ -240,12 +244,12 @@ pub(super) async fn store_mapping(
     if let Some(warning) =
         earlier.and_then(|earlier| format_changes::appearance_change(&earlier, &records))
     {
-        eprintln!("warning: {warning}");
+        warning!("dataset_check", "{warning}").emit();
     }
     if let Some(text) = storage.cards().await?.get(name) {
         let warnings =
             super::exposure::exposure_warnings(&DatasetCard::from_canonical(text)?, &records)?;
-        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        warnings.iter().for_each(|warning| warning!("dataset_check", "{warning}").emit());
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use tributary_job::Manifest;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
+use tributary_messages::warning;
 
 use super::{add, card};
 use crate::commands::support::context;
@@ -74,7 +75,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     if let Some(rows) = rows
         && let Some(remark) = add::declared_count_warning(name, records, rows)
     {
-        eprintln!("warning: {remark}");
+        warning!("declared_records", "{remark}").emit();
     }
     Ok(())
 }

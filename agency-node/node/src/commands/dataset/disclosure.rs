@@ -6,6 +6,7 @@
 use anyhow::ensure;
 use tributary_data::card_file::is_from_records;
 use tributary_job::catalogue::FROM_RECORDS_KEY;
+use tributary_messages::{say, warning};
 use tributary_profile::conformance::Renames;
 
 use super::card::toml_key;
@@ -27,12 +28,13 @@ pub(crate) fn check_unmarked(text: &str) -> anyhow::Result<()> {
 pub(crate) fn screen_renames(renames: &mut Renames, terminal: Option<Terminal>) {
     for name in &renames.from_records {
         let Some(source) = renames.sources.get(name) else { continue };
-        eprintln!(
-            "warning: your column {source:?} seems to be {name}. This match was read from the records, and one record \
+        warning!(
+            "match_from_records",
+            "your column {source:?} seems to be {name}. This match was read from the records, and one record \
              can decide it, which the card would reveal. Use it only if your own documentation confirms it."
-        );
+        ).emit();
         if terminal.is_none() {
-            eprintln!(
+            say!(
                 "It is NOT applied. Confirm it at a terminal without --accept-mapping, or add this rule with \
                  `tributary node dataset map` and then run `tributary node dataset card` with --codebook:\n\
                  [columns.{}]\nfrom = {}",
@@ -47,7 +49,7 @@ pub(crate) fn screen_renames(renames: &mut Renames, terminal: Option<Terminal>) 
 /// Returns whether the card may omit the `unseen` columns, which no row of a table without a header has.
 pub(crate) fn may_omit(unseen: &[String], terminal: Option<Terminal>) -> anyhow::Result<bool> {
     let Some(terminal) = terminal.filter(|_| !unseen.is_empty()) else { return Ok(false) };
-    eprintln!(
+    say!(
         "\nNo row has a value for {}. This was read from the records: a card without these columns reveals it, and \
          that some row has each of the others.",
         unseen.join(", ")

@@ -6,6 +6,7 @@ use anyhow::Context;
 use tributary_data::mapping::Mapping;
 use tributary_data::source::{Description, Format, Inventory, LABEL, Part, Pattern};
 use tributary_job::catalogue::Codebook;
+use tributary_messages::say;
 
 use super::table_location::merge_file_settings;
 use crate::commands::support::terminal::Terminal;
@@ -107,13 +108,13 @@ fn ask(
         let pattern: Pattern = text.parse().map_err(anyhow::Error::msg)?;
         anyhow::Ok(Description::new(path, Some(&pattern))?)
     };
-    let proposed = proposed.inspect_err(|error| eprintln!("{error}")).ok();
+    let proposed = proposed.inspect_err(|error| say!("{error}")).ok();
     let default = proposed.and_then(|found| found.pattern).map(String::from).unwrap_or_default();
     let by_person = format!("{{person}}/{default}");
     let has_persons = described.person.is_some()
         && described.column(LABEL).is_none()
         && parse(&by_person).is_ok_and(|found| found.format.has_file_per_record());
-    eprintln!(
+    say!(
         "\nA pattern says which files hold records. {{person}} and {{label}} stand for the part of a path that names \
          them,\n* for any name, and **/ for any subfolders. Entries that are not records follow as !NAME."
     );

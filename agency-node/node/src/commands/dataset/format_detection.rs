@@ -7,6 +7,7 @@ use tributary_data::mapping::Mapping;
 use tributary_data::records::Registration;
 use tributary_data::source::survey::{Ambiguity, Findings};
 use tributary_data::source::{Format, Positions, column_key};
+use tributary_messages::warning;
 
 use super::card::toml_key;
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
@@ -73,9 +74,10 @@ pub(super) fn detect_format(
         println!("the folder's pattern is '{pattern}'");
     }
     if records.person_of_pattern().is_some() && unit == ProtectedUnit::Record {
-        eprintln!(
-            "warning: the pattern names persons, but the budget protects single files: see `tributary node dataset unit`"
-        );
+        warning!(
+            "persons_unprotected",
+            "the pattern names persons, but the budget protects single files: see `tributary node dataset unit`"
+        ).emit();
     }
     remarks.iter().for_each(|remark| println!("{remark}"));
     if findings.structure.positions == Some(Positions::Bytes) {
@@ -95,7 +97,10 @@ pub(super) fn detect_format(
     }
     findings.outliers.iter().for_each(|(column, remark)| println!("{column}: {remark}"));
     let header = records.open().ok().and_then(|table| table.names()).unwrap_or_default();
-    explicit.missing_column_warnings(&header).iter().for_each(|text| eprintln!("warning: {text}"));
+    explicit
+        .missing_column_warnings(&header)
+        .iter()
+        .for_each(|text| warning!("column_missing", "{text}").emit());
     for column in findings.instants.iter().filter(|column| explicit.lacks_time_zone(column)) {
         println!(
             "{column}: hours and days of its timestamps are taken in UTC. If another time zone is meant, name it: \

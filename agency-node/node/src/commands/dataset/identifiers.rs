@@ -1,5 +1,6 @@
 //! Warns the agency of person identifiers that differ only in spelling, each of which a job counts as a person.
 
+use tributary_messages::warning;
 use tributary_profile::conformance::{self, Finding};
 
 use crate::state::storage::DatasetRow;
@@ -13,6 +14,6 @@ pub(crate) fn find_person_variants(row: &DatasetRow, person: &str) -> Option<Fin
 pub(crate) fn warn_of_person_variants(row: &DatasetRow, person: Option<&str>) -> bool {
     let finding = person.and_then(|person| find_person_variants(row, person));
     finding
-        .inspect(|found| eprintln!("warning: {}", found.text))
+        .inspect(|found| warning!("identifier_column", "{}", found.text).emit())
         .is_some_and(|found| found.is_serious)
 }

@@ -10,6 +10,7 @@ use anyhow::{Context, ensure};
 use tributary_data::source::{FILE_NAME, Table as _};
 use tributary_job::Manifest;
 use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_messages::say;
 use tributary_profile::conformance::count_persons;
 
 use super::card::{self, codebook};
@@ -100,7 +101,7 @@ impl<'a> KeyedDataset<'a> {
             );
             return Ok(());
         };
-        eprintln!(
+        say!(
             "\nIf each record keeps its {key} in every export, models get less noise for the same budget. If it can change, \
              as a\nrow number or a new pseudonym does, jobs would reveal more than their epsilon states. If in doubt, answer no."
         );

@@ -10,6 +10,7 @@ use tributary_data::periods::{DateRule, DateSource, PeriodCounts, PeriodFilter};
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::period::{self, Period};
 use tributary_ledger::Entry;
+use tributary_messages::warning;
 
 use super::{card, declare, fit, format_detection, unit};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
@@ -102,7 +103,7 @@ impl PeriodAction {
         if let Some(warning) =
             declared::excess_warning(name, row.declared_records, counts.used.values().sum())
         {
-            eprintln!("warning: {warning}");
+            warning!("periods", "{warning}").emit();
         }
         Ok(())
     }
@@ -212,7 +213,7 @@ pub(super) fn print_counts(
     let counts = counts.with_context(|| format!("the dates of {} cannot be read", row.name))?;
     println!("{}", periods::describe(&row.name, filter, &counts));
     if let Some(warning) = periods::conflict_warning(&counts) {
-        eprintln!("warning: {warning}");
+        warning!("periods", "{warning}").emit();
     }
     Ok(counts)
 }

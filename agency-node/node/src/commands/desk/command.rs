@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
+use tributary_messages::{note, say};
 use tributary_process::browser;
 
 use super::DeskServer;
@@ -48,13 +49,13 @@ impl Desk {
         let (desk, link) =
             DeskServer::bind_local(dir, self.key, self.port.unwrap_or_default()).await?;
         tokio::spawn(desk.serve());
-        eprintln!("this single-use link opens the desk; Ctrl-C closes the desk:");
+        say!("this single-use link opens the desk; Ctrl-C closes the desk:");
         println!("{}", *link);
         // `page` holds the private redirect file through which the browser opens the link. Keep it until the desk
         // closes.
         let page = (!self.no_open).then(|| browser::open_link(&link));
         if let Some(Err(problem)) = &page {
-            eprintln!("note: {problem}: open the link yourself");
+            note!("browser_not_opened", "{problem}: open the link yourself").emit();
         }
         tokio::signal::ctrl_c().await.context("waiting for Ctrl-C")
     }

@@ -97,6 +97,18 @@ pub(super) fn header<'a>(response: &'a str, name: &str) -> &'a str {
 pub(super) fn check_no_commands(page: &str, path: &str) {
     let text = page.split("<details id=\"operators\">").next().unwrap();
     let text = text.split("<textarea").next().unwrap();
+    // Messages that commands also print are shown whole.
+    let mut text = text.to_owned();
+    for (start, end) in [
+        ("<span class=\"message\">", "</span>"),
+        ("<section class=\"message\">", "</section>"),
+        ("<details class=\"fold message\">", "</details>"),
+        ("<div class=\"message\">", "</table>"),
+    ] {
+        while let Some((before, rest)) = text.split_once(start) {
+            text = [before, rest.split_once(end).unwrap_or_default().1].concat();
+        }
+    }
     for sign in [" --", "(--", "`--", ">--", "tributary ", ".toml", "approval.s", "max_", "<!--"] {
         assert!(!text.contains(sign), "{path}: {sign}: {text}");
     }

@@ -9,6 +9,7 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use tributary_daemon::data_dir::restore_marker::is_database_lost;
 use tributary_ledger::Entry;
+use tributary_messages::warning;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_transport::{
     CertificateRequest, ClientOptions, Enrolment, EnrolmentToken, Invitation, Member,
@@ -98,7 +99,7 @@ impl Enrol {
                 super::dataset::card::codebook::save_received(&dir, &invitation.codebooks)?
             }
             Err(error @ tributary_transport::InvitationError::Codebook) => {
-                eprintln!("warning: {error}")
+                warning!("enrolment", "{error}").emit()
             }
             Err(_) => {}
         }

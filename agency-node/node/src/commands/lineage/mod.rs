@@ -10,6 +10,7 @@ use std::fmt;
 use anyhow::Context;
 use serde::Serialize;
 use tributary_arguments::Output;
+use tributary_messages::warning;
 
 use self::audit_history::{JobPeriod, RecordedJob};
 use super::DataDirArg;
@@ -100,7 +101,7 @@ async fn find_recorded_job(storage: &Storage, prefix: &str) -> anyhow::Result<Op
 async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
     let storage = dir.storage_unchecked().await?;
     if let Err(error) = storage.check_audit().await {
-        eprintln!("warning: {error}");
+        warning!("lineage", "{error}").emit();
     }
     let hash = if is_identifier(prefix) {
         find_request(&storage, prefix).await?.job

@@ -12,6 +12,7 @@ use tributary_arguments::{DeviceOption, Output, Wait};
 use tributary_inference::compare::{self, Test};
 use tributary_inference::prediction::STANDARD_OUTPUT;
 use tributary_inference::{adapt, generate, prediction};
+use tributary_messages::warning;
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 
@@ -261,5 +262,5 @@ fn show_status(text: &str) {
 }
 
 fn warn(warnings: &[String]) {
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    warnings.iter().for_each(|warning| warning!("model_use", "{warning}").emit());
 }

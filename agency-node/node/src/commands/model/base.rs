@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use tributary_hub_client::{Client, Model, download_folder, find_whole, is_model_name, list_files};
 use tributary_job::Job;
+use tributary_messages::warning;
 
 use crate::bases::{BaseModel, INCOMING, Source, total_bytes};
 use crate::commands::DataDirArg;
@@ -155,10 +156,11 @@ fn install(base: &BaseModel, source: Source<'_>, assets: &Path) -> anyhow::Resul
                 println!("{}", path.display());
                 installed += 1;
             }
-            Err(error) if base.can_train_without(file) => eprintln!(
-                "warning: {} is not installed, so the job can run, but an export will lack that file: {error:#}",
+            Err(error) if base.can_train_without(file) => warning!(
+                "base_file_missing",
+                "{} is not installed, so the job can run, but an export will lack that file: {error:#}",
                 file.name
-            ),
+            ).emit(),
             Err(error) => return Err(error),
         }
     }

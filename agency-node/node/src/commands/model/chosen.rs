@@ -7,6 +7,7 @@ use tempfile::NamedTempFile;
 use tributary_arguments::Wait;
 use tributary_inference::{HeldOut, unfinished_warning};
 use tributary_job::Job;
+use tributary_messages::warning;
 use tributary_model_files::export::read_description;
 use tributary_model_files::provenance::MODEL;
 
@@ -50,7 +51,7 @@ impl ChosenModel {
     ) -> anyhow::Result<Self> {
         let model = Self::locate(dir, storage, argument, wait).await?;
         if let Some(warning) = unfinished_warning(&model.file) {
-            eprintln!("warning: {warning}");
+            warning!("model_choice", "{warning}").emit();
         }
         Ok(model)
     }

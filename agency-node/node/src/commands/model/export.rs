@@ -11,6 +11,7 @@ use tributary_arguments::Wait;
 use tributary_files::{create_folder, if_exists, save};
 use tributary_job::Job;
 use tributary_job::catalogue::DatasetCard;
+use tributary_messages::warning;
 use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::export::read_metadata;
 use tributary_model_files::hugging_face::write_config;
@@ -144,7 +145,7 @@ async fn export_model(
         save(&out.with_file_name(name), content, false)?;
     }
     for warning in bundle::export(out, Form::Files, out)? {
-        eprintln!("warning: {warning}");
+        warning!("model_export", "{warning}").emit();
     }
     println!(
         "{}: the model of job {} with its card and privacy statement, from {}",
@@ -226,11 +227,12 @@ async fn warn_of_mapping(storage: &Storage, job: &Job, model: &Path) -> anyhow::
             || !(has_card_rules || mapping.card_rules().is_empty())
     });
     if is_translated && !spec.data.is_language_model() {
-        eprintln!(
-            "warning: the model expects the codebook's names, codes and units, but the dataset {} has a mapping or \
+        warning!(
+            "model_export",
+            "the model expects the codebook's names, codes and units, but the dataset {} has a mapping or \
              coded values: predict your own tables with `tributary node model predict`, which translates them",
             spec.dataset
-        );
+        ).emit();
     }
     Ok(())
 }

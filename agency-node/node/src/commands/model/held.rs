@@ -8,6 +8,7 @@ use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_files::if_exists;
 use tributary_job::{Job, Manifest};
+use tributary_messages::{Diagnostic, Level};
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::{Release, ReleaseList};
@@ -61,7 +62,8 @@ impl RecallOption {
             self.allow_recalled || release.recall.is_none(),
             "{release}. Choose another model from `tributary node model list`, or add --allow-recalled"
         );
-        eprintln!("{}", release.notice());
+        let level = Level::warning_if(release.needs_attention());
+        Diagnostic::new(level, "release_state", release.to_string()).emit();
         Ok(())
     }
 }

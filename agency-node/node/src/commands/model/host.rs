@@ -8,6 +8,7 @@ use tributary_data::Assets;
 use tributary_data::records::{self, Records};
 use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
 use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_messages::note;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::reading::ReadingRules;
 use tributary_training::Trainer;
@@ -71,7 +72,7 @@ impl Host for NodeHost<'_> {
     ) -> Result<Box<dyn Trainer>, InferenceError> {
         let allowed = Some(self.context.policy.allowed_model_types());
         if let Some(text) = self.trainers.machine().describe((&model.model, &model.data), allowed) {
-            self.announcement.call_once(|| eprintln!("note: {text}"));
+            self.announcement.call_once(|| note!("device", "{text}").emit());
         }
         let trainer = self.trainers.create_trainer(&model.model, &model.data, &self.context.policy);
         trainer.map_err(|error| InferenceError::Trainer(error.to_string()))

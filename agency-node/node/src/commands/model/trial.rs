@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use tributary_job::plan::TableSize;
 use tributary_job::{Job, JobSpec};
+use tributary_messages::warning;
 use tributary_render::{Section, format_sections};
 use tributary_training::compute::{Device, Precision};
 use tributary_training::remote::{ProcessPool, Usage};
@@ -91,7 +92,7 @@ fn report(
         && matches!(error.downcast_ref::<MakeTrainerError>(), Some(MakeTrainerError::Trial(_)))
         && let Some(single) = trainers.without_batches(job, policy)
     {
-        eprintln!("warning: trying one record at a time, because {error}");
+        warning!("trial_batch", "trying one record at a time, because {error}").emit();
         outcome = measure(job, &single, policy, Some((&case, options)));
     }
     let measurement = outcome?;
@@ -100,9 +101,11 @@ fn report(
     if let Err(error) =
         store_seconds_per_row(&trainers.data_dir, job, measurement.seconds_per_record)
     {
-        eprintln!(
-            "warning: the measured speed cannot be stored for `tributary node study show`: {error}"
-        );
+        warning!(
+            "trial_not_stored",
+            "the measured speed cannot be stored for `tributary node study show`: {error}"
+        )
+        .emit();
     }
     let rows = operation.computed_rows(spec, &table);
     let seconds = measurement.seconds_per_record * rows as f64;

@@ -19,6 +19,7 @@ use time::Duration;
 use tributary_arguments::{Output, Wait};
 use tributary_data::records::Inspection;
 use tributary_job::Job;
+use tributary_messages::say;
 use tributary_render::{Table, format_sections};
 
 use self::approval::{ApprovalReceipt, ApprovalTerms};
@@ -292,7 +293,7 @@ fn print_list(rows: &[RequestStatus], output: Output) -> anyhow::Result<()> {
     });
     let mut lines = Table::new_text("Requests", headings).rows(cells).lines().into_iter();
     // The headings go to standard error, because scripts take a hash from the first line of standard output.
-    eprintln!("{}", lines.next().unwrap_or_default());
+    say!("{}", lines.next().unwrap_or_default());
     for (line, row) in lines.zip(rows) {
         println!("{line}");
         row.asks.iter().for_each(|asks| println!("              {asks}"));

@@ -11,6 +11,7 @@ use tributary_data::{Assets, DataError};
 use tributary_job::plan::{TableSize, TuningTime};
 use tributary_job::spec::{DataSpec, TokenizerSpec};
 use tributary_job::{Job, JobSpec, OperationPlan, Plan};
+use tributary_messages::note;
 use tributary_render::Section;
 
 use crate::commands::model::base::assets_folder;
@@ -144,7 +145,7 @@ pub(super) fn print(context: &CommandContext, job: &Job, options: Options) {
     let is_terminal = std::io::stdout().is_terminal();
     let read = (!options.no_texts).then(|| {
         if is_terminal {
-            eprintln!("\nnote: reading the texts, which --no-texts skips");
+            note!("reading_texts", "reading the texts, which --no-texts skips").emit();
         }
         reader.read(&context.records_of(job)?)
     });

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use tributary_daemon::data_dir::file_modes::{self, FilePermissions};
 use tributary_daemon::{monitoring, notifications};
+use tributary_messages::warning;
 use tributary_process::shell::quoted;
 use tributary_transport::TrustDomain;
 
@@ -30,34 +31,35 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let share_budget = |a: &str, b: &str| ledger.account_name(a) == ledger.account_name(b);
     let datasets = storage.datasets().await?;
     for (a, b, relation) in crate::datasets::duplicates::conflicts(&datasets, share_budget) {
-        eprintln!(
-            "warning: the file of {a} {relation} as dataset {b}, but the datasets have two budgets: no budget limits \
+        warning!(
+            "settings_check",
+            "the file of {a} {relation} as dataset {b}, but the datasets have two budgets: no budget limits \
              their combined privacy loss. `tributary node dataset share-budget {b} --with {a}` merges the budgets"
-        );
+        ).emit();
     }
     // Do not read the tables in full, which could exceed the service manager's start timeout.
     let states = DatasetState::load_all(dir, &storage, &ledger).await?;
     for warning in states.iter().filter_map(|dataset| dataset.unlisted_warning(&policy.datasets)) {
-        eprintln!("warning: {warning}");
+        warning!("settings_check", "{warning}").emit();
     }
     for DatasetState { row, problem, excess_rows: excess_warning, .. } in
         states.into_iter().filter(DatasetState::is_offered)
     {
         for problem in problem.into_iter().chain(excess_warning).chain(exposed_key(&row)) {
-            eprintln!("warning: dataset {}: {problem}", row.name);
+            warning!("settings_check", "dataset {}: {problem}", row.name).emit();
         }
     }
     // Problems with the desk (the stewards' web interface) are only warnings, because the daemon can run even if the
     // desk cannot.
     for problem in crate::commands::desk::service::check(dir, &config).await {
-        eprintln!("warning: {problem}");
+        warning!("settings_check", "{problem}").emit();
     }
     let notification_warnings =
         notifications::check(&crate::monitoring::notifications::targets(dir, &config)?);
     file_mode_warnings(dir, &config)?
         .iter()
         .chain(&notification_warnings)
-        .for_each(|warning| eprintln!("warning: {warning}"));
+        .for_each(|warning| warning!("settings_check", "{warning}").emit());
     // Test the metrics port only if the daemon is not running, because a running daemon has bound it.
     if let (Some(address), Daemon::Down(_)) = (config.metrics, Daemon::probe(dir)?) {
         monitoring::bind(address).await.map_err(anyhow::Error::msg)?;

@@ -11,6 +11,7 @@ use toml::{Table, Value};
 use tributary_job::catalogue::{
     ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, NumberCard,
 };
+use tributary_messages::say;
 use tributary_profile::propose_codebook;
 
 use super::Steps;
@@ -76,12 +77,12 @@ impl Steps {
                 comparison.agree(Confirmation::new(self.answers.accept_mapping, self.terminal))?;
             fit::store_edits(dir, &row, &agreement.edits).await?;
         }
-        eprintln!("\n{text}");
+        say!("\n{text}");
         while terminal.confirm(&format!("Publish {} to all researchers", draft.display()), false)? {
             match card::publish(dir, &storage, &load_row().await?, &draft).await {
                 Ok(()) => break,
                 Err(error) => {
-                    eprintln!("{error:#}\nCorrect the file in another window, or answer no.")
+                    say!("{error:#}\nCorrect the file in another window, or answer no.")
                 }
             }
         }
@@ -107,7 +108,7 @@ fn prompt_for_card(
     else {
         return Ok(None);
     };
-    eprintln!(
+    say!(
         "\nThe card tells researchers what {} holds. Queries can use only the columns that the card lists.",
         row.name
     );
@@ -126,14 +127,14 @@ fn prompt_for_card(
         ("name", ask_required("Contact's name")?),
         ("email", ask_required("Contact's email")?),
     ]);
-    eprintln!(
+    say!(
         "With any use but GRU and NRES, every query outside an approved study waits for a data steward."
     );
     let permission = ask_required(
         "Permitted use (GRU = any research, HMB = health research, NRES = no restriction)",
     )?;
     let stated = descriptions::offer_descriptions(Path::new(&row.path), terminal)?;
-    eprintln!(
+    say!(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
          knowledge, never from the records. `text` and `messages` describe texts and conversations, `hidden` forbids the\n\
          column's use, and an empty answer leaves the column off the card. A type in parentheses is a guess from the cells.\n\

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context, ensure};
 use toml::Table;
 use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
+use tributary_messages::{note, say, warning};
 
 use super::Steps;
 use super::extension::Stage;
@@ -90,7 +91,7 @@ impl Steps {
                 Some((_, file)) => codebook::accept_command(dir, name, file),
                 None => format!("{} --accept-mapping", fit::propose_command(dir, name)),
             };
-            eprintln!("To apply it after the set-up, run `{command}`");
+            say!("To apply it after the set-up, run `{command}`");
         }
         let described_person = own.person.as_deref().or(target.person.as_deref());
         let choice = self.choose_unit(dir, table, described_person, &mut agreement).await?;
@@ -204,11 +205,12 @@ impl Steps {
         }
         let different = codebook::different_columns(&found.own, &shared.codebook).join(", ");
         if !different.is_empty() {
-            eprintln!(
-                "warning: your card omits these columns of the federation's codebook, or describes them differently: \
+            warning!(
+                "dataset_card",
+                "your card omits these columns of the federation's codebook, or describes them differently: \
                  {different}. To adopt the codebook, run `{}`",
                 codebook::accept_command(dir, name, &file)
-            );
+            ).emit();
         }
         Ok(found)
     }
@@ -269,9 +271,10 @@ impl Steps {
             ledger_copy: self.answers.ledger_copy.clone(),
         };
         if table.registered.is_none() && self.answers.declared_records.is_none() {
-            eprintln!(
-                "note: the card states your table's number of rows, rounded up; --declared-records sets another number"
-            );
+            note!(
+                "dataset_card",
+                "the card states your table's number of rows, rounded up; --declared-records sets another number"
+            ).emit();
         }
         match self.terminal {
             Some(terminal) => review.confirm(terminal, &mut self.answers)?,

@@ -4,6 +4,7 @@
 //! needs a confirmation of its own, after the changes have been shown.
 
 use anyhow::ensure;
+use tributary_messages::say;
 
 use super::Steps;
 use super::proposal::explain_survivors;
@@ -50,7 +51,7 @@ impl Steps {
         let Some(mut file) = self.admit_dataset(dir, dataset, preset)? else { return Ok(None) };
         let own_changes = file.document.changes().len();
         if let Some(terminal) = self.terminal.filter(|_| own_changes > 0) {
-            eprintln!("\nThe policy needs these changes:{}", list(file.document.changes()));
+            say!("\nThe policy needs these changes:{}", list(file.document.changes()));
             if !terminal.confirm(&format!("Allow jobs on {dataset}"), true)? {
                 return Ok(None);
             }
@@ -85,7 +86,7 @@ impl Steps {
         }
         match self.terminal.filter(|_| !self.answers.widen_policy) {
             Some(terminal) => {
-                eprintln!("\n{message}");
+                say!("\n{message}");
                 if !terminal.confirm("Widen the policy", false)? {
                     return self.admit_dataset(dir, dataset, preset);
                 }

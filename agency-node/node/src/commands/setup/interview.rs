@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use tributary_messages::say;
 
 use crate::commands::support::terminal::Terminal;
 
@@ -51,7 +52,7 @@ impl Interview {
         read: impl FnOnce() -> anyhow::Result<String>,
     ) -> anyhow::Result<String> {
         if let Some(saved) = self.answers.get(question) {
-            eprintln!("  kept from the last run: {question}: {saved:?}");
+            say!("  kept from the last run: {question}: {saved:?}");
             return Ok(saved.clone());
         }
         let answer = read()?;

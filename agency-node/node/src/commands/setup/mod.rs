@@ -25,6 +25,7 @@ use clap::ValueEnum as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_daemon::doctor::Report;
 use tributary_job::catalogue::SharedCodebook;
+use tributary_messages::say;
 use tributary_process::shell::quoted;
 use tributary_training::TrainerKind;
 use tributary_transport::roster::RosterFingerprint;
@@ -97,7 +98,7 @@ impl Setup {
         }
         let dir = steps.enrol(&self.data_dir).await?;
         if let Err(error) = steps.configure(&dir, self.part, roster).await {
-            eprintln!(
+            say!(
                 "The set-up is not complete. Finished steps are kept: run the command again to continue."
             );
             return Err(error);
@@ -392,9 +393,9 @@ fn read_invitation(file: &Path) -> anyhow::Result<Invitation> {
 }
 
 fn ask_preset(terminal: Terminal, proposed: Preset) -> anyhow::Result<Preset> {
-    eprintln!("\nThe policy decides what may run here. You can edit it later.");
+    say!("\nThe policy decides what may run here. You can edit it later.");
     for preset in Preset::value_variants() {
-        eprintln!("  {:<10} {}", preset.name(), preset.help());
+        say!("  {:<10} {}", preset.name(), preset.help());
     }
     terminal.ask("Preset", &proposed.name(), |name| {
         Preset::from_str(name, true).ok().context("type one of the names above")

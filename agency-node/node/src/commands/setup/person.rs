@@ -2,6 +2,7 @@
 
 use anyhow::{Context, bail, ensure};
 use tributary_data::source::column_key;
+use tributary_messages::{note, say};
 
 use super::Steps;
 use super::table::ChosenTable;
@@ -110,9 +111,11 @@ impl Steps {
             _ => column,
         };
         if described.is_none() {
-            eprintln!(
-                "note: a query uses only the agencies that call the person column {person:?} too"
-            );
+            note!(
+                "person_column",
+                "a query uses only the agencies that call the person column {person:?} too"
+            )
+            .emit();
         }
         Ok(UnitChoice { unit: ProtectedUnit::Person, person: Some(person), is_new: true })
     }
@@ -124,7 +127,7 @@ fn ask(
     default: &str,
     check: impl Fn(&str) -> anyhow::Result<()>,
 ) -> anyhow::Result<Option<String>> {
-    eprintln!(
+    say!(
         "\nThe privacy budget protects either each row or all rows of a person. The first job makes this choice final."
     );
     let question =

@@ -6,6 +6,7 @@
 use anyhow::ensure;
 use tributary_dp::gaussian_membership_accuracy;
 use tributary_job::catalogue::Purpose;
+use tributary_messages::note;
 
 use super::options::Answers;
 use crate::budget_ledger::ProtectedUnit;
@@ -119,7 +120,7 @@ impl Proposal {
             return Ok(());
         }
         if answers.preset != Some(Preset::Models) {
-            eprintln!("note: {}", self.advice(dataset));
+            note!("budget_proposal", "{}", self.advice(dataset)).emit();
         } else if answers.shares_budget_with.is_none() {
             ensure!(
                 answers.epsilon_limit.is_some(),

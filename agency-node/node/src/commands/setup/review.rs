@@ -7,6 +7,7 @@ use anyhow::{Context, bail, ensure};
 use clap::ValueEnum as _;
 use toml::Table;
 use tributary_job::catalogue::{Codebook, DatasetCard, RegistrationFacts, SharedCodebook};
+use tributary_messages::say;
 use tributary_value::terminal::align_columns;
 
 use super::options::Answers;
@@ -94,7 +95,7 @@ impl Review {
         answers: &mut Answers,
     ) -> anyhow::Result<()> {
         loop {
-            eprintln!("{}", self.describe());
+            say!("{}", self.describe());
             let question = "Apply these settings and publish the card (yes, no, or a change such as `use HMB`)";
             let changed =
                 terminal.ask(question, "yes", |answer| {

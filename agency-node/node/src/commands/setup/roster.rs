@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use tributary_messages::say;
 use tributary_transport::roster::RosterFingerprint;
 
 use super::Steps;
@@ -63,7 +64,7 @@ impl Steps {
                 };
                 match pin.await {
                     Ok(()) => return Ok(()),
-                    Err(error) => eprintln!("{error:#}"),
+                    Err(error) => say!("{error:#}"),
                 }
             }
         }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use tributary_messages::say;
 use tributary_secagg::{Identity, VerifyingKey};
 use zeroize::Zeroizing;
 
@@ -45,7 +46,7 @@ pub(super) async fn register(
         }
         (None, Some(path), _) => create_or_load_key(dir, name, path, answers, terminal)?,
         (None, None, Some(terminal)) => {
-            eprintln!(
+            say!(
                 "{name} can make a key on their own machine with `tributary node steward key {name} --key FILE`. An empty \
                  answer skips this step; you can register a key or a passkey later."
             );
@@ -124,11 +125,11 @@ fn passphrase(
     loop {
         let passphrase = terminal.secret("The steward's passphrase")?;
         if passphrase.len() < MIN_PASSPHRASE_BYTES {
-            eprintln!("  the passphrase needs at least {MIN_PASSPHRASE_BYTES} characters");
+            say!("  the passphrase needs at least {MIN_PASSPHRASE_BYTES} characters");
         } else if passphrase == terminal.secret("Repeat the passphrase")? {
             return Ok(Some(passphrase));
         } else {
-            eprintln!("  the passphrases differ");
+            say!("  the passphrases differ");
         }
     }
 }

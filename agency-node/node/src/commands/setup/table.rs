@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use tributary_data::source::Format;
 use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
+use tributary_messages::say;
 use tributary_wire::DatasetName;
 
 use super::Steps;
@@ -116,7 +117,7 @@ impl Steps {
             (None, Some(name), _) => validate_name(name).context("give --dataset")?,
             (None, None, Some(terminal)) => {
                 if !awaited.is_empty() {
-                    eprintln!("The federation has codebooks for: {}", awaited.join(", "));
+                    say!("The federation has codebooks for: {}", awaited.join(", "));
                 }
                 terminal.ask("The dataset's name, the same at all agencies", stem, validate_name)?
             }
@@ -221,13 +222,13 @@ impl Steps {
         let proposed = self.proposal.epsilon_limit();
         if self.proposal.is_for_models() {
             let meaning = self.proposal.explain_budget(proposed, unit).join("\n");
-            eprintln!("\nThe proposed budget is epsilon {proposed}.\n{meaning}");
+            say!("\nThe proposed budget is epsilon {proposed}.\n{meaning}");
         } else {
-            eprintln!(
+            say!(
                 "\nA lower epsilon protects people better. Over the dataset's whole life, a budget pays for:"
             );
             for epsilon in [2.0, proposed, 8.0] {
-                eprintln!("  {epsilon}  {}", self.proposal.describe_capacity(epsilon));
+                say!("  {epsilon}  {}", self.proposal.describe_capacity(epsilon));
             }
         }
         let question =

@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::{Context, bail, ensure};
 use tributary_job::Job;
 use tributary_job::plan::TableSize;
+use tributary_messages::warning;
 use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
 
@@ -333,7 +334,7 @@ pub async fn read_clock(storage: &Storage) -> anyhow::Result<(Now, Option<String
 /// Prints a warning to the terminal.
 pub fn warn(problem: Option<&str>) {
     if let Some(problem) = problem {
-        eprintln!("warning: {problem}");
+        warning!("node_state", "{problem}").emit();
     }
 }
 

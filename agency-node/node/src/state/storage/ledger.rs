@@ -7,6 +7,7 @@ use std::sync::Arc;
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
 use tributary_ledger::Entry;
+use tributary_messages::warning;
 
 use super::{Storage, StorageError, to_sql_integer};
 use crate::state::ledger_copy::{CopyProblem, Header, LedgerCopy, first_rewritten};
@@ -120,7 +121,8 @@ impl Storage {
     ) -> Result<(), StorageError> {
         match result {
             Err(error @ StorageError::Copy(_)) if !self.requires_copy => {
-                eprintln!("warning: {error}. Until then, a restore would lose this change");
+                warning!("ledger_copy", "{error}. Until then, a restore would lose this change")
+                    .emit();
                 Ok(())
             }
             result => result,

@@ -243,7 +243,7 @@ fn warn_about_codes(summary: &Summary, schema: &Schema) -> Vec<String> {
             if schema.column(column).is_ok_and(ColumnInfo::holds_codes) =>
         {
             Some(format!(
-                "The dataset cards list {column} as codes, but the table shows their mean. Add --categorical {column} to count each code."
+                "The dataset cards list {column} as codes, but the table shows their mean. Add --categorical {column:?} to count each code."
             ))
         }
         _ => None,

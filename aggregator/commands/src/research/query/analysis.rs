@@ -14,6 +14,7 @@ use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
     AnswerContent, Noise, VerifiedAnswer, analysis_schema, card_warnings,
 };
+use tributary_messages::{note, warning};
 
 use super::AGENCIES_HEADING;
 use super::ask::{self, QueryOutcome, QueryWait};
@@ -69,7 +70,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         let candidates = candidate_entries(&entries, question.request.dataset(), &agencies);
         let (schema, notes) = analysis_schema(question, &candidates.map_err(anyhow::Error::msg)?)?;
         if let Some(report) = question.request.answer_without_rounds(&schema)? {
-            notes.iter().for_each(|note| eprintln!("note: {note}"));
+            notes.iter().for_each(|note| note!("dataset_cards", "{note}").emit());
             return Ok(AnalysisOutput::without_rounds(
                 report,
                 schema.agencies.into_iter().map(|(name, _)| name).collect(),
@@ -88,7 +89,7 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         };
         let prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), &request, &entries).await?;
-        prepared_query.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        prepared_query.remarks.iter().for_each(|remark| note!("query_plan", "{remark}").emit());
         // A study, a project or a policy may have left out agencies, whose cards then no longer count.
         let schema_of = |agencies: &[String]| {
             let is_eligible = |entry: &&Entry| agencies.iter().any(|name| name == entry.agency());
@@ -168,7 +169,7 @@ pub(super) fn finish(
     let report = report(outcome).map_err(|error| {
         // Rows that were left out may be the reason why there is no result.
         let warnings = outcome.row_account.iter().flat_map(|account| account.warnings());
-        warnings.for_each(|warning| eprintln!("warning: {warning}"));
+        warnings.for_each(|warning| warning!("analysis_result", "{warning}").emit());
         anyhow::anyhow!(
             "{error:#}\nThe sums are stored as job {job}, so repeating the request uses no further privacy budget"
         )

@@ -19,6 +19,7 @@ use tributary_control_plane::query::{
 use tributary_control_plane::studies::StudyStatus;
 use tributary_daemon::waiting::TimedOut;
 use tributary_job::JobSpec;
+use tributary_messages::{note, say};
 
 use crate::client::{Client, note_default_project};
 use crate::research::waiting::Outage;
@@ -240,7 +241,7 @@ impl QueryBackend for Backend<'_> {
         );
         report_omitted_agencies(prepared_query, &spec.agencies, &mut self.printed_notes);
         warn_of_few_agencies(spec.agencies.len());
-        eprintln!("asking {} agencies", spec.agencies.len());
+        say!("asking {} agencies", spec.agencies.len());
         Ok(self.client.submit(spec, None).await?.0)
     }
 
@@ -281,7 +282,7 @@ pub(super) fn report_omitted_agencies(
 ) {
     for why in prepared_query.omission_reasons(agencies) {
         if !printed_notes.contains(&why) {
-            eprintln!("note: the query runs without {why}");
+            note!("agency_left_out", "the query runs without {why}").emit();
             printed_notes.insert(why);
         }
     }
@@ -289,7 +290,7 @@ pub(super) fn report_omitted_agencies(
 
 /// Warns if the query has fewer agencies than most agencies' policies require.
 pub(super) fn warn_of_few_agencies(agencies: usize) {
-    few_agencies_warning(agencies).iter().for_each(|why| eprintln!("note: {why}"));
+    few_agencies_warning(agencies).iter().for_each(|why| note!("few_agencies", "{why}").emit());
 }
 
 /// Runs `work`, and on Ctrl-C exits with a hint that the query continues. The first call replaces the default Ctrl-C
@@ -299,12 +300,12 @@ async fn interruptible<T>(
     wait: &QueryWait,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
-    tributary_process::events::emit("job", serde_json::json!({ "id": job }));
+    tributary_messages::events::emit("job", serde_json::json!({ "id": job }));
     tokio::select! {
         done = work => done,
         Ok(()) = tokio::signal::ctrl_c() => {
             let target_option = &wait.target_option;
-            eprintln!("{}; `tributary job cancel {target_option} {job}` ends it", resume_hint(job, wait));
+            say!("{}; `tributary job cancel {target_option} {job}` ends it", resume_hint(job, wait));
             exit(EXIT_INTERRUPTED)
         }
     }
@@ -337,7 +338,7 @@ async fn poll_until_ended(
         if let Some(outcome) = WaitOutcome::from_status(&status, has_timed_out)? {
             return Ok(outcome);
         }
-        progress.new_lines(&status, elapsed).iter().for_each(|line| eprintln!("{line}"));
+        progress.new_lines(&status, elapsed).iter().for_each(|line| say!("{line}"));
         wait.check_timeout(job)?;
         tokio::time::sleep(poll_interval(elapsed).saturating_sub(asked_at.elapsed())).await;
     }

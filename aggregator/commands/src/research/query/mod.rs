@@ -22,6 +22,7 @@ use tributary_control_plane::query::{
     AnswerContent, Noise, VerifiedAnswer, card_warnings, person_column,
 };
 use tributary_job::query::Person;
+use tributary_messages::{note, say, warning};
 use tributary_sql::report::{self, Report};
 use tributary_sql::show;
 use tributary_wire::Text;
@@ -90,7 +91,7 @@ impl Query {
         let request = self.request(&parsed_query, noise, &entries)?;
         let prepared_query =
             driver::prepare_query(&mut ask::Backend::new(&mut client), &request, &entries).await?;
-        prepared_query.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        prepared_query.remarks.iter().for_each(|remark| note!("query_plan", "{remark}").emit());
         let connected = prepared_query.connected_agencies();
         if self.options.plan {
             let forecast = prepared_query.forecast(&connected)?;
@@ -187,22 +188,22 @@ impl Query {
             format!("{agencies}.{}{cost} {suffix}", verified_answer.describe_person_limit());
         match verified_answer.failed_attempts() {
             0 => {}
-            failed => {
-                eprintln!(
-                    "note: the query took {} attempts, each with at most the stated privacy cost",
-                    failed + 1
-                )
-            }
+            failed => note!(
+                "query_attempts",
+                "the query took {} attempts, each with at most the stated privacy cost",
+                failed + 1
+            )
+            .emit(),
         }
         let warnings = verified_answer.warnings(catalogue);
         warn(&warnings);
-        eprintln!("note: {}", coverage.describe());
+        note!("coverage", "{}", coverage.describe()).emit();
         let row_summary = answer.row_summary();
         if matches!(
             self.options.output.0,
             AnswerFormat::Markdown | AnswerFormat::Csv | AnswerFormat::Json
         ) {
-            eprintln!("note: {row_summary}");
+            note!("row_account", "{row_summary}").emit();
         }
         match self.options.output.0 {
             AnswerFormat::Table => println!("{}{row_summary}\n{summary_line}", show::table(answer)),
@@ -228,7 +229,7 @@ impl Query {
             }
         }
         if self.options.output.0 != AnswerFormat::Table {
-            eprintln!("{summary_line}");
+            say!("{summary_line}");
         }
         Ok(())
     }
@@ -255,5 +256,5 @@ async fn find_entries(client: &mut Client, table: &str) -> anyhow::Result<Vec<En
 }
 
 fn warn(warnings: &[String]) {
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    warnings.iter().for_each(|warning| warning!("query_result", "{warning}").emit());
 }

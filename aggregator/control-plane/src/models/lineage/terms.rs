@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use tributary_job::catalogue::{InheritedTerms, Study, Terms, TermsMatch, fit};
+use tributary_messages::{Diagnostic, warning};
 use tributary_model_files::provenance::Lineage;
 use tributary_store::{Job, Store};
 
@@ -22,7 +23,7 @@ pub async fn check(
     earlier: &Job,
     study: Option<&Study>,
     own: &[&Terms],
-) -> Result<Option<String>, OperationError> {
+) -> Result<Option<Diagnostic>, OperationError> {
     let lineage = match super::load_cached(store, earlier).await {
         // Terms come from source statements, so a job without any has none to lose.
         Err(OperationError::Refused(_)) if store.sources(&earlier.id).await?.is_empty() => {
@@ -48,7 +49,7 @@ fn judge(
     inherited: &[&Terms],
     study: Option<&Study>,
     own: &[&Terms],
-) -> Result<Option<String>, String> {
+) -> Result<Option<Diagnostic>, String> {
     let own_terms = InheritedTerms::combine(own.iter().copied());
     let (mut excluding, mut unreviewed) = (BTreeSet::new(), BTreeSet::new());
     for &terms in inherited.iter().filter(|terms| !terms.is_unrestricted()) {
@@ -76,6 +77,9 @@ fn judge(
     }
     let conditions = Vec::from_iter(unreviewed).join("; ");
     Ok((!conditions.is_empty()).then(|| {
-        format!("warning: the study must also meet these terms of the model of {id}: {conditions}")
+        warning!(
+            "inherited_terms",
+            "the study must also meet these terms of the model of {id}: {conditions}"
+        )
     }))
 }

@@ -15,6 +15,7 @@ use tributary_evidence::{
     JOB_LOG_FILE, MANIFEST, SOURCES, START, SUMS, WITHDRAWALS, roster, statement,
 };
 use tributary_files::{PartialFile, if_exists, save};
+use tributary_messages::say;
 use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::provenance::SIGNATURE;
 use tributary_model_files::tensor_file;
@@ -65,7 +66,7 @@ impl FileReceiver {
         self.total = self.total.or(chunk.total_bytes);
         self.received += chunk.data.len() as u64;
         if self.last_report.elapsed() >= PROGRESS_INTERVAL {
-            eprintln!("{}", progress(self.received, self.total));
+            say!("{}", progress(self.received, self.total));
             self.last_report = Instant::now();
         }
         Ok(Some(chunk))

@@ -11,6 +11,7 @@ use tributary_job::catalogue::Limits;
 use tributary_job::period::{self, Period};
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan};
+use tributary_messages::{Diagnostic, note, warning};
 
 use super::{DraftRequest, Scope, dataset_entries};
 use super::{Evaluations, unpinned};
@@ -42,7 +43,7 @@ const HOLDOUT_PERCENT: [f64; 2] = [10.0, 30.0];
 /// The outcome of drafting for one set of agencies.
 pub(super) enum Attempt {
     /// The job file and its notes.
-    Fits(String, Vec<String>),
+    Fits(String, Vec<Diagnostic>),
     /// The agencies that would refuse the job, each with the reason. There is at least one.
     RefusedBy(BTreeMap<String, String>),
 }
@@ -158,11 +159,9 @@ impl<'a> AdjustableSettings<'a> {
             return Ok(Attempt::RefusedBy(joined.collect()));
         }
         let possible_refusals = forecast::format_findings(findings.iter()).into_iter();
-        notes.extend(
-            possible_refusals.map(|possible_refusal| {
-                format!("warning: the job may be refused {possible_refusal}")
-            }),
-        );
+        notes.extend(possible_refusals.map(|possible_refusal| {
+            warning!("possible_refusal", "the job may be refused {possible_refusal}")
+        }));
         Ok(Attempt::Fits(text, self.notes().into_iter().chain(notes).collect()))
     }
 
@@ -172,7 +171,7 @@ impl<'a> AdjustableSettings<'a> {
         &mut self,
         families: &[&str],
         render: &mut dyn FnMut(&Self) -> String,
-    ) -> (String, Vec<String>) {
+    ) -> (String, Vec<Diagnostic>) {
         let mut text = render(self);
         let mut findings = Vec::new();
         for _ in 0..MAX_ADJUSTMENTS {
@@ -190,7 +189,9 @@ impl<'a> AdjustableSettings<'a> {
             [(true, "would"), (false, "may")].into_iter().flat_map(|(is_certain, verb)| {
                 let selected = findings.iter().filter(|finding| finding.is_certain == is_certain);
                 let lines = forecast::format_findings(selected).into_iter();
-                lines.map(move |line| format!("warning: the job {verb} be refused {line}"))
+                lines.map(move |line| {
+                    warning!("possible_refusal", "the job {verb} be refused {line}")
+                })
             });
         (text, warnings.collect())
     }
@@ -224,39 +225,46 @@ impl<'a> AdjustableSettings<'a> {
     }
 
     /// Returns notes on the settings that differ from the default draft, with the reasons.
-    pub(super) fn notes(&self) -> Vec<String> {
+    pub(super) fn notes(&self) -> Vec<Diagnostic> {
         let mut notes = Vec::new();
         if let Some(reason) = &self.epsilon_reason {
-            notes
-                .push(format!("note: epsilon is {}, to fit {reason}", EpsilonTarget(self.epsilon)));
+            notes.push(note!(
+                "epsilon_fitted",
+                "epsilon is {}, to fit {reason}",
+                EpsilonTarget(self.epsilon)
+            ));
         }
         if self.request.family.is_none()
             && self.request.options.tuning.base.is_none()
             && self.request.options.network.is_none()
             && self.family() != DEFAULT_FAMILY
         {
-            notes.push(format!(
-                "note: the model family is {}, which more agencies allow",
+            notes.push(note!(
+                "family_fitted",
+                "the model family is {}, which more agencies allow",
                 self.family()
             ));
         }
         if let Some(rounds) = self.rounds {
-            notes.push(format!(
-                "note: the job trains for {rounds} rounds, to fit the agencies' max_rounds"
+            notes.push(note!(
+                "rounds_fitted",
+                "the job trains for {rounds} rounds, to fit the agencies' max_rounds"
             ));
         }
         if self.request.evaluation.is_some() && self.evaluation().is_none() {
-            notes.push("note: the job does not evaluate its model, because it predicts a time to an event, or its study or \
-                an agency's policy allows no evaluation".to_owned());
+            notes.push(note!("no_evaluation", "the job does not evaluate its model, because it predicts a time to an event, or its study or \
+                an agency's policy allows no evaluation"));
         }
         if self.thresholds.is_some() {
-            notes.push(
-                "note: the [secure_aggregation] thresholds are raised to meet the agencies' policies".to_owned(),
-            );
+            notes.push(note!(
+                "thresholds_raised",
+                "the [secure_aggregation] thresholds are raised to meet the agencies' policies"
+            ));
         }
         if let Some(status) = self.scope.study.filter(|_| self.scope.is_study_implied) {
-            notes.push(format!(
-                "note: to run the job under your study, add `--study {}`",
+            notes.push(note!(
+                "study_available",
+                "to run the job under your study, add `--study {}`",
                 status.short_hash()
             ));
         }
@@ -335,7 +343,7 @@ impl<'a> AdjustableSettings<'a> {
         &self,
         job: &mut DraftedJob,
         text: &str,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<Diagnostic>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
         let spec = parse(text)?;
         let mut uncovered =
@@ -352,8 +360,9 @@ impl<'a> AdjustableSettings<'a> {
             }
         }
         let warning = |column| {
-            format!(
-                "warning: study {short_hash} does not cover the column {column}: the job waits for data stewards to \
+            warning!(
+                "outside_study",
+                "study {short_hash} does not cover the column {column}: the job waits for data stewards to \
                  approve it"
             )
         };

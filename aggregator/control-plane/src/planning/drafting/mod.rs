@@ -15,7 +15,7 @@ use tributary_drafting::{
     Ask, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, classifies_pictures,
     default_delta, draft_job, sanitise_name,
 };
-use tributary_process::shell::quoted;
+use tributary_messages::{Diagnostic, note};
 use tributary_settings::nearest::nearest;
 
 use self::fitting::{AdjustableSettings, Attempt};
@@ -28,11 +28,11 @@ use crate::projects::ProjectStatus;
 use crate::studies::{StudyStatus, refusal_at};
 
 /// The note on a tuning job that may not evaluate its model.
-const NO_COMPARISON: &str = "note: the job does not compare its model with the base, because its study or an agency's \
+const NO_COMPARISON: &str = "the job does not compare its model with the base, because its study or an agency's \
     policy allows no evaluation";
 
 /// The note on a tuning job whose evaluation an unpublished policy may refuse.
-const UNKNOWN_POLICY: &str = "note: the job ends with an evaluation against its base. If an agency's policy allows no \
+const UNKNOWN_POLICY: &str = "the job ends with an evaluation against its base. If an agency's policy allows no \
     evaluation, delete the section [evaluation]";
 
 /// When a drafted job evaluates its model. All evaluations share one privacy budget.
@@ -160,7 +160,7 @@ pub fn write(
     request: &DraftRequest,
     scope: &Scope<'_>,
     ask: Ask<'_>,
-) -> Result<(String, Vec<String>), String> {
+) -> Result<(String, Vec<Diagnostic>), String> {
     let (entries, refusal_reasons) = admissible(request, scope)?;
     let request = &with_kind_from_cards(request, &entries);
     let is_connected =
@@ -221,7 +221,7 @@ fn draft_until_accepted(
     mut refusal_reasons: BTreeMap<String, String>,
     disconnected: Disconnected,
     ask: Ask<'_>,
-) -> Result<(String, Vec<String>), String> {
+) -> Result<(String, Vec<Diagnostic>), String> {
     // The loop terminates, because each draft that agencies would refuse excludes at least one more agency.
     loop {
         match attempt(request, scope, &refusal_reasons, disconnected, &mut *ask)? {
@@ -291,10 +291,10 @@ fn attempt(
             });
             let mut notes = [fitting.notes(), warnings].concat();
             let is_unexplained = !draft.is_evaluated && request.evaluation.is_none();
-            notes.extend(is_unexplained.then(|| NO_COMPARISON.to_owned()));
+            notes.extend(is_unexplained.then(|| note!("no_evaluation", "{NO_COMPARISON}")));
             let is_uncertain =
                 draft.is_evaluated && members.iter().any(|(entry, _)| entry.limits().is_none());
-            notes.extend(is_uncertain.then(|| UNKNOWN_POLICY.to_owned()));
+            notes.extend(is_uncertain.then(|| note!("policy_unknown", "{UNKNOWN_POLICY}")));
             (text, notes)
         }
         Task::Classifier(draft) => {
@@ -317,9 +317,9 @@ fn attempt(
             refused @ Attempt::RefusedBy(_) => return Ok(refused),
         },
     };
-    let mut notes: Vec<String> = notes.iter().map(|note| format!("note: {note}")).collect();
+    let mut notes: Vec<_> = notes.iter().map(|note| note!("participants", "{note}")).collect();
     notes.extend(fitting_notes);
-    notes.extend(job.decisions().iter().map(|decision| decision.line(|value| quoted(value))));
+    notes.extend(job.decisions().iter().map(|decision| decision.to_diagnostic()));
     Ok(Attempt::Fits(text, notes))
 }
 

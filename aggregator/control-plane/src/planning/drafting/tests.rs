@@ -4,6 +4,7 @@ use tributary_drafting::{Kind, TuningOptions};
 use tributary_job::JobSpec;
 use tributary_job::catalogue::{DatasetCard, Limits, RegistrationFacts};
 use tributary_job::spec::{BoundsFrom, FeatureSpec, LabelValues, PrivacyMode, Transform};
+use tributary_messages::to_lines;
 use tributary_wire::control::CatalogueEntry;
 
 use super::*;
@@ -53,7 +54,8 @@ fn request_with(target: &str, options: JobOptions) -> DraftRequest {
 
 /// Drafts the job non-interactively, and returns the job file and the notes for the user.
 fn draft_job(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
-    write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
+    let (text, notes) = write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)?;
+    Ok((text, to_lines(&notes)))
 }
 
 /// Returns dataset card TOML for a categorical column `port` with these values, and for a hidden column `tail`.
@@ -304,6 +306,7 @@ fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
 /// Drafts a job and asserts that, according to their published limits, none of its agencies would refuse it.
 fn draft_accepted_job(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
     let (text, notes) = write(request, scope, &mut |_| None).unwrap();
+    let notes = to_lines(&notes);
     let spec = JobSpec::from_toml(&text).unwrap();
     let declared = vec![20_000; spec.agencies.len()];
     let spec = spec.with_resolved_defaults(&declared);

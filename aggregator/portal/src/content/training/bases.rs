@@ -12,6 +12,7 @@ use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tributary_hub_client::{HubError, MAX_DOWNLOAD_VARIABLE, is_model_name};
+use tributary_messages::events;
 
 /// How long a page waits for a model, which is less than the server's limit for a response.
 const MAX_WAIT: Duration = Duration::from_secs(45);
@@ -98,13 +99,17 @@ fn run_pin(job_file: &str, cache: &Path) -> anyhow::Result<String> {
         .current_dir(folder.path())
         .env("XDG_CACHE_HOME", cache)
         .env(MAX_DOWNLOAD_VARIABLE, limit)
+        .env(events::VARIABLE, events::JSON)
         .stdin(Stdio::null())
         .output()
         .context(
             "the program `tributary`, which pins models, cannot be started beside the aggregator",
         )?;
     let messages = String::from_utf8_lossy(&output.stderr);
-    let problem = messages.split_once("error: ").map_or(&*messages, |(_, problem)| problem);
+    let mut events = messages.lines().flat_map(str::parse::<serde_json::Value>);
+    let failure = events.find(|event| event.get("event").is_some_and(|kind| kind == "error"));
+    let problem =
+        failure.as_ref().and_then(|event| event.get("text")?.as_str()).unwrap_or(&messages);
     ensure!(output.status.success(), "the model cannot be pinned: {}", problem.trim());
     Ok(std::fs::read_to_string(&job)?)
 }

@@ -12,6 +12,7 @@ use tributary_control_plane::projects;
 use tributary_drafting::{FAMILIES, JobOptions, TuningOptions};
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
+use tributary_messages::Diagnostic;
 
 use super::{JobText, attribute_to_field, find_study, non_blank};
 use crate::content::query_form::parse_choice;
@@ -28,7 +29,7 @@ pub struct DraftedJob {
     /// The job.
     pub job: JobText,
     /// Notes that name the positive class, and the agencies and columns that are left out.
-    pub notes: Vec<String>,
+    pub notes: Vec<Diagnostic>,
 }
 
 /// The columns of a dataset that some card describes as numbers, dates or categories, sorted by name.

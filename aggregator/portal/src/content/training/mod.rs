@@ -15,6 +15,7 @@ use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission::{self, Preview};
 use tributary_job::JobSpec;
 use tributary_job::spec::text_length::{CHARACTERS_PER_TOKEN, describe_cut};
+use tributary_messages::note;
 use tributary_store::JobState;
 
 use crate::request::error::{FieldError, PortalError};
@@ -79,7 +80,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     let mut preview = submission::preview(store, &spec, None, &submitter)
         .await
         .map_err(attribute_to_field("job"))?;
-    preview.notes.extend(cut_note(&job.toml, &spec));
+    preview.notes.extend(cut_note(&job.toml, &spec).map(|text| note!("texts_cut", "{text}")));
     // The queue quota applies to everyone except operators.
     if required_owner(member).is_some() {
         match submission::check_queue_quota(store, &submitter).await {

@@ -20,6 +20,7 @@ use tributary_model_files::ModelCard;
 use tributary_model_files::card::{Fairness, JSON, MARKDOWN};
 use tributary_model_files::provenance::Lineage;
 use tributary_model_files::release_list::Release;
+use tributary_render::operators::operator_note;
 use tributary_render::{Column, Section, facts, folded, message, nowrap, table};
 use tributary_store::StoreError;
 use tributary_wire::control::FileChunk;
@@ -278,10 +279,9 @@ fn links(visitor: &Visitor, id: &str) -> Markup {
         @if visitor.may_open("/models/{job}/release.tar") {
             p {
                 a href={ "/models/" (id) "/release.tar" } { "Signed release" } ": "
-                (message(
-                    "the model with its card, its provenance in machine-readable formats, and a signature over all of \
-                     it. Anyone can verify the unpacked release (`tributary model verify`)."
-                ))
+                "the model with its card, its provenance in machine-readable formats, and a signature over all of \
+                 it. Anyone can verify the unpacked release."
+                (operator_note("`tributary model verify` verifies a release."))
             }
         }
     };

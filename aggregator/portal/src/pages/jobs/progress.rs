@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_render::operators::plain_message;
 use tributary_render::{Column, Step, Tone, badge, nowrap, progress, steps, table};
 use tributary_store::JobState;
 use tributary_wire::summary::{JobSummary, Wait};
@@ -125,7 +124,7 @@ fn agency_status(name: &String, job: &JobStatus, summary: &JobSummary) -> Option
         return Some((Tone::Waiting, format!("waiting for {}", own_wait.describe())));
     }
     if let Some(why) = job.sits_out.get(name) {
-        return Some((Tone::Failure, plain_message(&format!("not participating: {why}"))));
+        return Some((Tone::Failure, format!("not participating: {why}")));
     }
     let lists = [
         (&job.missing, Tone::Failure, "not connected"),

@@ -132,7 +132,7 @@ fn confirmation_page(
     let main = html! {
         p { "A data steward at each agency decides about the study, once for all jobs that name it." }
         ul {
-            @for note in notes { li { (message(note.strip_prefix("note: ").unwrap_or(note))) } }
+            @for note in notes { li { (message(&note.text)) } }
         }
         p { a href={ "/studies/" (hash.to_string()) } { "View agency decisions" } }
     };

@@ -6,12 +6,12 @@ use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::query::format_agency_count;
 use tributary_control_plane::text::join_truncated;
 use tributary_job::spec::FeatureSpec;
-use tributary_render::operators::{operator_note, without_commands};
+use tributary_messages::{Diagnostic, Level};
 use tributary_render::{facts, for_operators, message};
 
 use super::{FILE, SUBMIT};
 use crate::content::training::{JobText, Review};
-use crate::pages::fields::with_field_labels;
+use crate::pages::fields::diagnostic;
 use crate::request::upload;
 
 /// The HTML `id` of the review, to which the browser scrolls after a form is sent.
@@ -33,7 +33,7 @@ pub fn error_section(field: &str, problem: &Markup) -> Markup {
 
 /// Renders the review. `draft_notes` are the choices that were made automatically when the job was drafted, and `token`
 /// is the form's CSRF token.
-pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
+pub fn section(review: &Review, draft_notes: &[Diagnostic], token: &str) -> Markup {
     let (preview, spec) = (&review.preview, &review.preview.spec);
     let is_refused = !preview.refusals.is_empty() && review.duplicate.is_none();
     // Put the project and study that this review shows into the form. Otherwise submission would choose them again, and
@@ -45,7 +45,7 @@ pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
     };
     let button = format!("Submit to {}", format_agency_count(spec.agencies.len()));
     let (warnings, default_notes): (Vec<_>, Vec<_>) =
-        preview.default_notes.iter().partition(|note| note.starts_with("warning: "));
+        preview.default_notes.iter().partition(|note| note.level == Level::Warning);
     let notes = draft_notes.iter().chain(warnings).chain(&preview.notes);
     html! {
         div id=(ANCHOR) {
@@ -61,9 +61,9 @@ pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
                 p { (cost(review)) }
                 (summary(review))
                 h3 { "Notes" }
-                ul { @for note in notes { (list_item(note)) } }
+                ul { @for note in notes { li { (diagnostic(note)) } } }
                 // These notes name the settings of the job file.
-                @for note in default_notes { (for_operators(&html! { p { (note) } })) }
+                @for note in default_notes { (for_operators(&html! { p { (note.to_string()) } })) }
                 @if let Some(id) = &review.duplicate {
                     p { "You have submitted this job already: " a href={ "/jobs/" (id) } { "view its status" } "." }
                 } @else if !is_refused {
@@ -73,13 +73,6 @@ pub fn section(review: &Review, draft_notes: &[String], token: &str) -> Markup {
             }
         }
     }
-}
-
-/// Renders a note. One that concerns only the command line appears only in the section for operators.
-fn list_item(note: &str) -> Markup {
-    let note = with_field_labels(note.strip_prefix("note: ").unwrap_or(note));
-    let plain = without_commands(&note);
-    html! { @if !plain.is_empty() { li { (plain) } } (operator_note(&note)) }
 }
 
 /// The text of a drafted job, and a button that opens it for editing.

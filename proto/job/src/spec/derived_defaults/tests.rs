@@ -241,7 +241,14 @@ fn only_new_heads_get_text_features_and_later_stages_keep_their_inputs() {
         version: Some(Version::OF_RELEASE_0_6),
         can_be_awaited: true,
     };
-    assert!(older.downgrade(&[party], |names| names.concat()).concat().contains("hashed words"));
+    assert!(
+        older
+            .downgrade(&[party], |names| names.concat())
+            .into_iter()
+            .map(|(_, text)| text)
+            .collect::<String>()
+            .contains("hashed words")
+    );
     let older = resolved(older);
     assert_eq!(older.model.text_features(), None);
     for earlier in [new, older] {

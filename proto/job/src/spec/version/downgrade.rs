@@ -25,8 +25,8 @@ pub(super) struct Generation {
     /// Removes the optional uses of the version from the second job, which is a copy of the first with a lower
     /// [`JobSpec::version_limit`]. Returns what the job loses, as clauses.
     fall_back: fn(&JobSpec, &mut JobSpec) -> Vec<String>,
-    /// The level of the messages about those losses.
-    level: &'static str,
+    /// Whether those losses deserve a warning.
+    is_warning: bool,
     /// What those messages say about the software.
     cause: &'static str,
     /// Whether an agency that has not connected yet is assumed to have the version.
@@ -39,7 +39,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         version: Version::TWELVE,
         features: &twelve::ALL,
         fall_back: share_budget_with_evaluations,
-        level: "note",
+        is_warning: false,
         cause: "is older or has not connected yet",
         // A job that can run under an older version does so instead of waiting, and its noise must allow for that.
         is_assumed: false,
@@ -48,7 +48,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         version: Version::THIRTEEN,
         features: thirteen::ALL,
         fall_back: use_earlier_training,
-        level: "note",
+        is_warning: false,
         cause: "is older",
         is_assumed: true,
     },
@@ -56,7 +56,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         version: Version::FOURTEEN,
         features: fourteen::ALL,
         fall_back: omit_row_account,
-        level: "note",
+        is_warning: false,
         cause: "is older than release 0.5.0",
         is_assumed: true,
     },
@@ -64,7 +64,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         version: Version::FIFTEEN,
         features: fifteen::ALL,
         fall_back: omit_base_details,
-        level: "warning",
+        is_warning: true,
         cause: "is older than release 0.6.0",
         is_assumed: true,
     },
@@ -85,7 +85,7 @@ pub(super) static GENERATIONS: [Generation; 5] = [
             ]
             .concat()
         },
-        level: "warning",
+        is_warning: true,
         cause: "is older than release 0.7.0",
         is_assumed: true,
     },
@@ -93,10 +93,15 @@ pub(super) static GENERATIONS: [Generation; 5] = [
 
 impl JobSpec {
     /// Gives up the defaults and optional settings that one of the `parties` lacks, and returns messages about what the job
-    /// loses. `list` joins the parties' names. Call it before [`Self::resolve_defaults`].
+    /// loses, each with whether it is a warning. `list` joins the parties' names.
+    /// Call it before [`Self::resolve_defaults`].
     ///
     /// A job whose own settings need a version waits for the older agencies anyway, and so keeps that version's defaults.
-    pub fn downgrade(&mut self, parties: &[Party<'_>], list: fn(&[&str]) -> String) -> Vec<String> {
+    pub fn downgrade(
+        &mut self,
+        parties: &[Party<'_>],
+        list: fn(&[&str]) -> String,
+    ) -> Vec<(bool, String)> {
         let mut messages = Vec::new();
         for row in GENERATIONS.iter().rev() {
             let is_older =
@@ -115,9 +120,10 @@ impl JobSpec {
             }
             *self = limited;
             let names = list(&older.iter().map(|party| party.name).collect::<Vec<_>>());
-            let Generation { level, cause, .. } = row;
-            let describe =
-                |loss: &String| format!("{level}: the software of {names} {cause}, so {loss}");
+            let Generation { is_warning, cause, .. } = row;
+            let describe = |loss: &String| {
+                (*is_warning, format!("the software of {names} {cause}, so {loss}"))
+            };
             messages.extend(losses.iter().map(describe));
         }
         messages

@@ -4,21 +4,20 @@
 use std::io::BufRead as _;
 
 use tributary_data::DataError;
-use tributary_data::dataset::DATE_ADVICE;
 use tributary_data::mapping::MappingError;
-use tributary_data::source::signature::{CONVERT_COMMAND, JSON, PARQUET};
 use tributary_data::source::survey::{Ambiguity, survey};
 use tributary_data::source::{Format, Row, column_key};
 
 use super::TableFile;
 use crate::error::SimulationError;
 
+/// The name and the value of the format setting with which a message ends.
+type Suggestion = Option<(&'static str, &'static str)>;
+
 /// Returns the advice for text that is not UTF-8.
-fn encoding_advice() -> String {
-    format!(
-        "text that is not UTF-8: save the table as UTF-8 (Excel calls it \"CSV UTF-8\"), or name its encoding \
-         {IN_SCENARIO}: encoding = \"windows-1252\""
-    )
+fn encoding_advice(suggested: &mut Suggestion) -> &'static str {
+    *suggested = Some(("encoding", "windows-1252"));
+    "text that is not UTF-8: save the table as UTF-8 (Excel calls it \"CSV UTF-8\"), or name its encoding"
 }
 
 /// Advice for the unsupported MS-DOS encoding.
@@ -31,37 +30,17 @@ const BACKSLASH_ADVICE: &str = "; quotation marks in cells are escaped with a ba
 /// Advice for fixed-width columns.
 const FIXED_WIDTH_ADVICE: &str = "; columns that are aligned with several blanks are fixed-width text: name its layout with --layout";
 
-/// Pairs of advice that the data crate gives to agencies and the replacement advice for simulation users.
-const ADVICE_REPLACEMENTS: [(&str, &str); 4] = [
-    (CONVERT_COMMAND, "tributary convert"),
-    (DATE_ADVICE, "specify its format with date(column, 'DD.MM.YYYY')"),
-    (PARQUET, "a Parquet file: its name should end in .parquet"),
-    (JSON, "JSON: save the table as CSV or Parquet"),
-];
-
-/// The phrase that directs users to the scenario's table settings. [`with_options`] searches error messages for this
-/// exact text.
+/// The phrase that directs users to the scenario's table settings.
 const IN_SCENARIO: &str = "in the scenario, under [tables]";
 
-/// Scenario settings that errors recommend, which commands without a scenario take as options.
-const OPTIONS: [&str; 3] = ["encoding", "delimiter", "decimal"];
-
-/// Pairs of advice that names a scenario setting and the equivalent advice for a command-line option.
-const SETTING_TO_OPTION_ADVICE: [(&str, &str); 2] = [
-    (Ambiguity::SET_DECIMAL, "use --decimal \".\" or \",\""),
-    (Ambiguity::SET_DATE_ORDER, "use --date \"M/D/YYYY\" or \"D/M/YYYY\""),
-];
-
-/// Rewrites a table error to refer to command-line options instead of scenario settings.
+/// Chooses the form of a table error that refers to command-line options instead of scenario settings.
 pub fn with_options(error: SimulationError) -> SimulationError {
-    let SimulationError::Data(mut text) = error else { return error };
-    for name in OPTIONS {
-        text = text.replace(&format!("{IN_SCENARIO}: {name} = "), &format!("with --{name} "));
+    match error {
+        SimulationError::TableSetting { with_options: Some(problem), .. } => {
+            SimulationError::table_setting(problem)
+        }
+        other => other,
     }
-    for (setting, option) in SETTING_TO_OPTION_ADVICE {
-        text = text.replace(&format!("{setting} {IN_SCENARIO}"), option);
-    }
-    SimulationError::Data(text)
 }
 
 /// Maximum number of column names listed in a missing-column error.
@@ -70,10 +49,15 @@ const MAX_LISTED_COLUMNS: usize = 12;
 impl TableFile {
     /// Returns an error that names the file, quotes the cell and recommends a setting.
     pub fn explain_error(&self, error: &DataError) -> SimulationError {
+        let mut suggested = None;
         let mut text = match error {
+            DataError::Unconverted(conversion) => conversion.describe("tributary convert"),
             DataError::Unreadable { line, .. } if error.is_not_utf8() => {
-                let advice =
-                    if self.is_dos_encoded() { DOS_ADVICE.to_owned() } else { encoding_advice() };
+                let advice = if self.is_dos_encoded() {
+                    DOS_ADVICE
+                } else {
+                    encoding_advice(&mut suggested)
+                };
                 format!("line {line}: {advice}")
             }
             DataError::Mapping(MappingError { rule, problem }) => {
@@ -81,25 +65,35 @@ impl TableFile {
             }
             _ => error.in_folder(&self.path).as_ref().unwrap_or(error).to_string(),
         };
-        for (agency_advice, replacement) in ADVICE_REPLACEMENTS {
-            text = text.replace(agency_advice, replacement);
+        if suggested.is_none() {
+            text += &self.hint_for(error, &mut suggested).unwrap_or_default();
         }
-        text += &self.hint_for(error).unwrap_or_default();
         let name = self.path.display().to_string();
-        SimulationError::Data(if text.contains(&name) { text } else { format!("{name}: {text}") })
+        let text = if text.contains(&name) { text } else { format!("{name}: {text}") };
+        match suggested {
+            Some((setting, value)) => SimulationError::TableSetting {
+                problem: format!("{text} {IN_SCENARIO}: {setting} = {value:?}"),
+                with_options: Some(format!("{text} with --{setting} {value:?}")),
+            },
+            None if matches!(error, DataError::Mapping(_)) => SimulationError::table_setting(text),
+            None => SimulationError::Data(text),
+        }
     }
 
     /// Returns an error for a column with an ambiguous format, which recommends a setting.
     pub(crate) fn ambiguity_error(&self, ambiguity: &Ambiguity) -> SimulationError {
-        let Ambiguity { column, problem, .. } = ambiguity;
+        let Ambiguity { column, problem, problem_with_options, .. } = ambiguity;
         let place =
             if ambiguity.asks_for_setting { format!(" {IN_SCENARIO}") } else { String::new() };
         let path = self.path.display();
-        SimulationError::Data(format!("{path}: column {column:?}: {problem}{place}"))
+        SimulationError::TableSetting {
+            problem: format!("{path}: column {column:?}: {problem}{place}"),
+            with_options: Some(format!("{path}: column {column:?}: {problem_with_options}")),
+        }
     }
 
     /// Returns advice to append to the message of `error`, if the file shows the probable cause.
-    fn hint_for(&self, error: &DataError) -> Option<String> {
+    fn hint_for(&self, error: &DataError, suggested: &mut Suggestion) -> Option<String> {
         match error {
             DataError::Ragged { line, .. } | DataError::Unreadable { line, .. }
                 if self.read_options.format == Format::Csv && self.has_backslashes(*line) =>
@@ -109,7 +103,9 @@ impl TableFile {
             DataError::Ragged { .. } if self.read_options.csv.delimiter == Some(b' ') => {
                 Some(FIXED_WIDTH_ADVICE.to_owned())
             }
-            DataError::MissingColumn { nearest, .. } => self.header_hint(nearest.is_none()),
+            DataError::MissingColumn { nearest, .. } => {
+                self.header_hint(nearest.is_none(), suggested)
+            }
             DataError::Ragged { expected, found, .. } if *found == expected + 1 => {
                 Some("; if R wrote the file, omit the row names: row.names = FALSE".to_owned())
             }
@@ -119,7 +115,7 @@ impl TableFile {
             }
             DataError::Number { line, column }
             | DataError::Label { line, column, .. }
-            | DataError::Duration { line, column } => self.cell_hint(*line, column),
+            | DataError::Duration { line, column } => self.cell_hint(*line, column, suggested),
             _ => None,
         }
     }
@@ -139,10 +135,10 @@ impl TableFile {
     }
 
     /// Explains why an apparently present column was not found, or lists the available columns.
-    fn header_hint(&self, has_no_similar_name: bool) -> Option<String> {
+    fn header_hint(&self, has_no_similar_name: bool, suggested: &mut Suggestion) -> Option<String> {
         let names = self.open().ok()?.names()?;
         if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
-            return Some(format!("; the header contains {}", encoding_advice()));
+            return Some(format!("; the header contains {}", encoding_advice(suggested)));
         }
         if let [name] = names.as_slice()
             && name.contains([' ', '"'])
@@ -156,10 +152,12 @@ impl TableFile {
                     "{single_column_hint}, because the delimiter {:?} does not split it",
                     char::from(delimiter)
                 ),
-                None => format!(
-                    "{single_column_hint}. If something other than a comma, semicolon, tab or bar separates the cells, name it \
-                     {IN_SCENARIO}: delimiter = \" \""
-                ),
+                None => {
+                    *suggested = Some(("delimiter", " "));
+                    format!(
+                        "{single_column_hint}. If something other than a comma, semicolon, tab or bar separates the cells, name it"
+                    )
+                }
             });
         }
         let listed = names.iter().filter(|name| !name.is_empty()).take(MAX_LISTED_COLUMNS);
@@ -169,7 +167,7 @@ impl TableFile {
     }
 
     /// Quotes the rejected cell and describes its column's format.
-    fn cell_hint(&self, line: u64, column: &str) -> Option<String> {
+    fn cell_hint(&self, line: u64, column: &str, suggested: &mut Suggestion) -> Option<String> {
         let cell = self.cell(line, column)?;
         let mut hint = format!("; the cell contains {cell:?}");
         let found = survey(self.open().ok()?.as_mut(), &self.mapping.missing()).ok()?;
@@ -189,9 +187,8 @@ impl TableFile {
         } else if cell.contains(',')
             && cell.bytes().all(|b| b.is_ascii_digit() || b",.-".contains(&b))
         {
-            hint += &format!(
-                ". If the table uses decimal commas, set this {IN_SCENARIO}: decimal = \",\""
-            );
+            *suggested = Some(("decimal", ","));
+            hint += ". If the table uses decimal commas, set this";
         }
         Some(hint)
     }

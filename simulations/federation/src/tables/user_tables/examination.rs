@@ -13,6 +13,7 @@ use tributary_data::source::non_records::Depth;
 use tributary_data::source::{
     Format, Inventory, PositionEvidence, Positions, ReadOptions, missing_key_warning, open,
 };
+use tributary_messages::{note, warning};
 
 use super::TableFormat;
 use crate::error::{SimulationError, join_truncated};
@@ -60,8 +61,10 @@ impl TableFormat {
         let known = verdicts().get(&key).cloned();
         let verdict = known.unwrap_or_else(|| judge(path, options.clone(), mapping, self));
         verdicts().insert(key, verdict.clone());
-        let Adjustments { positions, uncalculated, omitted_files } = verdict
-            .map_err(|problem| SimulationError::Data(format!("{}: {problem}", path.display())))?;
+        let Adjustments { positions, uncalculated, omitted_files } =
+            verdict.map_err(|problem| {
+                SimulationError::table_setting(format!("{}: {problem}", path.display()))
+            })?;
         (options.part.positions, options.uncalculated) = (positions, uncalculated);
         options.omitted_files = omitted_files;
         Ok(())
@@ -85,19 +88,26 @@ fn judge(
     let files = files.unwrap_or_default().require_usable().map_err(|error| error.to_string())?;
     if !files.unusable.is_empty() {
         let problems = files.unusable.values().map(|(file, problem)| format!("{file:?} {problem}"));
-        eprintln!(
-            "warning: {}: {}. {}",
+        warning!(
+            "files_unusable",
+            "{}: {}. {}",
             path.display(),
             files.summary(),
             join_truncated(problems, "; ")
-        );
+        )
+        .emit();
     } else if files.excluded > 0 || files.persons > 0 {
-        eprintln!("note: {}: {}", path.display(), files.summary());
+        note!("files_read", "{}: {}", path.display(), files.summary()).emit();
     }
     if options.part.positions.is_none() {
         match PositionEvidence::collect(path, &options) {
             Ok(PositionEvidence::Clear(Positions::Bytes)) => {
-                eprintln!("note: {}: the positions of the layout count bytes", path.display());
+                note!(
+                    "layout_positions",
+                    "{}: the positions of the layout count bytes",
+                    path.display()
+                )
+                .emit();
                 options.part.positions = Some(Positions::Bytes);
             }
             Ok(PositionEvidence::Unclear { line }) => {
@@ -118,24 +128,28 @@ fn judge(
         missing_key_warning(path, &options),
     ];
     for warning in warnings.into_iter().flatten() {
-        eprintln!("warning: {}: {warning}", path.display());
+        warning!("table_layout", "{}: {warning}", path.display()).emit();
     }
     // A table for predictions may lack columns of the run whose settings it is read with.
     if !format.tolerates_non_records && !format.missing.is_empty() {
         let header =
             open(path, options.clone()).ok().and_then(|table| table.names()).unwrap_or_default();
         for warning in mapping.missing_column_warnings(&header) {
-            eprintln!("warning: {}: {warning}", path.display());
+            warning!("table_layout", "{}: {warning}", path.display()).emit();
         }
     }
     match rows.found {
         Some(found) if !format.tolerates_non_records => {
             return Err(found.message(SECTION));
         }
-        Some(found) => eprintln!("warning: {}: {}", path.display(), found.message(SECTION)),
+        Some(found) => {
+            warning!("non_records", "{}: {}", path.display(), found.message(SECTION)).emit()
+        }
         None => {}
     }
-    rows.skipped.iter().for_each(|skipped| eprintln!("note: {}: {skipped}", path.display()));
+    rows.skipped
+        .iter()
+        .for_each(|skipped| note!("rows_skipped", "{}: {skipped}", path.display()).emit());
     Ok(Adjustments {
         positions: options.part.positions,
         uncalculated: rows.uncalculated,

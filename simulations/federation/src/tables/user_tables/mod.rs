@@ -30,6 +30,7 @@ use tributary_data::source::{
 use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::{DataSpec, JobSpec, PrivacyMode};
+use tributary_messages::warning;
 
 use self::encoding::is_utf8;
 pub use self::errors::with_options;
@@ -407,10 +408,10 @@ impl TableFormat {
         let surveyed = columns_to_survey(table.as_ref(), &wanted_columns);
         let found = survey_columns(table.as_mut(), surveyed, &file.mapping.missing())?;
         for warning in self.thousands_warnings(&found, &wanted_columns) {
-            eprintln!("warning: {}: {warning}", file.path().display());
+            warning!("thousands_separator", "{}: {warning}", file.path().display()).emit();
         }
         for problem in file.undeclared_signs(&found, &wanted_columns) {
-            eprintln!("warning: {problem}. Until then, they are read as negative");
+            warning!("trailing_minus", "{problem}. Until then, they are read as negative").emit();
         }
         Ok(self.resolve_findings(found, &wanted_columns))
     }

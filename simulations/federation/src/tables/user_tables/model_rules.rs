@@ -152,11 +152,13 @@ pub fn read_in_any_format<T>(
 ) -> Result<T, SimulationError> {
     let mut found = read(first);
     for format in others.iter().filter(|format| *format != first) {
-        let Err(SimulationError::Data(problem)) = &found else { break };
         // If the error asks for a format setting, which the next format may supply, use the next format's result even
         // if it is an error too.
-        let asks_for_setting =
-            ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
+        let asks_for_setting = match &found {
+            Err(SimulationError::TableSetting { .. }) => true,
+            Err(SimulationError::Data(_)) => false,
+            _ => break,
+        };
         let next = read(format);
         if asks_for_setting || next.is_ok() {
             found = next;

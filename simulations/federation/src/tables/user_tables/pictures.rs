@@ -147,7 +147,7 @@ impl TableFile {
         if numbers.is_every() || !has(0) || (has(count - 1) && !has(count)) {
             return Ok(());
         }
-        Err(SimulationError::Data(format!(
+        Err(SimulationError::table_setting(format!(
             "{}: the pictures are read as {width}x{height}x{channels}, which gives {count} pixel values, but the job reads \
              another number: state the job's size with --picture or, in a scenario, under [tables]: picture = \
              {{ width = 28, height = 28, channels = 1 }}",

@@ -221,7 +221,7 @@ fn read_errors_recommend_scenario_settings() {
         (spreadsheet_export(" ", ".", "").into_bytes(), "under [tables]: delimiter = \" \""),
         (PLAIN.replace("\n7,", "\n\"7,1\",").into_bytes(), "under [tables]: decimal = \",\""),
         (PLAIN.replace("\n7,", "\n2,7,").into_bytes(), "row.names = FALSE"),
-        (b"{\"a\": 1}\n".to_vec(), "JSON: save the table as CSV or Parquet"),
+        (b"{\"a\": 1}\n".to_vec(), "JSON: its name should end in .jsonl"),
         (b"\x80\x05\x95\0\0\n".to_vec(), "a Python pickle: write the table as Parquet or CSV"),
         (
             PLAIN.replacen("größe", "weight", 1).into_bytes(),

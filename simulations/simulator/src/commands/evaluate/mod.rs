@@ -21,6 +21,7 @@ use tributary_federation::tables::data::declared_records;
 use tributary_federation::tables::partition::TestRecords;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::JobSpec;
+use tributary_messages::{note, warning};
 use tributary_scenario_loader::scenario::{DataSource, Scenario, load_job};
 
 use self::overlap::Texts;
@@ -49,7 +50,7 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
         return Ok(());
     }
     super::configure_device(args.device)?;
-    evaluation.describe(delta).iter().for_each(|line| eprintln!("note: {line}"));
+    evaluation.describe(delta).iter().for_each(|line| note!("evaluation_plan", "{line}").emit());
     let frame = format!("agencies = {}\ndataset = \"{name}\"", Value::from(agencies));
     let seed = files.seed.unwrap_or_else(|| RandomState::new().hash_one(0));
     let mut finished = Vec::new();
@@ -72,9 +73,11 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
         finished.push(outcome.with_context(|| format!("model {}", job.candidate.name))?);
     }
     if args.epsilon.0.is_some() {
-        eprintln!(
-            "note: this is a simulation: its noise protects nobody, and no privacy budget is spent"
-        );
+        note!(
+            "simulation",
+            "this is a simulation: its noise protects nobody, and no privacy budget is spent"
+        )
+        .emit();
     }
     evaluation.print(args, &finished)
 }
@@ -121,9 +124,10 @@ fn simulate(mut scenario: Scenario, folder: &Path, seed: u64) -> Result<Finished
     let out = tempfile::tempdir_in(folder).context("cannot create a temporary folder")?;
     let data = scenario.data(out.path())?;
     if let rows @ 1.. = data.unlisted_labels() {
-        eprintln!(
-            "warning: {rows} of the rows are left out, because their label is missing or is neither of a binary model's two"
-        );
+        warning!(
+            "label_missing",
+            "{rows} of the rows are left out, because their label is missing or is neither of a binary model's two"
+        ).emit();
     }
     let count = |agency: &String| {
         let path = data.train(agency);

@@ -16,6 +16,7 @@ use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, read_in_any_format,
 };
 use tributary_job::JobSpec;
+use tributary_messages::warning;
 use tributary_scaffold::{Options, Split, scenario_text};
 use tributary_scenario_loader::scenario::load_job;
 
@@ -65,13 +66,14 @@ impl<'a> Tables<'a> {
         let table = files.data.clone().or_else(|| name.map(PathBuf::from));
         let table = table.context("name the records with --data")?;
         if let Some(path) = in_subfolders(&table).find(|path| has_table_extension(path)) {
-            eprintln!(
-                "warning: {} is read as one dataset, although {} looks like an agency's table. To evaluate that table, \
+            warning!(
+                "agency_folder",
+                "{} is read as one dataset, although {} looks like an agency's table. To evaluate that table, \
                  name it: --data DATADIR {}",
                 table.display(),
                 path.display(),
                 table_name(&path)
-            );
+            ).emit();
         }
         let trained = candidates.iter().rfind(|model| model.trained.is_some());
         let of_run = trained

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use tributary_ledger::{Entry, Head};
+use tributary_messages::warning;
 use tributary_secagg::VerifyingKey;
 
 use crate::budget_ledger::{BudgetLedger, BudgetStatus, budget_of};
@@ -178,7 +179,7 @@ pub(crate) async fn export(dir: &DataDir, out: Option<&Path>, of_copy: bool) -> 
         let foreign = CopyProblem::Foreign(copied.header.key.fingerprint());
         ensure!(copied.header.key == dir.identity()?.verifying_key(), copy.error(foreign));
         if copied.header.is_closed {
-            eprintln!("warning: {}", copy.error(CopyProblem::Closed));
+            warning!("ledger_copy", "{}", copy.error(CopyProblem::Closed)).emit();
         }
         (copied.lines, Ok(()))
     } else {
@@ -186,7 +187,7 @@ pub(crate) async fn export(dir: &DataDir, out: Option<&Path>, of_copy: bool) -> 
         let checked = match storage.check_ledger_head().await {
             // Without a head file nothing shows that entries are missing, and its recovery needs an export.
             Err(error @ StorageError::LedgerHead(LedgerHeadError::Missing { .. })) => {
-                eprintln!("warning: {error}");
+                warning!("ledger_copy", "{error}").emit();
                 Ok(())
             }
             checked => checked,
@@ -248,7 +249,7 @@ pub(crate) fn audit(path: &Path, key: &str) -> anyhow::Result<()> {
 
 async fn warn_if_outdated(storage: &Storage) {
     if let Err(error) = storage.check_ledger_head().await {
-        eprintln!("warning: {error}");
+        warning!("ledger_copy", "{error}").emit();
     }
 }
 

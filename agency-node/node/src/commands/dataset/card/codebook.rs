@@ -11,6 +11,7 @@ use anyhow::{Context, ensure};
 use toml::{Table, Value};
 use tributary_data::source::column_key;
 use tributary_job::catalogue::{Codebook, ColumnCard, MAX_CARD_BYTES, SharedCodebook, card_path};
+use tributary_messages::warning;
 use tributary_process::shell::quoted;
 use tributary_value::terminal::align_columns;
 
@@ -228,18 +229,20 @@ pub(crate) fn describe(codebook: &Codebook) -> String {
 pub(crate) fn warn_of_differences(dataset: &str, shared: &Codebook, card: &Codebook) {
     let lacking = shared.columns.keys().filter(|name| card.column(name).is_none());
     for name in lacking {
-        eprintln!(
-            "warning: {name}: the table has no such column, so the card omits it, and queries that use it leave this \
+        warning!(
+            "codebook_column_missing",
+            "{name}: the table has no such column, so the card omits it, and queries that use it leave this \
              agency out"
-        );
+        ).emit();
     }
     if let Some(person) = shared.person.as_ref().filter(|_| shared.person != card.person) {
-        eprintln!(
-            "warning: by the codebook, the column {person} identifies persons, but not at this agency, so queries that \
+        warning!(
+            "codebook_person_column",
+            "by the codebook, the column {person} identifies persons, but not at this agency, so queries that \
              protect persons leave it out. While its budget is unused, `tributary node dataset unit {dataset} person \
              --person {}` changes that",
             quoted(person)
-        );
+        ).emit();
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use tributary_data::card_file::find_card;
 use tributary_job::catalogue::Codebook;
+use tributary_messages::say;
 
 use super::codebook;
 use crate::commands::support::terminal::Terminal;
@@ -12,7 +13,7 @@ use crate::commands::support::terminal::Terminal;
 pub(crate) fn offer_descriptions(table: &Path, terminal: Terminal) -> anyhow::Result<Codebook> {
     let Some(file) = find_card(table)? else { return Ok(Codebook::default()) };
     if file.is_from_records {
-        eprintln!(
+        say!(
             "\n{} describes these columns:\n{}\nThese labels, values and bounds may have been read from the records. \
              On the card, each can reveal a person.",
             file.path.display(),

@@ -15,6 +15,7 @@ use tributary_data::source::Shape;
 use tributary_job::catalogue::{
     CardError, Codebook, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
 };
+use tributary_messages::warning;
 use tributary_profile::conformance::{self, Conformance};
 use tributary_settings::SettingError;
 use tributary_settings::nearest::nearest;
@@ -157,12 +158,12 @@ async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow
     if let Some(conformance) = &conformance {
         fit::print(dir, name, conformance, &card.codebook());
     }
-    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    warnings.iter().for_each(|warning| warning!("dataset_card", "{warning}").emit());
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
     warn_of_unhidden_columns(&before, Some(&card));
     let study_warning = study_exposure_warning(storage, &before, &card).await?;
-    study_warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    study_warning.iter().for_each(|warning| warning!("study_columns", "{warning}").emit());
     println!("The running daemon sends the card to the aggregator, which shows it to its users");
     if storage.retired().await?.contains_key(name) {
         println!(
@@ -276,11 +277,12 @@ pub(crate) fn card_template(row: &DatasetRow) -> anyhow::Result<String> {
 fn warn_of_unhidden_columns(before: &str, new_card: Option<&DatasetCard>) {
     let shown = unhidden_columns(before, new_card);
     if !shown.is_empty() {
-        eprintln!(
-            "warning: these columns are no longer hidden, and jobs may read them: {}. A card with `hidden = true` \
+        warning!(
+            "columns_unhidden",
+            "these columns are no longer hidden, and jobs may read them: {}. A card with `hidden = true` \
              for each hides them again",
             shown.join(", ")
-        );
+        ).emit();
     }
 }
 

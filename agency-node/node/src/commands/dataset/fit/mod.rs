@@ -14,6 +14,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use tributary_data::source::non_records::Depth;
 use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_messages::{say, warning};
 use tributary_process::shell::quoted;
 use tributary_profile::conformance::{self, Conformance};
 use tributary_value::terminal::align_columns;
@@ -62,9 +63,9 @@ pub(crate) fn print(
         println!("{shares}");
     }
     let findings = conformance.findings(codebook);
-    findings.iter().for_each(|finding| eprintln!("warning: {}", finding.text));
+    findings.iter().for_each(|finding| warning!("mapping_fit", "{}", finding.text).emit());
     if needs_mapping(conformance) {
-        eprintln!(
+        say!(
             "`{}` proposes a mapping; a new value belongs on the card",
             propose_command(dir, name)
         );
@@ -101,7 +102,7 @@ pub(super) async fn check_card(
     let conformance = conformance::compare(&records, &codebook)?;
     let is_serious = print(dir, name, &conformance, &codebook) || has_variants;
     for warning in row_warnings(name, &records, Depth::AllRows) {
-        eprintln!("warning: {warning}");
+        warning!("mapping_fit", "{warning}").emit();
     }
     for column in conformance.columns.iter().filter(|_| shows_values) {
         if !column.spellings.is_empty() {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use tributary_job::catalogue::Codebook;
+use tributary_messages::{say, warning};
 use tributary_profile::conformance::{
     self, Conformance, Renames, format_share, propose_renames, propose_values,
 };
@@ -116,16 +117,15 @@ impl Comparison<'_> {
                 return Ok(Agreement { questions: proposal.questions, ..declined });
             }
             Confirmation::Given => {
-                print!("the accepted mapping:\n{}", proposal.edits.to_toml());
+                print!("the accepted mapping:\n{}", proposal.edits.to_toml().trim_end());
                 let questions = proposal.questions.clone();
                 return Ok(Agreement { questions, ..proposal.accept() });
             }
             Confirmation::Unavailable => {
-                eprint!(
-                    "warning: the table spells names or values differently from their description, so results will be \
-                     wrong or incomplete. This mapping corrects that, but is NOT applied without --accept-mapping:\n{}",
-                    proposal.edits.to_toml()
-                );
+                warning!(
+                    "mapping_not_applied",
+                    "the table spells names or values differently from their description, so results will be \
+                     wrong or incomplete. This mapping corrects that, but is NOT applied without --accept-mapping:\n{}", proposal.edits.to_toml().trim_end()).emit();
                 return Ok(Agreement {
                     is_pending: true,
                     pending_columns: proposal.edits.sources.into_keys().collect(),
@@ -231,15 +231,15 @@ impl Proposal {
     }
 
     fn show(&self) {
-        eprintln!(
+        say!(
             "\nYour table differs from its description. A mapping translates it, and stays at your agency."
         );
-        self.edits.to_toml().lines().for_each(|line| eprintln!("  {line}"));
+        self.edits.to_toml().lines().for_each(|line| say!("  {line}"));
         if !self.questions.is_empty() {
-            eprintln!("Open questions (with `yes`, these columns and values stay unmatched):");
-            self.questions.iter().for_each(|question| eprintln!("  {question}"));
+            say!("Open questions (with `yes`, these columns and values stay unmatched):");
+            self.questions.iter().for_each(|question| say!("  {question}"));
         }
-        eprintln!("{SYNTAX}");
+        say!("{SYNTAX}");
     }
 }
 

@@ -3,7 +3,7 @@
 use axum::Extension;
 use maud::{Markup, html};
 use tributary_ledger::Entry;
-use tributary_render::operators::{operator_note, plain_message};
+use tributary_render::operators::operator_note;
 use tributary_render::{Table, Text, message};
 
 use super::{PageResult, RequestContext, run_blocking};
@@ -31,9 +31,9 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
                 @if lines.is_empty() {
                     p { "There are no events yet." }
                 } @else {
-                    (table)
-                    @for event in events.iter().flatten() { (operator_note(&event.description)) }
-                    p.note { (message(&format!("Up to {MAX_SHOWN_EVENTS} of the newest events are shown; `tributary node audit export` prints all events."))) }
+                    div.message { (table) }
+                    p.note { "Up to " (MAX_SHOWN_EVENTS) " of the newest events are shown." }
+                    (operator_note("`tributary node audit export` prints all events."))
                 }
             }
         };
@@ -83,7 +83,7 @@ impl LoggedEvent {
 
 fn row(event: Option<&LoggedEvent>) -> [Text; 2] {
     match event {
-        Some(event) => [Text::from(&event.time), Text::from(plain_message(&event.description))],
+        Some(event) => [Text::from(&event.time), Text::from(&event.description)],
         None => [Text::default(), Text::strong("an entry that cannot be read")],
     }
 }

@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use maud::html;
-use tributary_render::operators::{operator_note, plain_message};
+use tributary_render::operators::operator_note;
 use tributary_render::{Table, Text, message};
 use tributary_value::number::format_thousands;
 
@@ -32,11 +32,10 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let unstated = unstated_budgets(&storage).await.map_err(failure_page)?;
         let main = html! {
             @if datasets.is_empty() {
-                p { (message("No dataset is registered: `tributary node dataset add` registers one.")) }
+                p { "No dataset is registered." (operator_note("`tributary node dataset add` registers one.")) }
             } @else {
-                (Table { numeric_columns: 1..2, ..table })
+                div.message { (Table { numeric_columns: 1..2, ..table }) }
                 p.note { "File paths and formats are not shared with other parties." }
-                @for problem in datasets.iter().filter_map(|dataset| dataset.problem.as_ref()) { (operator_note(problem)) }
                 @for warning in offered.iter().filter_map(|row| unstated.get(&row.name)) { p.problem { (message(warning)) "." } }
                 (fits)
             }
@@ -51,7 +50,7 @@ fn row(dataset: &DatasetState, ledger: &BudgetLedger) -> [Text; 6] {
     let status = match (&dataset.withdrawn, &dataset.retired, &dataset.problem) {
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
-        (None, None, Some(problem)) => plain_message(problem),
+        (None, None, Some(problem)) => problem.clone(),
         (None, None, None) => "available to jobs".to_owned(),
     };
     [

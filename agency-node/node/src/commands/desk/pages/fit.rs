@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use tributary_data::periods::PeriodCounts;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_profile::conformance::{Conformance, compare};
+use tributary_render::operators::operator_note;
 use tributary_render::{Table, message};
 
 use crate::budget_ledger::BudgetLedger;
@@ -80,7 +81,8 @@ fn render(
             p.problem[finding.is_serious] { (message(&finding.text)) "." }
         }
         @if needs_mapping(conformance) {
-            p { (message(&format!("Your node's operator can have a mapping proposed (`tributary node dataset map {name} --propose`)."))) }
+            p { "Your node's operator can have a mapping proposed." }
+            (operator_note(&format!("`tributary node dataset map {name} --propose` proposes a mapping.")))
         }
         @if !table.rows.is_empty() { (table) }
         @if let Some(counts) = counts {

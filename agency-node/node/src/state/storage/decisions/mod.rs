@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use tributary_files::Flush;
 use tributary_ledger::Head;
+use tributary_messages::{say, warning};
 
 use self::tables::TABLES;
 use super::audit::{Appender, hash_at, log_head};
@@ -55,9 +56,11 @@ impl Storage {
             Err(StorageError::Copy(error @ CopyError { problem: CopyProblem::Damaged(_), .. }))
                 if repairs =>
             {
-                eprintln!(
-                    "warning: {error}. If this node was restored, repeat the decisions since its backup"
-                );
+                warning!(
+                    "decisions_copy",
+                    "{error}. If this node was restored, repeat the decisions since its backup"
+                )
+                .emit();
                 None
             }
             copied => copied?,
@@ -145,7 +148,7 @@ impl Storage {
         let event = copy_event(outcome);
         appender.append(&mut transaction, &crate::clock::timestamp(), &event).await?;
         transaction.commit().await?;
-        eprintln!(
+        say!(
             "the restrictions in the ledger's copy, dated {}, are in force; changes: {changes}",
             copied.at
         );

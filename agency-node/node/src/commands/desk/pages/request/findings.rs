@@ -1,7 +1,4 @@
 //! The outcome of each check of a request, and whatever is unusual about it.
-//!
-//! Text that can contain the requester's words, such as a column's name, is shown as it is. Otherwise a name that looks
-//! like a command-line option would move a warning to the folded section for operators.
 
 use maud::{Markup, html};
 use tributary_job::catalogue::UnpublishedColumns;
