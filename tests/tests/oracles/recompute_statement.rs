@@ -120,7 +120,9 @@ fn default_noise_gives_statistics_and_evaluation_their_shares_of_the_target_epsi
     for target in [0.1, 0.3, 0.5, 2.0] {
         let privacy = format!("mode = \"record\"\nepsilon = {target:?}\ndelta = 1e-6");
         let text = format!("{job_prefix}[privacy]\n{privacy}\n[evaluation]\nevery = 20\n");
-        let spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[2000; 5]);
+        let mut spec = JobSpec::from_toml(&text).unwrap();
+        spec.data.key_column = Some("id".into());
+        let spec = spec.with_resolved_defaults(&[2000; 5]);
         let job = Plan::expected(&spec, &[2000; 5], false).unwrap().privacy.unwrap();
         let [statistics, evaluation] =
             ["statistics", "evaluation"].map(|kind| job.release(kind).unwrap().clone());
@@ -135,7 +137,7 @@ fn default_noise_gives_statistics_and_evaluation_their_shares_of_the_target_epsi
         // epsilon. At epsilon 2, the round gets only 4 % of mu^2, which is 20 % of mu.
         let statistics_share = share(&statistics, &[]);
         assert!((0.16..=0.28).contains(&statistics_share), "{target}: {statistics_share}");
-        // Held-out records are not trained on, so evaluation and statistics together may use the whole target.
+        // The key keeps held-out records from training, so evaluation and statistics together may use the whole target.
         let held_out_share = share(&evaluation, &[statistics]);
         assert!((0.95..=1.0).contains(&held_out_share), "{target}: {held_out_share}");
     }
