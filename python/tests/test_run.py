@@ -6,6 +6,7 @@ only the reading of its progress is checked.
 
 import contextlib
 import io
+import json
 import os
 import signal
 import subprocess
@@ -18,14 +19,15 @@ from unittest import mock
 
 import tributary
 from toy import SCENARIO
-from tributary import _program, _progress, _scenario, _toml
+from tributary import _messages, _program, _progress, _scenario, _toml
+from tributary.federation._command import Output
 
 TRANSLATIONS = {
     "to censor them, use --until 1825": "to censor them, use until=1825",
     "as in --breaks 30,90,365.": "as in breaks=[30, 90, 365].",
     "with --epsilon none, remove --records-per-person": "with epsilon=None, remove records_per_person=",
     "Surv(time, event) needs --family cox": "Surv(time, event) needs family='cox'",
-    "Add --categorical stage to count each code": "Add categorical='stage' to count each code",
+    'Add --categorical "stage" to count each code': "Add categorical='stage' to count each code",
     "größer: --positive 1 or --keep COLUMN, which --target names": "größer: positive='1' or keep=[COLUMN], which target= names",
     "give --skip-rows totals,notes if they are\nno records": "give skip_rows='totals,notes' if they are\nno records",
     'draft the job with --keep "my --site", or use --from-cards': 'draft the job with keep=[\'my --site\'], or use from_cards=True',
@@ -34,14 +36,31 @@ TRANSLATIONS = {
 UNCHANGED = ['the value "a --b" is not listed', "first run `tributary convert` with --labels x, or with --codes x", "1--2", "--no-such"]
 
 
+def spelled(texts, code="test"):
+    """The notes of a result, as Python shows them after a command has reported them under this code."""
+    lines = "".join(json.dumps({"event": "note", "code": code, "text": text}) + "\n" for text in texts)
+    environment = {**os.environ, _program.EVENTS: "convert"}
+    done = subprocess.run([_program.find()], input=lines.encode(), env=environment, capture_output=True, check=True)
+    output = Output(json.dumps({"notes": list(texts)}), 0, [json.loads(line) for line in done.stderr.splitlines()])
+    return _messages.with_arguments(output.json()["notes"])
+
+
 class Messages(unittest.TestCase):
     """The programs' messages name Python's arguments."""
 
     def test_options_become_arguments(self) -> None:
-        self.assertEqual(_program.with_arguments(TRANSLATIONS), list(TRANSLATIONS.values()))
+        self.assertEqual(spelled(TRANSLATIONS), list(TRANSLATIONS.values()))
 
     def test_quotations_and_commands_stay(self) -> None:
-        self.assertEqual(_program.with_arguments(UNCHANGED), UNCHANGED)
+        self.assertEqual(spelled(UNCHANGED), UNCHANGED)
+
+    def test_an_older_peers_text_stays(self) -> None:
+        self.assertEqual(spelled(TRANSLATIONS, "uncoded"), list(TRANSLATIONS))
+
+    def test_a_warning_has_its_code(self) -> None:
+        with self.assertWarns(tributary.TributaryWarning) as caught:
+            _messages.warn(Output(events=[{"event": "warning", "code": "no_noise", "text": "a"}]).warnings)
+        self.assertEqual((caught.warning.code, str(caught.warning)), ("no_noise", "a"))
 
     def test_the_option_parser_names_arguments(self) -> None:
         for options, complaint in [({"rounds": "x"}, "invalid value 'x' for 'rounds'"), ({"a_b": 1}, "unexpected argument 'a_b'")]:

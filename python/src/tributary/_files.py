@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from ._cards import card_path
-from ._messages import Event, warn
+from ._messages import Event, Message, warn
 from ._program import Output, SimulationError, call
 from ._progress import without_progress
 
@@ -45,7 +45,7 @@ def readable_file(file: Path, target: Path, encoding: str | None = None, pattern
     except SimulationError as error:
         problem = output.last("error")
         raise SimulationError(describe(problem) if problem else str(error), error.code, error.folder) from None
-    warn(map(describe, output.all("warning")))
+    warn(Message.of(event, describe(event)) for event in output.all("warning"))
     return converted
 
 
@@ -55,7 +55,7 @@ def _readable_folder(folder: Path, texts: Path, pattern: str | None) -> Path:
     try:
         call("convert", folder, texts, {**options, "pattern": pattern}, shown, output)
     finally:
-        warn(event["text"] for event in output.all("warning"))
+        warn(Message.of(event, event["text"]) for event in output.all("warning"))
     if not output.text:
         return folder
     shown.say(output.text.rstrip())

@@ -24,15 +24,31 @@ EQUIVALENTS = {
 }
 
 
+class Message(str):
+    """A text that keeps the event in which a command reported it."""
+
+    event: Event
+
+    @classmethod
+    def of(cls, event: Event, text: str) -> Message:
+        """Attaches an event to a text."""
+        message = cls(text)
+        message.event = event
+        return message
+
+
 class TributaryWarning(UserWarning):
     """A warning about a table or a model that may make the results wrong."""
+
+    #: The subject of a command's warning, which stays the same when its text is reworded.
+    code: str | None = None
 
 
 class SimulatedPrivacyWarning(TributaryWarning):
     """Warns that a model was trained in a simulation, whose noise gives no privacy despite the stated epsilon."""
 
 
-def warn(texts: Iterable[str], category: type[Warning] = TributaryWarning) -> None:
+def warn(texts: Iterable[str], category: type[TributaryWarning] = TributaryWarning) -> None:
     """Issues warnings, and attributes them to the first caller outside this package."""
     package = os.path.dirname(__file__) + os.sep
     frame: FrameType | None = sys._getframe()
@@ -40,7 +56,9 @@ def warn(texts: Iterable[str], category: type[Warning] = TributaryWarning) -> No
     while frame is not None and frame.f_code.co_filename.startswith(package):
         frame, level = frame.f_back, level + 1
     for text in texts:
-        warnings.warn(text, category, stacklevel=level)
+        warning = category(str(text))
+        warning.code = text.event.get("code") if isinstance(text, Message) else None
+        warnings.warn(warning, stacklevel=level)
 
 
 def as_argument(option: str) -> str:
@@ -50,14 +68,20 @@ def as_argument(option: str) -> str:
 
 
 def spell(event: Event, equivalents: Mapping[str, str] = EQUIVALENTS) -> str:
-    """The text of an event, with the options that it names written as keyword arguments."""
+    """The text of an event, with the options that it names written as keyword arguments. An older peer's is unchanged."""
     text: str = event["text"]
-    for option in reversed(event.get("options", [])):
+    options = [] if event.get("code") == "uncoded" else event.get("options", [])
+    for option in reversed(options):
         is_usage = "value" not in option and "placeholder" not in option
         name = option["name"].replace("-", "_")
         argument = name if is_usage else equivalents.get(name) or _argument(option)
         text = text[: option["start"]] + argument + text[option["end"] :]
-    return text
+    return Message.of(event, text)
+
+
+def with_arguments(texts: Iterable[str]) -> list[str]:
+    """A result's messages, with options written as keyword arguments. Those from a file have no events, and are unchanged."""
+    return [str(spell(text.event)) if isinstance(text, Message) else text for text in texts]
 
 
 def _argument(option: Event) -> str:

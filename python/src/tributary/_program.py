@@ -181,17 +181,6 @@ def call(
     return output
 
 
-def with_arguments(texts: Iterable[str]) -> list[str]:
-    """Messages from a stored result, with the options that they name written as keyword arguments."""
-    texts = list(texts)
-    if not any("--" in text for text in texts):
-        return texts
-    lines = "".join(json.dumps({"event": "note", "text": text}) + "\n" for text in texts)
-    environment = {**os.environ, EVENTS: "convert"}
-    done = subprocess.run([find()], input=lines.encode(), env=environment, capture_output=True, check=False)
-    return texts if done.returncode else [spell(json.loads(line)) for line in done.stderr.splitlines()]
-
-
 def _stop(child: subprocess.Popen[bytes], may_finish: bool) -> list[str]:
     """Ends a command, or waits for it, and returns the lines that had not been read yet."""
     if not may_finish:

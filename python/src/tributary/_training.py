@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ._frames import cell_text
-from ._messages import as_argument, warn
+from ._messages import Message, as_argument, warn
 from ._program import Output, call
 from ._progress import Display, without_progress
 from ._settings import as_options
@@ -56,7 +56,7 @@ def show_decisions(decisions: Sequence[Mapping[str, Any]]) -> tuple[dict[str, An
     for decision in spelled:
         text = decision["text"] + (f" [{decision['option']}]" if decision["option"] else "")
         if decision["warning"]:
-            warn([text])
+            warn([Message.of({"code": decision["topic"]}, text)])
         elif decision["topic"] == "privacy":
             continue
         elif decision["topic"] == "left_out" or printed[decision["topic"]] < MAX_NOTES_PER_TOPIC:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .. import _program
-from .._messages import warn
+from .._messages import Message, warn
 from .._progress import Display, without_progress
 
 
@@ -28,9 +28,18 @@ class Output(_program.Output):
     """What a command has printed."""
 
     def json(self) -> Any:
-        """The standard output, parsed."""
+        """The standard output, parsed. Its warnings and notes that name options keep their events."""
+        events = [*self.all("warning", "note"), *self.last("result").get("notes", [])]
+        messages = {event["text"]: Message.of(event, event["text"]) for event in events if event.get("options")}
+
+        def attach_events(fields: dict[str, Any]) -> dict[str, Any]:
+            for name in ("warnings", "notes"):
+                if isinstance(fields.get(name), list):
+                    fields[name] = [messages.get(str(text), text) for text in fields[name]]
+            return fields
+
         try:
-            return json.loads(self.text)
+            return json.loads(self.text, object_hook=attach_events)
         except ValueError:
             raise FederationError(
                 f"{_program.find()} printed no JSON: is it of the same version as this package?"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .._program import with_arguments
+from .._messages import with_arguments
 
 if TYPE_CHECKING:
     import pandas

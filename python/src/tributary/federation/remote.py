@@ -14,7 +14,6 @@ from typing import Any
 
 from .. import _settings, _toml
 from .._messages import warn
-from .._program import with_arguments
 from .._scenario import AnyPath, temporary_folder
 from . import _command
 from ._catalogue import Entry
@@ -280,7 +279,7 @@ class RemoteJob(Job):
         if status["kind"] == "fit":
             model = self.model()
             found = [*model.row_warnings, *model.mean_warnings, *status.get("row_warnings", [])]
-            warn(with_arguments(dict.fromkeys(found)))
+            warn(dict.fromkeys(found))
             return model
         federation = self._federation
         # `query --job` also prints the results of analyses, in a different JSON format for each type of analysis.

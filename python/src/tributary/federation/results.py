@@ -14,7 +14,7 @@ from pathlib import Path
 from statistics import NormalDist
 from typing import TYPE_CHECKING, Any
 
-from .._program import with_arguments
+from .._messages import with_arguments
 from .._scenario import AnyPath
 from ._tables import records_frame
 
