@@ -54,7 +54,7 @@ fn a_run_reports_its_loss_and_its_summary_and_saves_the_job_that_ran() {
     assert!(!read("job/job.toml").contains("a005"));
     let lines = last(&events, "summary")["lines"].as_array().unwrap();
     assert!(lines.len() > 3 && lines.iter().zip(printed.lines()).all(|(a, b)| a == b), "{printed}");
-    let is_choice = |event: &Value| event.to_string().contains("chosen by default");
+    let is_choice = |event: &Value| event["code"] == "defaults_chosen";
     assert!(events.iter().any(is_choice), "{events:?}");
 
     let (_, _, again) = run(folder.path(), line);
@@ -74,4 +74,15 @@ fn an_error_keeps_its_exit_code_and_lists_the_options_that_it_names() {
 
     let (code, _, events) = run(folder.path(), "new t.csv --target y --no-such");
     assert_eq!((code, &last(&events, "error")["unknown"]), (Some(2), &json!("no-such")));
+}
+
+#[test]
+fn an_error_has_the_code_of_its_cause() {
+    let folder = folder_with_table();
+    fs::write(folder.path().join("odd.csv"), format!("x,y\n{}", "\"1,234\",1\n".repeat(50)))
+        .unwrap();
+    for (line, code) in [("new odd.csv --target y", "table_setting"), ("new --no-such", "usage")] {
+        let (_, _, events) = run(folder.path(), line);
+        assert_eq!(last(&events, "error")["code"], code, "{events:?}");
+    }
 }

@@ -94,6 +94,19 @@ fn no_logic_searches_for_a_phrase() {
     assert!(unused.is_empty(), "remove these from ALLOWED: {unused:?}");
 }
 
+/// A warning that is printed directly would not reach Python as a warning.
+#[test]
+fn warnings_and_notes_are_diagnostics() {
+    let root = tributary_tests::root();
+    let product = ["agency-node", "aggregator", "common", "simulations"];
+    for path in product.iter().flat_map(|folder| files(&root.join(folder), "rs")) {
+        let source: String = std::fs::read_to_string(&path).unwrap().split_whitespace().collect();
+        for start in ["eprintln!(\"warning:", "eprintln!(\"note:"] {
+            assert!(!source.contains(start), "{}: use `warning!` or `note!`", path.display());
+        }
+    }
+}
+
 #[test]
 fn phrases_are_found_and_other_literals_are_not() {
     let source = r#"if reason.starts_with("cancelled by ") && name.ends_with(".csv") {}

@@ -81,8 +81,8 @@ pub async fn warnings(
     let mut warnings = Vec::new();
     if let Some(stage) = stages.iter().find(|stage| stage.may_have_trained_on_holdout_of(spec)) {
         warnings.push(warning!(
-SEEN_HOLDOUT,
-"job {} may have trained on records that this job holds out, so the measured quality may be too high",
+            SEEN_HOLDOUT,
+            "job {} may have trained on records that this job holds out, so the measured quality may be too high",
             stage.job
         ));
     }

@@ -252,8 +252,11 @@ impl<'a> AdjustableSettings<'a> {
             ));
         }
         if self.request.evaluation.is_some() && self.evaluation().is_none() {
-            notes.push(note!("no_evaluation", "the job does not evaluate its model, because it predicts a time to an event, or its study or \
-                an agency's policy allows no evaluation"));
+            notes.push(note!(
+                "no_evaluation",
+                "the job does not evaluate its model, because it predicts a time to an event, or its study or an \
+                 agency's policy allows no evaluation"
+            ));
         }
         if self.thresholds.is_some() {
             notes.push(note!(
