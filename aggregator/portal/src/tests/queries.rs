@@ -66,7 +66,7 @@ async fn refused_query_can_be_repeated_without_the_refusing_agency() {
     let again = format!("{first}/again");
     let preview = site.get(&again, &ada).await;
     assert!(
-        preview.contains("Run query at 5 agencies") && preview.contains("<li>va: it refuses"),
+        preview.contains("Run query at 5 agencies") && preview.contains(">va: it refuses"),
         "{preview}"
     );
     let submitted = site.post(&again, &ada, "").await;
