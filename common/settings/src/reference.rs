@@ -6,7 +6,7 @@
 use std::fmt::Write;
 
 use schemars::{JsonSchema, Schema};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// Generates the Markdown reference of a file that is parsed into `T`: one Markdown table of settings for the top level
 /// and one for each section. `level` is the heading level of the sections, 1 to 6.
@@ -98,9 +98,7 @@ impl<'a> Page<'a> {
     /// Writes the Markdown table of a section's settings, followed by its subsections. The setting whose name is passed
     /// in `tag`, which selects an enum's variant, is omitted.
     fn write_table(&mut self, out: &mut String, path: &str, schema: &'a Value, tag: Option<&str>) {
-        let no_properties = Map::new();
-        let settings =
-            schema.get("properties").and_then(Value::as_object).unwrap_or(&no_properties);
+        let Some(settings) = schema.get("properties").and_then(Value::as_object) else { return };
         let required = schema.get("required").and_then(Value::as_array);
         let required = |name: &str| {
             required.is_some_and(|names| names.iter().any(|n| n.as_str() == Some(name)))
