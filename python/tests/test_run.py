@@ -57,6 +57,12 @@ class Messages(unittest.TestCase):
     def test_an_older_peers_text_stays(self) -> None:
         self.assertEqual(spelled(TRANSLATIONS, "uncoded"), list(TRANSLATIONS))
 
+    def test_a_suggested_setting_keeps_its_key(self) -> None:
+        setting = {"name": "set", "value": "a.b=N"}
+        event = {"text": "[--set a.b=N]", "settings": [setting], "options": [{**setting, "start": 1, "end": 12}]}
+        self.assertEqual(_messages.spell(event), "[settings={'a.b': N}]")
+        self.assertEqual(_messages.as_argument("--set a.b=N"), "settings={'a.b': N}")
+
     def test_a_warning_has_its_code(self) -> None:
         with self.assertWarns(tributary.TributaryWarning) as caught:
             _messages.warn(Output(events=[{"event": "warning", "code": "no_noise", "text": "a"}]).warnings)

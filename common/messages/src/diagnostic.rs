@@ -25,7 +25,7 @@ pub enum Level {
 pub struct Setting {
     /// The option's long name, without dashes in front.
     pub name: String,
-    /// The value, not quoted for a shell, or a placeholder such as `COLUMN`.
+    /// The value, not quoted for a shell, or the placeholder `COLUMN` or `VALUE`.
     pub value: String,
 }
 
@@ -57,6 +57,13 @@ impl Level {
             Self::Warning => "warning",
             Self::Error => "error",
         }
+    }
+}
+
+impl Setting {
+    /// Returns the command-line option, as it follows a text.
+    pub(crate) fn to_suffix(&self) -> String {
+        format!(" [--{} {}]", self.name, shell::quoted(&self.value))
     }
 }
 
@@ -92,9 +99,7 @@ impl Diagnostic {
 
     /// Returns the text, followed by the suggested settings as command-line options.
     pub(crate) fn text_with_settings(&self) -> String {
-        self.settings.iter().fold(self.text.clone(), |text, Setting { name, value }| {
-            format!("{text} [--{name} {}]", shell::quoted(value))
-        })
+        self.settings.iter().fold(self.text.clone(), |text, setting| text + &setting.to_suffix())
     }
 }
 

@@ -48,8 +48,7 @@ pub fn emit(kind: &str, mut fields: Value) {
 /// Returns the fields of a diagnostic's event.
 pub fn describe(diagnostic: &Diagnostic) -> Value {
     let text = diagnostic.text_with_settings();
-    let options =
-        options::describe(&text, &diagnostic.settings, |name| VOCABULARY.get()?.get(name));
+    let options = options::describe(diagnostic, |name| VOCABULARY.get()?.get(name));
     let settings =
         diagnostic.settings.iter().map(|one| json!({ "name": one.name, "value": one.value }));
     json!({ "code": diagnostic.code, "text": text, "settings": Vec::from_iter(settings), "options": options })

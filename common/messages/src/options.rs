@@ -1,7 +1,7 @@
 //! The notation in which a text refers to an option, so that each interface can use its own name for it.
 //!
 //! A reference is `--name`, outside double quotes and command lines. A value may follow: a quoted text, numbers, a
-//! placeholder in capitals, a word with punctuation inside, a value that the option lists or the diagnostic suggests, or
+//! placeholder in capitals, a word with punctuation inside, a value that the option lists, or
 //! alternatives in the form `--name a or --name b`. Any other word belongs to the sentence, so
 //! **quote a column's name**.
 
@@ -9,10 +9,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::Setting;
+use crate::Diagnostic;
 
 /// The programs whose command lines a message may quote.
 const PROGRAMS: [&str; 3] = ["tributary ", "cargo ", "pip "];
+
+/// The suggested values that stand for a choice of the user.
+const PLACEHOLDERS: [&str; 2] = ["COLUMN", "VALUE"];
 
 /// The options of a program, by their long names.
 pub type Vocabulary = BTreeMap<String, Syntax>;
@@ -56,26 +59,33 @@ pub fn in_usage(text: &str) -> Vec<Value> {
     starts.filter_map(option).collect()
 }
 
-/// Returns an event's `options`.
+/// Returns an event's `options`: the references in the text, and then the suggested settings.
 pub(crate) fn describe<'a>(
-    text: &str,
-    suggested: &[Setting],
+    diagnostic: &Diagnostic,
     syntax: impl Fn(&str) -> Option<&'a Syntax>,
 ) -> Vec<Value> {
+    let text = diagnostic.text.as_str();
     let (mut options, mut previous, mut end) = (Vec::new(), "", 0);
     for (start, name) in references(text) {
         let Some(syntax) = syntax(name).filter(|_| start >= end) else { continue };
         let after = start + "--".len() + name.len();
-        let is_declared = |word: &str| {
-            let is_alternative = text[start..]
-                .starts_with(&format!("--{name} {word} or --{name} "))
-                || (previous == name && &text[end..start] == " or ");
-            is_alternative || suggested.iter().any(|one| one.name == name && one.value == word)
+        let is_alternative = |word: &str| {
+            text[start..].starts_with(&format!("--{name} {word} or --{name} "))
+                || (previous == name && &text[end..start] == " or ")
         };
-        let (length, field, value) = syntax.value_in(&text[after..], is_declared);
+        let (length, field, value) = syntax.value_in(&text[after..], is_alternative);
         (previous, end) = (name, after + length);
         let mut option = mention(text, name, start, end);
         option[field] = value;
+        options.push(option);
+    }
+    let mut line = text.to_owned();
+    for setting in &diagnostic.settings {
+        let start = line.len() + " [".len();
+        line += &setting.to_suffix();
+        let mut option = mention(&line, &setting.name, start, line.len() - "]".len());
+        let value = setting.value.as_str();
+        option[if PLACEHOLDERS.contains(&value) { "placeholder" } else { "value" }] = value.into();
         options.push(option);
     }
     options
@@ -87,7 +97,7 @@ impl Syntax {
     fn value_in(
         &self,
         after: &str,
-        is_declared: impl Fn(&str) -> bool,
+        is_alternative: impl Fn(&str) -> bool,
     ) -> (usize, &'static str, Value) {
         let none = (0, "value", Value::Null);
         if !self.takes_value {
@@ -112,7 +122,7 @@ impl Syntax {
             .collect();
         let length = 1 + word.len();
         let is_listed =
-            word == "none" || is_declared(word) || self.choices.iter().any(|one| one == word);
+            word == "none" || is_alternative(word) || self.choices.iter().any(|one| one == word);
         match numbers {
             Some(_) if self.is_text => (length, "value", word.into()),
             Some(numbers) if numbers.len() > 1 => (length, "value", numbers.into()),

@@ -7,8 +7,7 @@ use crate::{Diagnostic, Level, UNCODED, warning};
 
 fn values(diagnostic: &Diagnostic) -> Value {
     let syntax = Syntax { takes_value: true, is_text: false, choices: vec!["cox".to_owned()] };
-    let options =
-        describe(&diagnostic.text_with_settings(), &diagnostic.settings, |_| Some(&syntax));
+    let options = describe(diagnostic, |_| Some(&syntax));
     options.iter().map(|option| option["value"].clone()).collect()
 }
 
@@ -23,10 +22,16 @@ fn a_line_of_a_peer_keeps_its_level_and_its_text() {
 }
 
 #[test]
-fn a_suggested_value_is_never_taken_for_a_word_of_the_sentence() {
-    for value in ["here", "größe", "it's --x"] {
-        assert_eq!(values(&warning!("test", "Left out.").suggest("keep", value)), json!([value]));
+fn a_suggested_value_arrives_unchanged() {
+    for value in ["here", "größe", "it's --x", "AGE", "a:b", "No.", "1.10"] {
+        let warning = warning!("test", "See `tributary new`.").suggest("keep", value);
+        assert_eq!(values(&warning), json!([value]));
     }
+    let options = describe(&warning!("test", "ä").suggest("keep", "COLUMN"), |_| None);
+    assert_eq!(
+        options,
+        [json!({ "name": "keep", "start": 3, "end": 16, "placeholder": "COLUMN" })]
+    );
 }
 
 #[test]

@@ -74,7 +74,9 @@ def spell(event: Event, equivalents: Mapping[str, str] = EQUIVALENTS) -> str:
     for option in reversed(options):
         is_usage = "value" not in option and "placeholder" not in option
         name = option["name"].replace("-", "_")
-        argument = name if is_usage else equivalents.get(name) or _argument(option)
+        is_suggested = {"name": option["name"], "value": option.get("value")} in event.get("settings", [])
+        equivalent = None if is_suggested else equivalents.get(name)
+        argument = name if is_usage else equivalent or _argument(option)
         text = text[: option["start"]] + argument + text[option["end"] :]
     return Message.of(event, text)
 
@@ -86,6 +88,9 @@ def with_arguments(texts: Iterable[str]) -> list[str]:
 
 def _argument(option: Event) -> str:
     name, value = option["name"].replace("-", "_"), option.get("value")
+    if name == "set":
+        key, _, assigned = str(value).partition("=")
+        return f"settings={{{key!r}: {assigned}}}"
     literal = option.get("placeholder") or ("" if value is None else repr(value))
     if (name, value) == ("epsilon", "none"):
         literal = "None"

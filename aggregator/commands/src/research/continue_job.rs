@@ -59,7 +59,7 @@ impl Continue {
             warning!(
                 "agency_disconnected",
                 "{agency} was not connected when the job ended, and the new job waits for it unless you give \
-                 --without {agency}"
+                 --without {agency:?}"
             ).emit();
         }
         if self.plan {
