@@ -23,10 +23,9 @@ static VOCABULARY: OnceLock<LazyLock<Vocabulary>> = OnceLock::new();
 pub fn enable(vocabulary: fn() -> Vocabulary) {
     VOCABULARY.get_or_init(|| LazyLock::new(vocabulary));
     std::panic::set_hook(Box::new(|panic| {
-        emit(
-            "error",
-            json!({ "code": "panic", "text": panic.to_string(), "settings": [], "options": [] }),
-        );
+        // A panic may be caught, so it is not the command's error. A second panic, from a failed write, would abort.
+        let event = json!({ "event": "text", "code": "panic", "text": panic.to_string(), "settings": [], "options": [] });
+        _ = writeln!(io::stderr(), "{event}");
     }));
 }
 

@@ -11,6 +11,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::compute::{Compute, Device};
@@ -43,6 +44,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Time limit for a killed program to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time limit for passing on a killed program's last lines. Its own children may keep the pipe open.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Selects a trainer program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -229,6 +233,8 @@ struct Connection {
     stream: UnixStream,
     /// The trainer process exits when this socket closes, so it never outlives its parent.
     _liveness: Option<UnixStream>,
+    /// The thread that passes on the process's standard error, if the caller has asked for events.
+    relay: Option<JoinHandle<()>>,
     info: TrainerStatus,
 }
 
@@ -261,7 +267,8 @@ impl ProcessPool {
             timeout: Duration::from_secs(60),
         };
         let info = TrainerStatus::default();
-        let connection = Some(Connection { child: None, stream, _liveness: None, info });
+        let connection =
+            Some(Connection { child: None, stream, _liveness: None, relay: None, info });
         let first = Mutex::new(State { connection, failures: Default::default(), successes: 0 });
         Self { first, ..Self::new(program) }
     }
@@ -360,7 +367,7 @@ impl Connection {
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &compute, libtorch.as_ref());
         command.stdin(OwnedFd::from(child_stream)).stdout(OwnedFd::from(child_liveness));
-        tributary_messages::events::relay(&mut command, "trainer").map_err(failed)?;
+        let relay = tributary_messages::events::relay(&mut command, "trainer").map_err(failed)?;
         let child = command.spawn().map_err(failed)?;
         // `command` still holds the child's socket ends. While they are open, the child's exit cannot be detected.
         drop(command);
@@ -375,7 +382,8 @@ impl Connection {
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
             .and_then(|answer| set_timeouts(&stream, program.timeout).map(|()| answer));
         let info = TrainerStatus::default();
-        let connection = Self { child: Some(child), stream, _liveness: Some(liveness), info };
+        let connection =
+            Self { child: Some(child), stream, _liveness: Some(liveness), relay, info };
         match answer {
             Ok(StartReply::Ready { mut device, sandbox, gpus }) => {
                 if let Some(problem) =
@@ -408,6 +416,11 @@ impl Connection {
         let mut child = self.child.take()?;
         let _ = child.kill();
         let killed = Instant::now();
+        while self.relay.as_ref().is_some_and(|relay| !relay.is_finished())
+            && killed.elapsed() < RELAY_TIMEOUT
+        {
+            std::thread::sleep(Duration::from_millis(2));
+        }
         while killed.elapsed() < EXIT_TIMEOUT {
             match child.try_wait() {
                 Ok(None) => std::thread::sleep(Duration::from_millis(2)),
