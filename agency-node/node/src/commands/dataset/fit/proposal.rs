@@ -117,7 +117,7 @@ impl Comparison<'_> {
                 return Ok(Agreement { questions: proposal.questions, ..declined });
             }
             Confirmation::Given => {
-                print!("the accepted mapping:\n{}", proposal.edits.to_toml().trim_end());
+                print!("the accepted mapping:\n{}", proposal.edits.to_toml());
                 let questions = proposal.questions.clone();
                 return Ok(Agreement { questions, ..proposal.accept() });
             }
