@@ -95,12 +95,16 @@ impl AnalysisOutput {
                 print!("{}", show::csv_rows(&report.csv));
             }
             OutputFormat::Json => {
-                let notes = report
-                    .notes
-                    .iter()
-                    .map(|text| events::describe(&note!("analysis_result", "{text}")));
+                let result = self.to_json();
+                let groups = result.get("groups").and_then(Value::as_array).into_iter().flatten();
+                let lists = groups
+                    .chain([&result])
+                    .flat_map(|part| [part.get("warnings"), part.get("notes")]);
+                let texts =
+                    lists.filter_map(|list| list?.as_array()).flatten().filter_map(Value::as_str);
+                let notes = texts.map(|text| events::describe(&note!("analysis_result", "{text}")));
                 events::emit("result", json!({ "notes": Vec::from_iter(notes) }));
-                println!("{:#}", self.to_json());
+                println!("{result:#}");
             }
         }
         if format != OutputFormat::Table {
