@@ -219,8 +219,14 @@ impl Control for ControlService {
         let cancelled_by =
             caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
         let (required_owner, actor) = (caller.required_owner(), self.actor(&caller));
-        cancellation::cancel(&self.store, id.as_str(), &cancelled_by, required_owner, &actor)
-            .await?;
+        cancellation::cancel_and_wait(
+            &self.store,
+            id.as_str(),
+            &cancelled_by,
+            required_owner,
+            &actor,
+        )
+        .await?;
         Ok(Response::new(v1::CancelJobReply {}))
     }
 

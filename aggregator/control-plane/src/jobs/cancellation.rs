@@ -52,9 +52,24 @@ pub async fn cancel(
     let reason_code = reasons::encode(&EndReason::Cancelled);
     store.commit(&job.id, &Commit { state, reason_code, ..Commit::default() }).await?;
     tracing::info!(job = %id, %who, "job cancelled");
-    actor.log_event(store, AuditEvent::JobCancelled { job: job.id.clone() }).await?;
+    Ok(actor.log_event(store, AuditEvent::JobCancelled { job: job.id.clone() }).await?)
+}
+
+/// Cancels a job, and waits until its model is final, so that the user can continue or export it at once.
+///
+/// # Errors
+/// As for [`cancel`].
+pub async fn cancel_and_wait(
+    store: &Store,
+    id: &str,
+    who: &str,
+    required_owner: Option<&Member>,
+    actor: &Actor,
+) -> Result<(), OperationError> {
+    let job = resolve_job(&View::for_caller(store, required_owner), id).await?;
+    cancel(store, &job.id, who, required_owner, actor).await?;
     if !job.is_known_query() {
-        wait_for_last_round(store, id).await?;
+        wait_for_last_round(store, &job.id).await?;
     }
     Ok(())
 }
@@ -133,7 +148,7 @@ mod tests {
         append(0, "round").await;
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
         let user = async {
-            cancel(&store, "toy-1", "ada", None, &actor).await.unwrap();
+            cancel_and_wait(&store, "toy-1", "ada", None, &actor).await.unwrap();
             assert_eq!(store.job_log_length("toy-1").await.unwrap(), 3);
         };
         let task = async {

@@ -54,7 +54,13 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
 pub async fn cancel(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
     let (member, _) = visitor.require_member()?;
     let actor = visitor.actor()?;
-    cancellation::cancel(&visitor.portal.store, &id, actor.name(), required_owner(member), &actor)
-        .await?;
+    cancellation::cancel_and_wait(
+        &visitor.portal.store,
+        &id,
+        actor.name(),
+        required_owner(member),
+        &actor,
+    )
+    .await?;
     Ok(Redirect::to(&format!("/jobs/{id}")))
 }
