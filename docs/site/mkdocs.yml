@@ -52,6 +52,8 @@ extra:
       - docs/reference/all-commands.md
       - docs/reference/settings/README.md
       - docs/reference/settings/*
+      - docs/reference/results/README.md
+      - docs/reference/results/*
       - docs/reference/*
       - docs/trust/*
       - proto/secagg/PROTOCOL.md
