@@ -34,6 +34,7 @@ TRANSLATIONS = {
     "Run `tributary job status --wait`. Then pass --again": "Run `tributary job status --wait`. Then pass again=True",
 }
 UNCHANGED = ['the value "a --b" is not listed', "first run `tributary convert` with --labels x, or with --codes x", "1--2", "--no-such"]
+UNCHANGED.append("at a node, use --format jsonl")
 
 
 def spelled(texts, code="test"):

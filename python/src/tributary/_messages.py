@@ -74,6 +74,9 @@ def spell(event: Event, equivalents: Mapping[str, str] = EQUIVALENTS) -> str:
     for option in reversed(options):
         is_usage = "value" not in option and "placeholder" not in option
         name = option["name"].replace("-", "_")
+        if name == "format" and not is_usage:
+            # Python has no such argument: the advice is for a node's command line.
+            continue
         is_suggested = {"name": option["name"], "value": option.get("value")} in event.get("settings", [])
         equivalent = None if is_suggested else equivalents.get(name)
         argument = name if is_usage else equivalent or _argument(option)
