@@ -60,8 +60,7 @@ async fn removing_a_member_ends_their_open_jobs_and_studies() {
         let study = request_study(&store, &format!("project = \"{project}\""), who).await.unwrap();
         cases.push((submit(&store, &job(project), who).await.unwrap(), study, should_end));
     }
-    let notes =
-        to_lines(&change_members(&store, &[], &[ADA, "group:hearts"]).await.unwrap()).join("\n");
+    let notes = change_members(&store, &[], &[ADA, "group:hearts"]).await.unwrap().join("\n");
     for (id, study, should_end) in cases {
         let (job, study) =
             (store.job(&id).await.unwrap().unwrap(), study_status(&store, &study).await);

@@ -2,7 +2,6 @@
 //! `flights`.
 
 use tributary_job::JobSpec;
-use tributary_messages::to_lines;
 use tributary_secagg::Identity;
 use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, Offer, Store};
@@ -50,7 +49,7 @@ pub(super) fn job(project: &str) -> JobSpec {
 #[tokio::test]
 async fn project_creation_is_idempotent_and_reports_invalid_fields() {
     let (_dir, store) = store_with_flights().await;
-    let notes = to_lines(&create(&store, "cardio", "").await.unwrap()).join("\n");
+    let notes = create(&store, "cardio", "").await.unwrap().join("\n");
     assert!(
         notes.contains("not users yet: researcher/ada") && notes.contains("offers toy yet"),
         "{notes}"
