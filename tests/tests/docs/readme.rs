@@ -163,8 +163,8 @@ fn command_lines(text: &str) -> BTreeSet<Line> {
 }
 
 fn command_line(text: &str) -> Option<Line> {
-    // The program's arguments end at a comment, redirection or pipe.
-    let end = [" #", " >", " |", " <"].iter().filter_map(|stop| text.find(stop)).min();
+    // The program's arguments end at a comment, redirection, pipe or further command.
+    let end = [" #", " >", " |", " <", " &&"].iter().filter_map(|stop| text.find(stop)).min();
     let text = text.get(..end.unwrap_or(text.len()))?;
     let words: Vec<&str> = text.trim().trim_start_matches("$ ").split_whitespace().collect();
     let (start, program) = PROGRAMS.into_iter().find(|(start, _)| words.starts_with(start))?;
