@@ -86,3 +86,17 @@ fn an_error_has_the_code_of_its_cause() {
         assert_eq!(last(&events, "error")["code"], code, "{events:?}");
     }
 }
+
+#[test]
+fn a_caught_panic_is_not_reported_as_an_error() {
+    // The only column of this Parquet file starts at offset -1, at which the decoder panics.
+    let file = b"PAR1\x15\x02\x19\x2c\x48\x01t\x15\x02\x00\x15\x02\x25\x00\x18\x01y\x00\x16\x02\x19\x1c\x19\x1c\
+        \x26\x00\x1c\x15\x02\x19\x15\x00\x19\x18\x01y\x15\x00\x16\x02\x16\x02\x16\x02\x26\x01\x00\x00\
+        \x16\x02\x16\x02\x00\x00\x36\x00\x00\x00PAR1";
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("t.parquet"), file).unwrap();
+    let (code, _, events) = run(folder.path(), "new t.parquet --target y");
+    assert_eq!((code, &last(&events, "text")["code"]), (Some(1), &json!("panic")));
+    let errors = events.iter().filter(|event| event["event"] == "error");
+    assert_eq!(Vec::from_iter(errors.map(|event| event["code"].as_str())), [Some("table")]);
+}

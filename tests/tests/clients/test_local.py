@@ -79,6 +79,17 @@ class Local(unittest.TestCase):
         with self.assertRaisesRegex(tributary.FederationError, "depends on sex"):
             fit.contrast("age=70 vs age=50")
 
+    def test_the_warnings_of_a_subgroup_name_arguments_also_after_saving(self) -> None:
+        rows = "".join(f"{'fm'[row % 2]},{row % 97},{10**6 // row}\n" for row in range(1, 601))
+        for agency in "abc":
+            folder = self.root / "long-tail" / agency
+            folder.mkdir(parents=True)
+            (folder / "costs.csv").write_text("sex,days,cost\n" + rows)
+        federation = tributary.local(self.root / "long-tail", progress=False)
+        fit = federation.regress("days ~ cost", "costs", by="sex", epsilon=8, seed=1).groups["f"]
+        self.assertIn("where=", " ".join(fit.warnings))
+        self.assertEqual(tributary.load_fit(fit.save(self.root / "subgroup.json")).warnings, fit.warnings)
+
     def test_answers_keep_their_types(self):
         sql = '-- a comment first\nSELECT zip, "-x", flag, COUNT(*) AS n FROM "-odd" GROUP BY 1, 2, 3 ORDER BY 1'
         with self.assertWarnsRegex(

@@ -111,9 +111,11 @@ fn three_agencies_set_up_two_datasets_at_once_and_add_a_third() {
     let added = fixture.run(&format!("{add} --path scans"));
     expect_words("setup", &added.stderr, &["at most 12 bits"]);
     assert!(!added.ok().contains("wider policy"));
+    let report = doctor(&fixture, "a");
+    assert!(!report.contains("jane: `tributary node study show"), "{report}");
     expect_words(
         "doctor",
-        &doctor(&fixture, "a"),
+        &report,
         &[
             "reports: a tuning job (a small language model, epsilon 8) waits for a data steward: awaiting approval by jane",
             "chats: a tuning job (a small language model, epsilon 8) waits for a data steward: awaiting approval by jane",

@@ -35,7 +35,7 @@ pub use requester::Requester;
 pub use review::{ReviewReason, review_reasons};
 pub use statement::{Approval, SignedApproval};
 pub use studies::{StudyCase, StudyStatus, study_status};
-pub use validity::{ANY_VERSION, SHOW_HINT, without_command_hint};
+pub use validity::{ANY_VERSION, SHOW_HINT};
 
 /// Maximum number of pending job requests. If the policy requires approval, the same limit applies separately to
 /// studies. It prevents an aggregator from filling the node's disk with requests.

@@ -14,22 +14,8 @@ use crate::policy;
 pub const ANY_VERSION: &str = "any";
 
 /// The start of a hint that names the command to show a pending request. The request's hash and a closing backtick
-/// follow. Web pages omit the hint.
+/// follow.
 pub const SHOW_HINT: &str = ": `tributary node study show ";
-
-/// The hint of releases up to 0.4.0, which stored requests may still contain.
-const RELEASED_SHOW_HINT: &str = ": `agency-node study show ";
-
-/// Removes the hint to run `tributary node study show` from the reason why a job or study is waiting.
-pub fn without_command_hint(why: &str) -> String {
-    let Some((before, rest)) =
-        why.split_once(SHOW_HINT).or_else(|| why.split_once(RELEASED_SHOW_HINT))
-    else {
-        return why.to_owned();
-    };
-    let after = rest.split_once('`').map_or("", |(_, after)| after);
-    format!("{before}{after}")
-}
 
 /// Maximum time by which an approval may be dated in the future, to allow for clock skew.
 const MAX_CLOCK_SKEW: Duration = Duration::minutes(10);

@@ -35,14 +35,19 @@ const FIELD_LABELS: [(&str, &str); 15] = [
 pub const LARGEST_GROUP: &str =
     "Tick none for the largest group of connected agencies that have confirmed each other's keys.";
 
-/// Renders a diagnostic beside a form, with the fields of its suggested settings.
+/// Renders a diagnostic beside a form, with the fields and values of its suggested settings.
 pub fn diagnostic(diagnostic: &Diagnostic) -> Markup {
     html! {
         @if diagnostic.level >= Level::Warning { (diagnostic.level.name()) ": " }
         (message(&with_field_labels(&diagnostic.text)))
         @for setting in &diagnostic.settings {
             @if let Some(label) = field_label(&setting.name) {
-                " The field \"" (label) "\" changes this."
+                " To change this, set \"" (label) "\" to "
+                @match setting.value.as_str() {
+                    "COLUMN" => { "a column." }
+                    "VALUE" => { "a value of your choice." }
+                    value => { "\"" (value) "\"." }
+                }
             } @else {
                 (operator_note(&diagnostic.to_string()))
             }
@@ -159,8 +164,13 @@ mod tests {
     fn options_become_the_labels_of_fields() {
         let text = "--duration, --personal, \"a --base\"".to_owned();
         let note = Diagnostic::new(Level::Note, "test", text).suggest("positive", "no");
-        let page = diagnostic(&note).into_string().replace("&quot;", "'");
+        let page =
+            diagnostic(&note.suggest("exposure", "COLUMN")).into_string().replace("&quot;", "'");
         assert!(page.contains(">'Duration', --personal, 'a --base'<"), "{page}");
-        assert!(page.contains("'Positive value'") && !page.contains("--positive"), "{page}");
+        assert!(page.contains("'Exposure' to a column."), "{page}");
+        assert!(
+            page.contains("'Positive value' to 'no'.") && !page.contains("--positive"),
+            "{page}"
+        );
     }
 }

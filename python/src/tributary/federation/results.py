@@ -128,8 +128,9 @@ class Result(ABC):
             head = f'<!doctype html>\n<html lang="en"><meta charset="utf-8"><title>{html.escape(self._title())}</title>\n'
             file.write_text(f"{head}{self._repr_html_()}\n</html>\n", encoding="utf-8")
         elif suffix == ".json":
+            messages = {name: with_arguments(self.data[name]) for name in ("warnings", "notes") if name in self.data}
             file.write_text(
-                json.dumps(self.data, indent=2, ensure_ascii=False) + "\n",
+                json.dumps({**self.data, **messages}, indent=2, ensure_ascii=False) + "\n",
                 encoding="utf-8",
             )
         else:

@@ -426,7 +426,7 @@ async fn request_page_shows_given_and_missing_approvals() {
     for (steward, expected_reply, expected_page_text) in [
         (
             &jane,
-            "awaiting approval by joe",
+            "awaiting approval by joe: <code>tributary node study show ",
             "1 of 2 required data stewards have approved: one more approval is needed",
         ),
         (&joe, "joe approved toy", "approved by joe at "),

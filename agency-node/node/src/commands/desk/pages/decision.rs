@@ -12,7 +12,7 @@ use tributary_render::forms::{self, Field};
 use tributary_render::{checkboxes, facts, for_operators, message};
 use zeroize::Zeroizing;
 
-use super::{PageResult, RequestContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::approval::steward_key::{KeyFile, KeyFileError, StewardKey};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
@@ -411,7 +411,7 @@ pub async fn decide(
 fn confirmation_page(title: &str, hash: &str, summary: &str, note: Option<&str>) -> PageContent {
     let main = html! {
         p.lead.text { (summary) "." }
-        @if let Some(note) = note { p { "Note: " (message(&without_command_hint(note))) "." } }
+        @if let Some(note) = note { p { "Note: " (message(note)) "." } }
         p { a href={ "/requests/" (hash) } { "Back to the request" } }
         p { a href="/requests" { "All requests" } }
     };

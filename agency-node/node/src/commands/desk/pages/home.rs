@@ -9,7 +9,7 @@ use tributary_render::{Tile, Tone, badge, folded, message, progress, tiles};
 use tributary_transport::pki::certificate;
 use tributary_wire::summary::Cause;
 
-use super::{PageResult, RequestContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::budget_ledger::format_share;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::failure_page;
@@ -54,11 +54,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
 
 async fn load_overview(dir: &DataDir) -> anyhow::Result<Overview> {
     let storage = dir.storage().await.map_err(|error| disk::explain(dir.path(), error))?;
-    let mut overview = Overview::load(dir, &dir.config()?, &storage).await?;
-    for request in &mut overview.requests {
-        request.why = without_command_hint(&request.why);
-    }
-    Ok(overview)
+    Overview::load(dir, &dir.config()?, &storage).await
 }
 
 /// Renders the line below the title: whether the node can work.
@@ -152,10 +148,8 @@ fn attention_section(
         let idle_reason = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
         // Skip the daemon's idle reason if it only repeats the reason of a listed request.
         let is_new =
-            |idle_reason: &String| !requests().any(|request| idle_reason.ends_with(&request.why));
-        waits.extend(
-            idle_reason.map(|idle_reason| without_command_hint(idle_reason)).filter(is_new),
-        );
+            |idle_reason: &&String| !requests().any(|request| idle_reason.ends_with(&request.why));
+        waits.extend(idle_reason.filter(is_new).cloned());
     }
     match overview {
         Ok(loaded) => {

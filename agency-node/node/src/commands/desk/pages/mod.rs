@@ -22,7 +22,6 @@ use tokio::task::block_in_place;
 
 use super::PageContent;
 use super::gate::DeskRequest;
-use crate::consent::without_command_hint;
 
 /// The context of the HTTP request, which every page receives.
 type RequestContext = Extension<DeskRequest>;
@@ -34,34 +33,4 @@ type PageResult = Result<PageContent, PageContent>;
 /// whole dataset.
 fn run_blocking<T>(work: impl Future<Output = T>) -> T {
     block_in_place(|| Handle::current().block_on(work))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::without_command_hint;
-
-    #[test]
-    fn study_show_hint_is_removed_from_waiting_reasons() {
-        // An empty `expected` means that the reason must stay unchanged.
-        for (why, expected) in [
-            (
-                "awaiting approval by jane: `tributary node study show 77ab`",
-                "awaiting approval by jane",
-            ),
-            (
-                "awaiting approval by jane: `tributary node study show 77ab`; the year",
-                "awaiting approval by jane; the year",
-            ),
-            (
-                "awaiting approval by jane: `agency-node study show 77ab`",
-                "awaiting approval by jane",
-            ),
-            (
-                "none of the policy's data stewards (jane) is registered at this node: run `tributary node steward add`",
-                "",
-            ),
-        ] {
-            assert_eq!(without_command_hint(why), if expected.is_empty() { why } else { expected });
-        }
-    }
 }

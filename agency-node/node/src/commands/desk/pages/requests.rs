@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_render::{Column, message, table};
 
-use super::{PageResult, RequestContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::failure_page;
 use crate::commands::requests::{RequestStatus, list_requests};
@@ -64,6 +64,6 @@ fn row(state: &RequestStatus) -> Vec<Markup> {
         html! { (state.dataset) },
         html! { (state.state) },
         html! { (first_seen) },
-        message(&without_command_hint(&state.why)),
+        message(&state.why),
     ]
 }

@@ -11,7 +11,7 @@ use super::requests::{DefaultRequests, placeholder};
 use crate::budget_ledger::{BudgetError, BudgetLedger, ProtectedUnit};
 use crate::commands::setup::proposal::MIN_AGENCIES;
 use crate::commands::support::context;
-use crate::consent::without_command_hint;
+use crate::consent::SHOW_HINT;
 use crate::datasets::header;
 use crate::engine::{Engine, TrialOutcome, job_cost};
 use crate::policy::Policy;
@@ -92,7 +92,7 @@ impl NodeDiagnostics<'_> {
                 (TrialOutcome::NeedsSteward(why), _) if expects_no_steward(policy, name) => {
                     let message = format!(
                         "every query on {name} will wait for a data steward: {}",
-                        without_command_hint(why)
+                        trial_reason(why)
                     );
                     report.note(STEWARD_NEEDED, message).with_subject(name);
                 }
@@ -216,12 +216,17 @@ fn expects_no_steward(policy: &Policy, dataset: &str) -> bool {
         || rules.auto.as_ref().is_some_and(|auto| auto.datasets.iter().any(|name| name == dataset))
 }
 
+/// Returns why a trial request would wait. It is never stored, so the command that shows a request would not find it.
+fn trial_reason(why: &str) -> String {
+    let Some((before, rest)) = why.split_once(SHOW_HINT) else { return why.to_owned() };
+    [before, rest.split_once('`').map_or("", |(_, after)| after)].concat()
+}
+
 fn to_outcome(dataset: &str, request: &'static str, title: &str, trial: TrialOutcome) -> Outcome {
     let (outcome, code, message) = match trial {
         TrialOutcome::Accepted(_) => ("accepted", None, format!("{title} is accepted")),
         TrialOutcome::NeedsSteward(why) => {
-            let message =
-                format!("{title} waits for a data steward: {}", without_command_hint(&why));
+            let message = format!("{title} waits for a data steward: {}", trial_reason(&why));
             ("waits", Some(RefusalCode::NotApproved), message)
         }
         TrialOutcome::Waits(code, why) => {

@@ -6,7 +6,7 @@ use tributary_render::{Section, Tone, badge, message};
 use super::findings::Findings;
 use super::risk::Risk;
 use crate::commands::requests::RequestStatus;
-use crate::consent::{Requester, without_command_hint};
+use crate::consent::Requester;
 
 /// Characters of a text that the summary shows before it folds the rest, so that the summary fits the first screen.
 const MAX_SHOWN_CHARS: usize = 320;
@@ -110,7 +110,7 @@ fn standing(status: &RequestStatus) -> Markup {
     html! {
         p.standing {
             (badge(tone, state)) " A " (status.kind) " on " strong { (status.dataset) } ", received on " (day) ": "
-            (message(&without_command_hint(&status.why)))
+            (message(&status.why))
         }
     }
 }
