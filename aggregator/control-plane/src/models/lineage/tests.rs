@@ -284,7 +284,7 @@ async fn a_model_inherits_from_the_job_that_trained_its_base() {
     assert_eq!(through, [None, Some("encoder"), Some("encoder")]);
     let base = crate::models::base::resolve_stages(&store, &mut spec).await.unwrap();
     let warnings = crate::models::predecessor::warnings(&store, None, base, &spec).await.unwrap();
-    assert!(warnings.concat().contains("encoder were withdrawn"), "{warnings:?}");
+    assert!(warnings.iter().any(|one| one.code == "data_withdrawn"), "{warnings:?}");
 
     // A base from another aggregator is only named.
     spec.base_stages[0].job_hash = "ab".repeat(32);
