@@ -20,7 +20,7 @@ pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
                 p { "The job waits for " (wait.describe()) "." }
                 @if let Some(who) = wait.describe_responsible() {
                     p.note {
-                        "Who must act: " (message(&who)) "."
+                        (message(&format!("Who must act: {who}.")))
                         @if matches!(wait.cause, Cause::Approval | Cause::StudyEnded | Cause::ApprovalRevoked) { " Stewards see the job as request " (job.short_hash()) "." }
                         @if !wait.agencies.is_empty() { " The dataset's page names each agency's contact." }
                     }

@@ -140,7 +140,7 @@ fn no_answer_section(ended: &WaitOutcome) -> Markup {
     html! {
         section {
             h2 { "No answer" }
-            p.problem { (agencies.join(", ")) ": " (message(&why.to_string())) "." }
+            p.problem { (message(&format!("{}: {why}.", agencies.join(", ")))) }
         }
     }
 }

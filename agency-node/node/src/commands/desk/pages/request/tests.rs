@@ -60,7 +60,7 @@ async fn every_failed_check_is_shown_with_its_reason() {
         "refused even if you approve it",
     ];
     let screen = first_screen(&dir, &job, &failed).await;
-    assert!(!screen.contains("model_families"), "{screen}");
+    assert!(screen.contains("model_families"), "{screen}");
     check_accessibility(&screen, "a refused job");
 }
 
