@@ -60,6 +60,7 @@ impl TableFile {
                 };
                 format!("line {line}: {advice}")
             }
+            DataError::Malformed(_) => self.renaming_advice().unwrap_or_else(|| error.to_string()),
             DataError::Mapping(MappingError { rule, problem }) => {
                 format!("tables.{rule}: {problem}")
             }
@@ -118,6 +119,17 @@ impl TableFile {
             | DataError::Duration { line, column } => self.cell_hint(*line, column, suggested),
             _ => None,
         }
+    }
+
+    /// Returns the advice for JSON or Parquet under the name of a CSV file. Only a node has an option for the format.
+    fn renaming_advice(&self) -> Option<String> {
+        let mut file = self.bytes().ok().filter(|_| self.read_options.format == Format::Csv)?;
+        let (format, extension) = match file.fill_buf().ok()? {
+            [b'{', b'"', ..] | [b'[', b'{', ..] => ("JSON", "jsonl"),
+            start if start.starts_with(b"PAR1") => ("a Parquet file", "parquet"),
+            _ => return None,
+        };
+        Some(format!("malformed table: {format}: its name should end in .{extension}"))
     }
 
     /// Returns whether a line of the file contains a backslash-escaped quotation mark.
