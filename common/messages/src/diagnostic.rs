@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{events, shell};
+use crate::shell;
 
 /// The code of a message that arrived without one, as those of older software do. Interfaces show its text unchanged.
 pub const UNCODED: &str = "uncoded";
@@ -86,15 +86,6 @@ impl Diagnostic {
     pub fn suggest(mut self, name: &str, value: &str) -> Self {
         self.settings.push(Setting { name: name.to_owned(), value: value.to_owned() });
         self
-    }
-
-    /// Writes the diagnostic to standard error: as an event if the caller has asked for events, and otherwise as a line.
-    pub fn emit(&self) {
-        if events::is_enabled() {
-            events::emit(self.level.name(), events::describe(self));
-        } else {
-            eprintln!("{self}");
-        }
     }
 
     /// Returns the text, followed by the suggested settings as command-line options.

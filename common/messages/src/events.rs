@@ -19,6 +19,17 @@ pub const JSON: &str = "json";
 /// The program's options, if events are enabled. They are collected when a message first names one.
 static VOCABULARY: OnceLock<LazyLock<Vocabulary>> = OnceLock::new();
 
+impl Diagnostic {
+    /// Writes the diagnostic to standard error: as an event if the caller has asked for events, and otherwise as a line.
+    pub fn emit(&self) {
+        if is_enabled() {
+            emit(self.level.name(), describe(self));
+        } else {
+            eprintln!("{self}");
+        }
+    }
+}
+
 /// Makes this process write events instead of lines, also if it panics.
 pub fn enable(vocabulary: fn() -> Vocabulary) {
     VOCABULARY.get_or_init(|| LazyLock::new(vocabulary));
