@@ -319,7 +319,7 @@ fn retired_dataset_gets_no_job_until_retirement_is_undone() {
 }
 
 #[test]
-fn closed_stdout_pipe_does_not_cause_a_panic() {
+fn closed_or_full_standard_output_does_not_cause_a_panic() {
     let federation = Federation::enrolled(&["north"]);
     let node_command = federation.nodes[0].command(&[]);
     // Reuse only the program's path, because `policy example` takes no data directory.
@@ -335,4 +335,9 @@ fn closed_stdout_pipe_does_not_cause_a_panic() {
     assert!(!stderr.contains("panicked"), "{stderr}");
     // 141 is the conventional exit code for SIGPIPE.
     assert!(matches!(output.status.code(), Some(0 | 141)), "{:?}", output.status);
+
+    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    let mut command = Command::new(node_command.get_program());
+    let output = command.args(["policy", "example"]).stdout(full).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
 }

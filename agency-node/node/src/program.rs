@@ -48,7 +48,7 @@ pub fn execute(cli: Cli) -> ExitCode {
         return support.run(command());
     }
     postgres::ignore_environment();
-    tributary_process::exit_on_closed_pipe();
+    tributary_process::exit_on_failed_output();
     process::run(Builder::new_multi_thread().worker_threads(2), cli.run())
 }
 

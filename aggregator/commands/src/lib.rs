@@ -58,7 +58,7 @@ pub fn run(cli: Cli, serve: Serve) -> ExitCode {
     if let Command::ShellSupport(support) = &cli.command {
         return support.run(command());
     }
-    tributary_process::exit_on_closed_pipe();
+    tributary_process::exit_on_failed_output();
     process::run(&mut Builder::new_multi_thread(), cli.run(serve))
 }
 

@@ -46,7 +46,7 @@ pub fn run(default: Program, mut arguments: Vec<OsString>) -> ExitCode {
         Invocation::Node(cli) => tributary_node::program::execute(*cli),
         Invocation::ShellSupport(support, tree) => support.run(*tree),
         Invocation::CommandReference => {
-            tributary_process::exit_on_closed_pipe();
+            tributary_process::exit_on_failed_output();
             print!("{}", reference::markdown(&command()));
             ExitCode::SUCCESS
         }

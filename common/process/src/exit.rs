@@ -1,7 +1,7 @@
-//! Error formatting for commands, and a quiet exit when standard output is closed.
+//! Error formatting for commands, and the exit when output cannot be written.
 
 use std::error::Error;
-use std::panic::PanicHookInfo;
+use std::io::Write as _;
 
 /// Formats an error and its causes, omitting causes whose text already appears.
 pub fn format_error_chain(error: &(dyn Error + Send + Sync)) -> String {
@@ -17,22 +17,25 @@ pub fn format_error_chain(error: &(dyn Error + Send + Sync)) -> String {
     text
 }
 
-/// Makes the process exit quietly when its output pipe is closed, as in `command | head`, where `println!` would panic.
-/// Call it first in `main`.
+/// Makes the process exit where `println!` would panic: quietly if the pipe is closed, as in `command | head`, and
+/// otherwise with an error. Call it first in `main`.
 ///
 /// SIGPIPE itself stays ignored, because a daemon must survive a peer that disconnects.
-pub fn exit_on_closed_pipe() {
+pub fn exit_on_failed_output() {
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
-        if is_closed_pipe(info) {
+        // The standard library reports the cause only in the panic's text.
+        let text = info.payload_as_str().unwrap_or_default();
+        if text.starts_with("failed printing to std") && text.contains("Broken pipe") {
             // The exit code that shells report for SIGPIPE.
             std::process::exit(141);
         }
+        if let Some(cause) = text.strip_prefix("failed printing to stdout: ") {
+            let remedy = "free some space, or redirect it elsewhere";
+            let _ =
+                writeln!(std::io::stderr(), "error: the output is incomplete: {cause}; {remedy}");
+            std::process::exit(1);
+        }
         default(info);
     }));
-}
-
-fn is_closed_pipe(info: &PanicHookInfo<'_>) -> bool {
-    let text = info.payload_as_str().unwrap_or_default();
-    text.starts_with("failed printing to std") && text.contains("Broken pipe")
 }

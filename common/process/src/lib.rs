@@ -14,6 +14,6 @@ pub mod version;
 pub use account::describe_account;
 #[cfg(unix)]
 pub use account::effective_uid;
-pub use exit::{exit_on_closed_pipe, format_error_chain};
+pub use exit::{exit_on_failed_output, format_error_chain};
 pub use memory::{ALLOCATOR, peak_resident_bytes, reexec_with_allocator_settings, resident_bytes};
 pub use tributary_messages::shell;

@@ -37,7 +37,7 @@ pub fn evaluate(args: &EvaluateArgs, files: &LocalFiles) -> ExitCode {
 }
 
 fn run_with_logs(command: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
-    tributary_process::exit_on_closed_pipe();
+    tributary_process::exit_on_failed_output();
     let filter = EnvFilter::try_from_env("SIMULATE_LOG").unwrap_or_else(|_| EnvFilter::new("warn"));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
