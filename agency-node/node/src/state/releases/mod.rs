@@ -11,6 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 use tributary_files::{create_folder, if_exists, save, sync_folder};
 use tributary_job::{Job, JobHash, Manifest};
@@ -205,8 +206,11 @@ impl StagedRelease {
     pub fn commit(self) -> anyhow::Result<()> {
         let folder = self.job_folder.join(RELEASE);
         let writing = || format!("writing {}", folder.display());
-        if_exists(fs::remove_dir_all(&folder)).with_context(writing)?;
-        fs::rename(self.files.path(), &folder).with_context(writing)?;
+        // With an exchange, a command never finds the folder missing. It fails for a first release, and on NFS.
+        if renameat_with(CWD, self.files.path(), CWD, &folder, RenameFlags::EXCHANGE).is_err() {
+            if_exists(fs::remove_dir_all(&folder)).with_context(writing)?;
+            fs::rename(self.files.path(), &folder).with_context(writing)?;
+        }
         sync_folder(&self.job_folder).with_context(writing)
     }
 }
@@ -250,6 +254,21 @@ pub fn read_files(folder: &Path) -> anyhow::Result<Files> {
 mod tests {
     use super::*;
     use crate::fixtures::{Federation, JOB};
+
+    #[test]
+    fn a_replaced_release_leaves_none_of_its_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = ReleaseStore::in_dir(dir.path());
+        let job = Federation::new(JOB).job;
+        let folder = store.job_folder(&job.hash().to_string());
+        for name in ["first", "second"] {
+            let files = Files::from([(name.to_owned(), vec![1])]);
+            let receipt = Receipt { rounds: 4, planned_rounds: 4, is_complete: true };
+            store.stage(&job, &files, receipt).unwrap().commit().unwrap();
+            assert_eq!(read_files(&folder.join(RELEASE)).unwrap(), files);
+            assert_eq!(fs::read_dir(&folder).unwrap().count(), [MANIFEST, DELIVERY, RELEASE].len());
+        }
+    }
 
     #[test]
     fn a_projects_release_is_no_base_for_other_jobs() {
