@@ -30,7 +30,7 @@ def requests_approves_and_answers(scene: Scene) -> None:
         ada.page.get_by_role("checkbox", name=name, exact=True).check()
     ada.press("Send to the agencies")
     ada.follow("View agency decisions")
-    ada.reads("waiting for the agency's data steward")
+    ada.waits_for("waiting for the agency's data steward")
 
     # The second study is the one that the other four agencies have already approved.
     steward = Person(scene.browser, scene.inspector, scene.description["desk"], "Open the desk")
