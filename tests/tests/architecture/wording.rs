@@ -49,6 +49,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("Index Cond:", "PostgreSQL's query plans"),
     ("(returns ", "PostgreSQL's query plans"),
     ("failed printing to std", "a panic of the standard library"),
+    ("failed printing to stdout: ", "a panic of the standard library"),
     ("Broken pipe", "a panic of the standard library"),
     ("character set", "an error of pyreadstat"),
     ("<built-in function getitem>", "a name in PyTorch's graphs"),
