@@ -154,7 +154,7 @@ impl Site {
     }
 }
 
-/// Checks that a page has commands, options and settings only in the section for operators, or in the text of a job
+/// Checks that a page has commands, options and settings only in messages, the section for operators or a job
 /// file. Every page that a test opens is checked, except the one that only operators see.
 fn check_no_commands(path: &str, response: &str) {
     if !header(response, "content-type").starts_with("text/html") || path.starts_with("/operations")
@@ -173,7 +173,7 @@ fn check_no_commands(path: &str, response: &str) {
         ("Invalid value: ", "</p>"),
     ] {
         while let Some((before, rest)) = text.split_once(start) {
-            text = [before, rest.split_once(end).unwrap_or_default().1].concat();
+            text = [before, rest.split_once(end).unwrap().1].concat();
         }
     }
     for sign in [" --", "(--", "[--", "`--", ">--", "tributary ", "<!--"] {

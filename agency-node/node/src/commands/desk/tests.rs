@@ -93,7 +93,7 @@ pub(super) fn header<'a>(response: &'a str, name: &str) -> &'a str {
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
-/// Checks that commands, options and settings appear only in the section for operators, or in the editor of a card.
+/// Checks that commands, options and settings appear only in messages, the section for operators or a card's editor.
 pub(super) fn check_no_commands(page: &str, path: &str) {
     let text = page.split("<details id=\"operators\">").next().unwrap();
     let text = text.split("<textarea").next().unwrap();
@@ -106,7 +106,7 @@ pub(super) fn check_no_commands(page: &str, path: &str) {
         ("<div class=\"message\">", "</table>"),
     ] {
         while let Some((before, rest)) = text.split_once(start) {
-            text = [before, rest.split_once(end).unwrap_or_default().1].concat();
+            text = [before, rest.split_once(end).unwrap().1].concat();
         }
     }
     for sign in [" --", "(--", "`--", ">--", "tributary ", ".toml", "approval.s", "max_", "<!--"] {
