@@ -15,6 +15,7 @@
 #include <ATen/core/Tensor.h>
 #include <ATen/core/dispatch/Dispatcher.h>
 #include <ATen/detail/CUDAHooksInterface.h>
+#include <c10/core/AutogradState.h>
 #include <c10/core/CPUAllocator.h>
 #include <c10/core/impl/FakeGuardImpl.h>
 #include <c10/core/impl/alloc_cpu.h>
@@ -184,6 +185,8 @@ void count_backward_pass() {
 }
 
 void run_on_host(const c10::OperatorHandle& op, torch::jit::Stack* stack) {
+  // Autograd's device thread can free a pass's gradients after the next pass has begun, so the peak would depend on scheduling.
+  c10::AutogradState::get_tls_state().set_multithreading_enabled(false);
   const c10::FunctionSchema& schema = op.schema();
   const Tensors arguments = find_tensors(torch::jit::last(*stack, schema.arguments().size()));
   meters.waits += check_call(op, arguments);
