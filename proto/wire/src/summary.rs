@@ -111,6 +111,7 @@ causes! {
     Participation = "participation", Some(NodeOperator), "{} to take part";
     Hours = "hours", None, "the operating hours of {}";
     Reply = "reply", None, "{} to check the job and read the table";
+    Preparing = "preparing", None, "{} to prepare the records";
     Slot = "slot", None, "other jobs at {} to free a slot";
     BudgetReserved = "budget-reserved", None, "other jobs at {} to end, which may free the privacy budget that it lacks";
     BudgetHeld = "budget-held", Some(HeldJobSubmitter), "a held job at {} to end, which may free the privacy budget that it lacks";

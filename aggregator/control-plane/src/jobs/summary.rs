@@ -143,6 +143,7 @@ fn deferral_cause(reason: &RefusalReason) -> Cause {
         (Some(RefusalDetail::StudyEnded), _) => Cause::StudyEnded,
         (Some(RefusalDetail::ApprovalRevoked), _) => Cause::ApprovalRevoked,
         (Some(RefusalDetail::TableChanged), _) => Cause::TableChanged,
+        (Some(RefusalDetail::Preparing), _) => Cause::Preparing,
         (Some(RefusalDetail::BudgetReserved), _) => Cause::BudgetReserved,
         (Some(RefusalDetail::BudgetHeld), _) => Cause::BudgetHeld,
         (Some(RefusalDetail::NotResumed), _) => Cause::NotResumed,

@@ -41,6 +41,7 @@ code!(
         StudyEnded,
         ApprovalRevoked,
         TableChanged,
+        Preparing,
         BudgetReserved,
         BudgetHeld,
         NotResumed

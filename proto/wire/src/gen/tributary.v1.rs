@@ -1152,6 +1152,8 @@ pub enum JobRefusalDetail {
     BudgetHeld = 11,
     /// With `BUSY`: the node could not resume a stored job, and waits for its operator.
     NotResumed = 12,
+    /// With `NOT_APPROVED`: the node is preparing the job's records, and accepts the job when they are ready.
+    Preparing = 13,
 }
 impl JobRefusalDetail {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1173,6 +1175,7 @@ impl JobRefusalDetail {
             Self::BudgetReserved => "JOB_REFUSAL_DETAIL_BUDGET_RESERVED",
             Self::BudgetHeld => "JOB_REFUSAL_DETAIL_BUDGET_HELD",
             Self::NotResumed => "JOB_REFUSAL_DETAIL_NOT_RESUMED",
+            Self::Preparing => "JOB_REFUSAL_DETAIL_PREPARING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1191,6 +1194,7 @@ impl JobRefusalDetail {
             "JOB_REFUSAL_DETAIL_BUDGET_RESERVED" => Some(Self::BudgetReserved),
             "JOB_REFUSAL_DETAIL_BUDGET_HELD" => Some(Self::BudgetHeld),
             "JOB_REFUSAL_DETAIL_NOT_RESUMED" => Some(Self::NotResumed),
+            "JOB_REFUSAL_DETAIL_PREPARING" => Some(Self::Preparing),
             _ => None,
         }
     }

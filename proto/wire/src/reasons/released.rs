@@ -44,6 +44,7 @@ pub const fn detail_text(detail: RefusalDetail) -> &'static str {
         RefusalDetail::StudyEnded => "the job's study has ended",
         RefusalDetail::ApprovalRevoked => "the approval was revoked",
         RefusalDetail::TableChanged => "the table has changed since the job began",
+        RefusalDetail::Preparing => "the node is preparing its records",
         RefusalDetail::BudgetReserved => "other jobs have reserved privacy budget",
         RefusalDetail::BudgetHeld => "held jobs have reserved privacy budget",
         RefusalDetail::NotResumed => "the stored state of this job cannot be resumed here",

@@ -131,6 +131,8 @@ codes! {
         BudgetHeld = "budget-held",
         /// With [`RefusalCode::Busy`]: the node could not resume a stored job, and waits for its operator.
         NotResumed = "not-resumed",
+        /// With [`RefusalCode::NotApproved`]: the node is preparing the job's records, and accepts the job when they are ready.
+        Preparing = "preparing",
     }
 }
 
@@ -173,6 +175,7 @@ impl RefusalDetail {
             | Self::PolicyChanged
             | Self::StudyEnded
             | Self::ApprovalRevoked
+            | Self::Preparing
             | Self::TableChanged => {
                 matches!(code, RefusalCode::NotApproved)
             }
@@ -189,6 +192,7 @@ impl RefusalDetail {
                 | Self::PolicyInvalid
                 | Self::PolicyChanged
                 | Self::TableChanged
+                | Self::Preparing
         )
     }
 }
