@@ -379,6 +379,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
         &["tributary-daemon", "tributary-node", "tributary-store"],
         "only node and aggregator have databases",
     ),
+    ("rusqlite", &["tributary-node"], "only a node stores prepared records"),
     ("sqlparser", &["tributary-sql"], "agencies receive compiled queries, never SQL text"),
     (
         "parquet",
