@@ -25,8 +25,8 @@ use tributary_training::{Compute, Trainer, TrainerKind, trainers};
 
 use crate::engine::{MakeTrainerError, TrainerFactory, TrainerHandle, TrainerResult};
 use crate::policy::Policy;
+use crate::trial::WorstCase;
 use crate::trial::speed::store_seconds_per_row;
-use crate::trial::{WorstCase, declared_records};
 
 /// File in the data directory in which the daemon records the trainer program's device and model families, for
 /// `status`.
@@ -94,7 +94,7 @@ impl Trainers {
             }
             let policy = policy.clone();
             let (trainer_config, job, declared) =
-                (self.clone(), job.clone(), declared_records(job, &agency));
+                (self.clone(), job.clone(), job.declared_by(&agency));
             let thread = thread::Builder::new().name("load-model".into());
             match thread.spawn(move || trainer_config.create_and_try(&job, declared, &policy)) {
                 Ok(thread) => TrainerHandle::Loading(thread),

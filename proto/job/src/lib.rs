@@ -46,7 +46,7 @@ pub use model::label_scale::{LabelRange, LabelScale};
 pub use model::state::{ModelState, Normalisation};
 pub use plan::attempt::{AttemptKind, AttemptPlan, Summands};
 pub use plan::slot::{MAX_WAITING_QUERIES, Slot};
-pub use plan::{Measurement, Operation, OperationPlan, Plan, PlanError};
+pub use plan::{Measurement, Operation, OperationPlan, Placement, Plan, PlanError};
 pub use round_kinds::{DeclaredCounts, EvaluationPoint, ModelSelection};
 pub use spec::schedule::Schedule;
 pub use spec::{JobSpec, card};

@@ -4,7 +4,7 @@
 use serde::Serialize;
 use tributary_federation::tables::data::Tables;
 use tributary_job::plan::{Footprint, TableSize, TuningTime};
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Placement, Plan};
 use tributary_render::Section;
 use tributary_training::compute::Precision;
 
@@ -71,7 +71,7 @@ impl TuningPlan {
         };
         let simulated_time = slowest.and_then(|_| time.describe(time.simulated_seconds(tables)));
         let memory = spec.model.family().memory(&spec.data);
-        let memory = plan.memory_bytes(spec, &long, &memory);
+        let memory = plan.memory_bytes(spec, &long, &memory, Placement::Memory);
         Some(Self {
             passes: sampling_rate * f64::from(rounds),
             memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
@@ -83,7 +83,7 @@ impl TuningPlan {
             time_at_nodes,
             simulated_time: simulated_time.map(|time| format!("{time} of processor time")),
             noise_to_signal: plan.noise_to_signal(spec),
-            memory_warning: plan.memory_warning(spec, largest),
+            memory_warning: plan.memory_warning(spec, largest, None),
             noise_warning: plan.learning_warning(spec),
         })
     }

@@ -490,10 +490,9 @@ impl Engine {
     /// Replaces the policy. The new policy also applies to running jobs, as soon as they next start a round or charge
     /// an attempt.
     pub fn set_policy(&mut self, policy: Policy) {
-        // Keep the current `machine` settings (trainers, device and precision), which come from `node.toml` and not
-        // from the policy file.
-        let policy = Policy { machine: self.setup.policy.machine.clone(), ..policy };
-        self.setup.policy = policy;
+        // Keep the settings that come from `node.toml` and not from the policy file.
+        let Policy { ref machine, prepared_limit_mib, .. } = self.setup.policy;
+        self.setup.policy = Policy { machine: machine.clone(), prepared_limit_mib, ..policy };
         self.study_replies.invalidate();
         self.recheck_policy();
     }
@@ -501,7 +500,7 @@ impl Engine {
     /// Checks the jobs in progress against the policy.
     fn recheck_policy(&mut self) {
         for job in self.jobs.iter_mut().chain(self.postponed_queries.iter_mut().map(Box::as_mut)) {
-            let refusal = self.setup.policy.check(&job.job).err();
+            let refusal = self.setup.policy.check(&job.job, &self.setup.agency).err();
             job.obstacles.policy_violation = refusal.map(|refusal| refusal.to_string());
         }
     }
@@ -529,9 +528,10 @@ impl Engine {
 
     fn restore_job(&mut self, stored: &StoredJob) -> Result<(), error::RestoreError> {
         let planned = Job::from_canonical(&stored.manifest)?;
-        self.free_memory_for(&planned);
+        let placement = self.place_stored_job(&planned);
+        self.free_memory_for(&planned, placement);
         let periods = self.period_filter(&planned).map_err(error::RestoreError::Unavailable)?;
-        let mut job = ActiveJob::restore(&self.setup, (planned, periods), stored)?;
+        let mut job = ActiveJob::restore(&self.setup, (planned, periods), placement, stored)?;
         job.prepare_noise(&self.setup.randomness);
         self.postponed_queries.extend(self.jobs.add(job));
         self.recheck_policy();

@@ -10,6 +10,7 @@ use tributary_job::catalogue::{
     Budget, Limits, Peers, PublishedPolicy, Remaining, is_publishable_name,
 };
 use tributary_job::period::Period;
+use tributary_job::plan::memory::NodeCapacity;
 use tributary_wire::limits::MAX_LIMITS_BYTES;
 use tributary_wire::session::FromNode;
 
@@ -83,6 +84,10 @@ impl Engine {
             max_cells: policy.max_cells,
             exact_analyses: policy.exact_analyses,
             agency_effects: policy.agency_effects,
+            capacity: Some(NodeCapacity {
+                memory_mib: policy.max_memory_mib,
+                prepared_mib: policy.prepared_limit_mib,
+            }),
             budget,
             periods: remaining
                 .map(|whole| self.remaining_by_period(dataset, whole.is_shared, now))

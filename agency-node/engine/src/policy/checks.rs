@@ -40,24 +40,24 @@ impl PolicyCheck {
 }
 
 impl Policy {
-    /// Checks a job against the policy.
+    /// Checks a job against the policy of `agency`.
     ///
     /// # Errors
     /// Returns a refusal for the first rule that the job violates.
-    pub fn check(&self, job: &Job) -> Result<(), Refusal> {
-        PolicyCheck::ALL.into_iter().try_for_each(|check| self.apply(check, job))
+    pub fn check(&self, job: &Job, agency: &str) -> Result<(), Refusal> {
+        PolicyCheck::ALL.into_iter().try_for_each(|check| self.apply(check, job, agency))
     }
 
-    /// Applies one check to a job.
+    /// Applies one check to a job at `agency`.
     ///
     /// # Errors
     /// Returns a refusal for the first rule of that check that the job violates.
-    pub fn apply(&self, check: PolicyCheck, job: &Job) -> Result<(), Refusal> {
+    pub fn apply(&self, check: PolicyCheck, job: &Job, agency: &str) -> Result<(), Refusal> {
         match check {
             PolicyCheck::Dataset => self.check_dataset(job),
             PolicyCheck::Mode => self.check_mode(job),
             PolicyCheck::Computation => self.check_computation(job),
-            PolicyCheck::Size => self.check_size(job),
+            PolicyCheck::Size => self.check_size(job, job.declared_by(agency)),
             PolicyCheck::Disclosure => self.check_disclosure(job),
             PolicyCheck::Agencies => self.check_agencies(job),
             PolicyCheck::Cost => self.check_cost(job),

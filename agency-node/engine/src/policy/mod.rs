@@ -65,6 +65,9 @@ pub struct Policy {
     /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.
     #[serde(skip)]
     pub machine: Machine,
+    /// The limit in MiB of this node's store of prepared records, or `None` if it has no store. The node takes it from `node.toml`.
+    #[serde(skip)]
+    pub prepared_limit_mib: Option<u64>,
     /// Hashes of the networks that may run in the family `graph`; any network if left out. However, a network that is
     /// not listed here can never run in privacy mode `none` or be approved by `approval.auto`.
     #[serde(default)]
@@ -373,11 +376,12 @@ impl Policy {
         self.check_model_type(job)
     }
 
-    /// Checks a job against the limits on model parameters, rounds, local epochs, query sums, memory and disk space.
+    /// Checks a job against the limits on model parameters, rounds, local epochs, query sums, memory and disk space,
+    /// at a node with `declared_records` records.
     ///
     /// # Errors
     /// Returns a refusal for the first limit that the job exceeds.
-    pub fn check_size(&self, job: &Job) -> Result<(), Refusal> {
+    pub fn check_size(&self, job: &Job, declared_records: u64) -> Result<(), Refusal> {
         let (spec, plan) = (job.spec(), job.plan());
         let refuse = |text: String| Err(Refusal::new(RefusalCode::PolicyOperation, text));
         let parameters = plan.full_layout().total() as u64;
@@ -411,7 +415,7 @@ impl Policy {
                 self.max_cells
             ));
         }
-        let memory = resources::peak_memory_mib(job, self);
+        let memory = resources::memory_mib(job, declared_records, self);
         if memory > self.max_memory_mib {
             return refuse(format!(
                 "the job needs {memory} MiB of memory; the policy allows at most {}",

@@ -7,18 +7,15 @@
 use std::collections::BTreeSet;
 
 use tributary_data::sums::{MICROBATCH, rows_per_call};
-use tributary_job::Job;
 use tributary_job::family::Memory;
 use tributary_job::plan::TableSize;
-use tributary_job::plan::memory::{BASE_BYTES, BYTES_PER_COORDINATE};
+use tributary_job::plan::memory::{BASE_BYTES, BYTES_PER_COORDINATE, BYTES_PER_ELEMENT};
 use tributary_job::query::{Column, QuerySpec, Tally};
 use tributary_job::spec::JobSpec;
+use tributary_job::{Job, Placement};
 use tributary_training::BuiltInTrainer;
 
 use super::Policy;
-
-/// Bytes per element of an array. It is an upper bound, because the type of the elements is not public.
-const BYTES_PER_ELEMENT: u64 = 4;
 
 /// Copies of the rows in one call to the trainer: the node's, the message, the trainer's and its tensors.
 const COPIES_OF_A_CALL: u64 = 4;
@@ -31,17 +28,6 @@ const MULTIPLY_ADDS_PER_ACTIVATION: f64 = 4.0;
 
 /// Approximate fixed overhead of one libtorch operation, in seconds.
 const SECONDS_PER_OPERATION: f64 = 1e-5;
-
-/// Bytes on disk per parameter. The parameter and its momentum take 8 bytes and are stored three times: in the
-/// database, in its write-ahead log, and during the log's write-back.
-const DISK_PER_PARAMETER: u64 = 3 * 8;
-
-/// Bytes on disk per parameter for each additional state vector, which is stored three times, like the parameters.
-const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
-
-/// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's variate and the
-/// pending update of this agency's variate take 4 bytes each, and are stored three times.
-const DISK_PER_SCAFFOLD_PARAMETER: u64 = 3 * 12;
 
 /// Bytes per text column for the cache of distinct values while a query is computed.
 const TEXT_CACHE_BYTES: u64 = 4 << 20;
@@ -57,13 +43,26 @@ const BYTES_PER_RETAINED_VALUE: u64 = 16;
 /// doubling, and earlier allocations are not freed.
 const SLOTS_PER_ROW: u64 = 4;
 
-/// Estimates a job's memory in MiB, rounded up, at a node with `declared_records` records.
-pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
-    local_memory_mib(job, &TableSize::upper_bound(declared_records), policy)
+/// Returns where a node with `declared_records` records would keep them for a job, if it had no other job.
+pub fn placement(job: &Job, declared_records: u64, policy: &Policy) -> Placement {
+    let prepared = job.plan().prepared_bytes(job.spec(), declared_records);
+    Placement::choose(prepared, policy.prepared_limit_mib, 0)
 }
 
-/// Like [`memory_mib`], for a table that may have been measured. The result must then stay at the agency, and decide no reply.
-pub fn local_memory_mib(job: &Job, table: &TableSize, policy: &Policy) -> u64 {
+/// Estimates a job's memory in MiB, rounded up, at a node with `declared_records` records and no other job.
+pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
+    let table = TableSize::upper_bound(declared_records);
+    placed_memory_mib(job, &table, placement(job, declared_records, policy), policy)
+}
+
+/// Like [`memory_mib`], for a given placement. If the table was measured, the result must stay at the agency, and decide no
+/// reply.
+pub fn placed_memory_mib(
+    job: &Job,
+    table: &TableSize,
+    placement: Placement,
+    policy: &Policy,
+) -> u64 {
     let (spec, plan, declared_records) = (job.spec(), job.plan(), table.declared());
     if let Some(query) = &spec.query {
         // An analysis keeps the sum of every round, as integers and as real numbers (8 bytes each), in both the current
@@ -77,17 +76,10 @@ pub fn local_memory_mib(job: &Job, table: &TableSize, policy: &Policy) -> u64 {
     }
     let min_rows = spec.data.person_column.as_ref().map_or(1, |_| MICROBATCH);
     let call_rows = rows_per_call(spec.data.array_elements()).max(min_rows) as u64;
-    let array_rows =
-        declared_records.saturating_add(COPIES_OF_A_CALL * call_rows.min(declared_records));
+    let array_rows = COPIES_OF_A_CALL * call_rows.min(declared_records);
     let elements = (spec.data.array_elements() as u64).saturating_mul(array_rows);
-    let bytes = plan.memory_bytes(spec, table, &trainer_memory(spec, policy));
+    let bytes = plan.memory_bytes(spec, table, &trainer_memory(spec, policy), placement);
     mib(bytes.saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT)))
-}
-
-/// Estimates a job's memory at the agency that declares the most records.
-pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
-    let declared = job.manifest().roster.iter().map(|entry| entry.declared_records).max();
-    memory_mib(job, declared.unwrap_or(0), policy)
 }
 
 /// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
@@ -162,12 +154,7 @@ fn trainer_memory(spec: &JobSpec, policy: &Policy) -> Memory {
 
 /// Mebibytes that a job's state takes on disk, rounded up.
 pub fn disk_mib(job: &Job) -> u64 {
-    let plan = job.plan();
-    let scaffold_bytes = plan.main().local_steps.map_or(0, |_| DISK_PER_SCAFFOLD_PARAMETER);
-    let bytes_per_parameter = DISK_PER_PARAMETER
-        + scaffold_bytes
-        + plan.extra_state_vectors(job.spec()) * DISK_PER_EXTRA_VECTOR;
-    mib((plan.full_layout().total() as u64).saturating_mul(bytes_per_parameter))
+    mib(job.plan().state_bytes(job.spec()))
 }
 
 fn mib(bytes: u64) -> u64 {

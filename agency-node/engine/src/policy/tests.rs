@@ -48,7 +48,7 @@ fn person_column_must_match_the_policy() {
     let mut policy = Policy::parse(EXAMPLE).unwrap();
     policy.modes.push(PrivacyMode::Person);
     policy.max_epsilon_per_job = 100.0;
-    let refusal_text = |policy: &Policy| policy.check(&job).err().map(|r| r.text);
+    let refusal_text = |policy: &Policy| policy.check(&job, "a").err().map(|r| r.text);
     for column in [None, Some("passenger")] {
         policy.person_columns = column.map(|c| ("flights".into(), c.into())).into_iter().collect();
         assert!(refusal_text(&policy).unwrap().contains("person column differs"), "{column:?}");
@@ -114,7 +114,7 @@ fn invalid_setting_errors_name_the_cause() {
 #[test]
 fn operation_and_resource_limits_are_enforced() {
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
-    assert_eq!(crate::fixtures::policy().check(&federation.job), Ok(()));
+    assert_eq!(crate::fixtures::policy().check(&federation.job, "a"), Ok(()));
     type Change = fn(&mut Policy);
     let restrictions: [(Change, &str); 4] = [
         (|p| p.operations = vec![Operation::Training], "operation statistics"),
@@ -125,7 +125,7 @@ fn operation_and_resource_limits_are_enforced() {
     for (restriction, expected_text) in restrictions {
         let mut policy = crate::fixtures::policy();
         restriction(&mut policy);
-        let refusal = policy.check(&federation.job).unwrap_err();
+        let refusal = policy.check(&federation.job, "a").unwrap_err();
         assert_eq!(refusal.code, RefusalCode::PolicyOperation);
         assert!(refusal.text.contains(expected_text), "{refusal}");
     }
@@ -140,10 +140,10 @@ fn fairness_operations_must_be_allowed_explicitly() {
     let job = crate::fixtures::JOB.replace("[data]\n", groups) + fairness;
     let federation = crate::fixtures::Federation::new(&job);
     let mut policy = crate::fixtures::policy();
-    assert_eq!(policy.check(&federation.job), Ok(()));
+    assert_eq!(policy.check(&federation.job, "a"), Ok(()));
     for kind in ["attribution", "direction", "fairness"] {
         policy.operations.retain(|allowed| allowed.name() != kind);
-        let refusal = policy.check(&federation.job).unwrap_err();
+        let refusal = policy.check(&federation.job, "a").unwrap_err();
         assert_eq!(refusal.to_string(), format!("policy-operation: operation {kind}"));
     }
     assert!(!Policy::parse(EXAMPLE).unwrap().operations.iter().any(|kind| kind.compares_groups()));
@@ -154,7 +154,7 @@ fn queries_must_be_allowed_and_within_policy_limits() {
     let job = crate::fixtures::queries::job();
     let mut policy = crate::fixtures::policy();
     policy.model_families.clear();
-    assert_eq!(policy.check(&job), Ok(()));
+    assert_eq!(policy.check(&job, "a"), Ok(()));
     assert!(!Policy::parse(EXAMPLE).unwrap().operations.iter().any(|kind| kind.is_query()));
     type Change = fn(&mut Policy);
     let restrictions: [(Change, &str); 4] = [
@@ -166,7 +166,7 @@ fn queries_must_be_allowed_and_within_policy_limits() {
     for (restriction, expected_text) in restrictions {
         let mut policy = policy.clone();
         restriction(&mut policy);
-        let refusal = policy.check(&job).unwrap_err();
+        let refusal = policy.check(&job, "a").unwrap_err();
         assert!(refusal.text.contains(expected_text), "{refusal}");
     }
 }
@@ -197,9 +197,9 @@ fn the_default_max_cells_admits_a_cox_model_without_noise() {
     policy.exact_analyses = true;
     policy.max_cells = 40_000;
     let job = job(spec);
-    assert!(policy.check(&job).unwrap_err().text.contains("the policy allows at most 40000"));
+    assert!(policy.check(&job, "a").unwrap_err().text.contains("the policy allows at most 40000"));
     policy.max_cells = default_max_cells();
-    assert_eq!(policy.check(&job), Ok(()));
+    assert_eq!(policy.check(&job, "a"), Ok(()));
 }
 
 #[test]
@@ -213,9 +213,11 @@ fn person_level_query_needs_the_policy_column_and_more_memory() {
     let mut policy = crate::fixtures::policy();
     policy.modes.push(PrivacyMode::Person);
     policy.person_columns = [("d".into(), "row_id".into())].into();
-    assert!(policy.check(&person_level_job).unwrap_err().text.contains("person column differs"));
+    assert!(
+        policy.check(&person_level_job, "a").unwrap_err().text.contains("person column differs")
+    );
     policy.person_columns = [("d".into(), "who".into())].into();
-    assert_eq!(policy.check(&person_level_job), Ok(()));
+    assert_eq!(policy.check(&person_level_job, "a"), Ok(()));
     let memory = |job: &Job| resources::memory_mib(job, 10_000_000, &crate::fixtures::policy());
     assert!(
         memory(&record_level_job) < 300 && memory(&person_level_job) > 1200,
@@ -230,9 +232,9 @@ fn person_level_query_needs_the_policy_column_and_more_memory() {
 fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     let job = crate::fixtures::Federation::new(crate::fixtures::JOB).job;
     let policy = Policy { min_manifest_version: 2, ..crate::fixtures::policy() };
-    assert_eq!(policy.check(&job), Ok(()));
+    assert_eq!(policy.check(&job, "a"), Ok(()));
     let older = Job::new(Manifest { version: 1, ..job.manifest().clone() }).unwrap();
-    let refusal = policy.check(&older).unwrap_err();
+    let refusal = policy.check(&older, "a").unwrap_err();
     assert_eq!(
         refusal.to_string(),
         "policy-mode: the job has manifest version 1; the policy requires at least 2"
@@ -308,7 +310,7 @@ fn custom_networks_are_checked_against_the_allow_list() {
         max_parameters: 10_000,
         ..crate::fixtures::policy()
     };
-    let refusal_text = |policy: &Policy, job: &Job| policy.check(job).err().map(|r| r.text);
+    let refusal_text = |policy: &Policy, job: &Job| policy.check(job, "a").err().map(|r| r.text);
     let without_graph_family = Policy { model_families: vec!["mlp".into()], ..policy(None) };
     assert_eq!(
         refusal_text(&without_graph_family, &private).unwrap(),
@@ -396,7 +398,11 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
             ..crate::fixtures::policy()
         };
         (policy.machine.compute.device, policy.machine.compute.precision) = (device, precision);
-        policy.check(&job).err().map(|refusal| refusal.text).unwrap_or_default()
+        policy
+            .check(&job, &job.spec().agencies[0])
+            .err()
+            .map(|refusal| refusal.text)
+            .unwrap_or_default()
     };
     let (gpu, full) = (Device::Cuda, Precision::Full);
     assert_eq!(
@@ -408,7 +414,8 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
         "model type llama is not in transformers_model_types"
     );
     assert_eq!(refusal_text("transformers", "llama", gpu, full), "");
-    let warning = job.plan().memory_warning(job.spec(), job.plan().main().max_records).unwrap();
+    let warning =
+        job.plan().memory_warning(job.spec(), job.plan().main().max_records, None).unwrap();
     let refusal = refusal_text("transformers", "llama", Device::Cpu, full);
     let (needs, _) = refusal.strip_prefix("the job").unwrap().split_once("of memory").unwrap();
     assert!(warning.contains(needs), "{warning}; {refusal}");
@@ -474,7 +481,7 @@ fn sample_jobs_still_pass_the_narrowest_policy_of_each_release() {
             };
             if then.model.family().custom_network().is_none() {
                 assert_eq!(
-                    policy.apply(PolicyCheck::Computation, &today),
+                    policy.apply(PolicyCheck::Computation, &today, "a"),
                     Ok(()),
                     "{path:?} {release}"
                 );
@@ -497,6 +504,6 @@ fn a_minimum_of_version_15_refuses_a_public_split() {
     {
         spec.data.secret_split = is_secret;
         let policy = Policy { min_manifest_version, ..crate::fixtures::policy() };
-        assert_eq!(policy.apply(PolicyCheck::Mode, &job(spec.clone())).is_ok(), is_admitted);
+        assert_eq!(policy.apply(PolicyCheck::Mode, &job(spec.clone()), "a").is_ok(), is_admitted);
     }
 }

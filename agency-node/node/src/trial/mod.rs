@@ -205,12 +205,6 @@ pub(crate) fn time_gradients(
     Ok((sum, start.elapsed().as_secs_f64()))
 }
 
-/// Returns the records that an agency has declared for a job.
-pub(crate) fn declared_records(job: &Job, agency: &str) -> u64 {
-    let entry = job.manifest().roster.iter().find(|entry| entry.agency == agency);
-    entry.map_or(0, |entry| entry.declared_records)
-}
-
 /// Groups the rows by person or by text if the job's rounds do, because a trainer may compute such batches differently.
 fn make_batch<'a>(
     job: &Job,

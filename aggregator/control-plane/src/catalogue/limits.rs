@@ -111,6 +111,10 @@ pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
         "at most {max_parameters} parameters, {max_local_epochs} local epochs, {max_cells} sums per query"
     );
     lines.push(("sizes", sizes));
+    lines.extend(limits.capacity.map(|capacity| {
+        let (memory, disk) = (capacity.memory_mib, capacity.prepared_mib.unwrap_or(0));
+        ("capacity", format!("{memory} MiB of memory, and {disk} MiB of disk for prepared records"))
+    }));
     let (colluders, percent) = (limits.min_colluders, limits.min_corrupt_fraction * 100.0);
     lines.push((
         "colluders",

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tributary_dp::account::{AccountTerms, Spent};
 
 use crate::period::Period;
+use crate::plan::memory::NodeCapacity;
 use crate::serde_defaults::is_default;
 use crate::spec::check_name;
 use crate::{JobSpec, Plan};
@@ -59,6 +60,9 @@ pub struct Limits {
     /// Whether a regression may have a term for each agency.
     #[serde(default)]
     pub agency_effects: bool,
+    /// The node's memory and disk for training jobs. Older nodes do not publish them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<NodeCapacity>,
     /// The dataset's privacy budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Budget>,

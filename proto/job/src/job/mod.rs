@@ -138,6 +138,13 @@ impl Job {
         &self.plan
     }
 
+    /// Returns the number of records that an agency declares, or 0 if it does not take part.
+    #[must_use]
+    pub fn declared_by(&self, agency: &str) -> u64 {
+        let entry = self.manifest.roster.iter().find(|entry| entry.agency == agency);
+        entry.map_or(0, |entry| entry.declared_records)
+    }
+
     /// Returns the total number of records that the agencies declare.
     #[must_use]
     pub fn declared_records(&self) -> u64 {

@@ -1,10 +1,11 @@
 //! The main memory of a training job at a node. Nodes refuse jobs by this estimate, and plans foresee that with it.
 
+use serde::{Deserialize, Serialize};
 use tributary_dp::Unit;
 
-use super::Plan;
 use super::footprint::Footprint;
 use super::workload::TableSize;
+use super::{Placement, Plan};
 use crate::evaluation::Keep;
 use crate::family::precision::Precision;
 use crate::family::{Memory, Pretrained};
@@ -23,6 +24,12 @@ pub const BYTES_PER_COORDINATE: u64 = 64;
 
 /// Bytes per table cell in memory: 4 bytes, doubled for the temporary copy while the table is read.
 const BYTES_PER_CELL: u64 = 8;
+
+/// Bytes per element of an array. It is an upper bound, because the type of the elements is not public.
+pub const BYTES_PER_ELEMENT: u64 = 4;
+
+/// Bytes that stay in memory for each row whose inputs are on disk.
+const BYTES_PER_ROW_ON_DISK: u64 = 32;
 
 /// Memory of an idle process, including libtorch, in bytes.
 pub const BASE_BYTES: u64 = 256 << 20;
@@ -45,6 +52,16 @@ const MAX_ASSUMED_WINDOWS: u64 = 8;
 /// memory, because the libtorch trainer first allocates the base model in 32-bit floats and stores all activations.
 const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
 
+/// The room that a node has for training jobs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCapacity {
+    /// The policy's `max_memory_mib`.
+    pub memory_mib: u64,
+    /// The limit of the node's store of prepared records, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prepared_mib: Option<u64>,
+}
+
 impl Pretrained {
     /// Whether a node that has both trainers chooses the transformers trainer, to save memory.
     #[must_use]
@@ -55,9 +72,15 @@ impl Pretrained {
 }
 
 impl Plan {
-    /// Estimates the bytes of a training job at a node whose trainer needs `trainer`. Columns of arrays are not included.
+    /// Estimates the bytes of a training job at a node whose trainer needs `trainer`.
     #[must_use]
-    pub fn memory_bytes(&self, spec: &JobSpec, table: &TableSize, trainer: &Memory) -> u64 {
+    pub fn memory_bytes(
+        &self,
+        spec: &JobSpec,
+        table: &TableSize,
+        trainer: &Memory,
+        placement: Placement,
+    ) -> u64 {
         // Evaluation rounds are left out of the estimate, because their vectors are short for every model.
         let non_evaluation_releases =
             self.releases().filter(|planned| !planned.operation.is_evaluation());
@@ -74,17 +97,34 @@ impl Plan {
             self.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
         let vector_bytes =
             (coordinates + personalised_parameters).saturating_mul(bytes_per_coordinate);
-        let rows = self.stored_rows(spec, table);
-        let column_bytes = table
-            .declared()
-            .saturating_mul(BYTES_PER_CELL)
-            .max(rows.saturating_mul(BYTES_PER_TOKEN));
         vector_bytes
-            .saturating_add(values_per_row(spec).saturating_mul(column_bytes))
+            .saturating_add(self.record_bytes(spec, table, trainer, placement))
             .saturating_add(trainer.microbatch.unwrap_or(0))
             .saturating_add(trainer.frozen)
-            .saturating_add(self.cache_bytes(spec, table, trainer))
             .saturating_add(BASE_BYTES)
+    }
+
+    /// Estimates the bytes in memory of the records and their frozen features.
+    fn record_bytes(
+        &self,
+        spec: &JobSpec,
+        table: &TableSize,
+        trainer: &Memory,
+        placement: Placement,
+    ) -> u64 {
+        let (declared, rows) = (table.declared(), self.stored_rows(spec, table));
+        let column_bytes =
+            declared.saturating_mul(BYTES_PER_CELL).max(rows.saturating_mul(BYTES_PER_TOKEN));
+        let elements = (spec.data.array_elements() as u64).saturating_mul(declared);
+        let in_memory = values_per_row(spec)
+            .saturating_mul(column_bytes)
+            .saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT))
+            .saturating_add(self.cache_bytes(spec, table, trainer));
+        match placement {
+            Placement::Memory => in_memory,
+            // A store must never make a node refuse a job that it would accept without one.
+            Placement::Disk => rows.saturating_mul(BYTES_PER_ROW_ON_DISK).min(in_memory),
+        }
     }
 
     /// Estimates the bytes to which the trainer's cache of frozen outputs grows.
@@ -95,7 +135,7 @@ impl Plan {
 
     /// Returns the rows that a node keeps. A text of unknown length is assumed to reach `data.max_windows_per_text`. That
     /// limit says little about a declared record if it applies to persons, or if the job does not set it.
-    fn stored_rows(&self, spec: &JobSpec, table: &TableSize) -> u64 {
+    pub(super) fn stored_rows(&self, spec: &JobSpec, table: &TableSize) -> u64 {
         let main = self.main();
         let counts_windows = main.version.counts_memory_of_windows()
             && main.unit == Unit::Record
@@ -108,37 +148,57 @@ impl Plan {
         }
     }
 
-    /// Returns a warning if a node with the default policy and without a GPU would refuse a pretrained model for its memory.
-    /// `declared` is the largest agency's count of records. Agencies publish neither their limit nor their trainers.
+    /// Estimates the MiB of a training job at a node without a GPU, with the most demanding trainer that it may choose.
+    /// Agencies do not publish their trainers.
     #[must_use]
-    pub fn memory_warning(&self, spec: &JobSpec, declared: u64) -> Option<String> {
-        let (may_use_libtorch, may_use_transformers) = match &spec.model {
-            ModelSpec::Pretrained(model) => (true, model.prefers_transformers(&spec.data)),
-            ModelSpec::Transformers(_) => (false, true),
-            _ => return None,
+    pub fn cpu_memory_mib(&self, spec: &JobSpec, table: &TableSize, placement: Placement) -> u64 {
+        let usual = spec.model.family().memory(&spec.data);
+        let transformers = Footprint::new((&spec.model, &spec.data), Precision::Full, None)
+            .map(|footprint| Memory { microbatch: None, frozen: footprint.total_bytes(), ..usual });
+        let mib = |trainer| self.memory_bytes(spec, table, &trainer, placement).div_ceil(1 << 20);
+        match (&spec.model, transformers) {
+            (ModelSpec::Transformers(_), Some(transformers)) => mib(transformers),
+            (ModelSpec::Pretrained(model), Some(transformers))
+                if model.prefers_transformers(&spec.data) =>
+            {
+                mib(usual).max(mib(transformers))
+            }
+            _ => mib(usual),
+        }
+    }
+
+    /// Returns a warning if a node with `declared` records and without a GPU would refuse a training job for its memory.
+    /// If its capacity is unknown, the node is assumed to have the default limit and no store.
+    #[must_use]
+    pub fn memory_warning(
+        &self,
+        spec: &JobSpec,
+        declared: u64,
+        capacity: Option<NodeCapacity>,
+    ) -> Option<String> {
+        if spec.is_query() {
+            return None;
+        }
+        let (origin, limit, store) = match capacity {
+            Some(capacity) => ("now", capacity.memory_mib, capacity.prepared_mib),
+            None => ("default", DEFAULT_MAX_MEMORY_MIB, None),
         };
-        let libtorch = spec.model.family().memory(&spec.data);
-        let frozen =
-            Footprint::new((&spec.model, &spec.data), Precision::Full, None)?.total_bytes();
-        let transformers = Memory { microbatch: None, frozen, ..libtorch };
-        let table = TableSize::upper_bound(declared);
-        let excess = |(is_used, name, trainer): (bool, &str, Memory)| {
-            let needed = self.memory_bytes(spec, &table, &trainer).div_ceil(1 << 20);
-            (is_used && needed > DEFAULT_MAX_MEMORY_MIB)
-                .then(|| format!("{needed} MiB with {name}"))
+        let (table, prepared) =
+            (TableSize::upper_bound(declared), self.prepared_bytes(spec, declared));
+        let needed = self.cpu_memory_mib(spec, &table, Placement::choose(prepared, store, 0));
+        if needed <= limit {
+            return None;
+        }
+        let alternative = match prepared {
+            Some(bytes) if self.cpu_memory_mib(spec, &table, Placement::Disk) <= limit => {
+                format!("to allow {} MiB of prepared records on disk", bytes.div_ceil(1 << 20))
+            }
+            _ => "use a smaller model or smaller inputs".to_owned(),
         };
-        let trainers = [
-            (may_use_libtorch, "libtorch", libtorch),
-            (may_use_transformers, "transformers", transformers),
-        ];
-        let needs: Vec<_> = trainers.into_iter().filter_map(excess).collect();
-        (!needs.is_empty()).then(|| {
-            format!(
-                "without a GPU a node needs {}: ask agencies to raise max_memory_mib \
-                 (default {DEFAULT_MAX_MEMORY_MIB}), or use a smaller base or context",
-                needs.join(" or ")
-            )
-        })
+        Some(format!(
+            "without a GPU a node needs {needed} MiB of memory: ask its agency to raise max_memory_mib \
+             ({origin} {limit}), or {alternative}"
+        ))
     }
 
     /// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like

@@ -5,6 +5,7 @@
 //! cannot produce a sum.
 
 pub(crate) mod attempt;
+mod disk;
 mod footprint;
 mod learning;
 mod measurement;
@@ -21,6 +22,7 @@ use tributary_dp::{DpError, Epsilon, JobPrivacy};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, ParameterError, Thresholds};
 
+pub use disk::Placement;
 pub use footprint::Footprint;
 pub use measurement::Measurement;
 pub use operation::OperationPlan;

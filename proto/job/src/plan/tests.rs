@@ -39,6 +39,41 @@ sampling_rate = 0.1
 min_survivors = 4
 "#;
 
+/// A head on an encoder with the dimensions of MiniLM.
+pub(super) const CLASSIFIER: &str = r#"
+name = "coding"
+description = "Classifies notes"
+agencies = ["a", "b", "c"]
+dataset = "notes"
+training = { rounds = 100 }
+privacy = { mode = "record", epsilon = 2.0, delta = 1e-8, sampling_rate = 0.05 }
+
+[data]
+label = { column = "code", classes = ["knee", "back", "hand"] }
+text = { column = "text", context = 128, tokenizer = { kind = "bytes" } }
+
+[model]
+family = "encoder"
+base = "0000000000000000000000000000000000000000000000000000000000000000"
+layers = 6
+width = 384
+heads = 12
+hidden = 1536
+vocabulary = 256
+positions = 512
+lora = { rank = 1, alpha = 1.0, targets = ["query"], layers = 0 }
+text_features = {}
+"#;
+
+/// Plans a job whose agencies each declare `records`.
+pub(super) fn planned(job: &str, records: u64) -> (JobSpec, Plan) {
+    let spec = JobSpec::from_toml(job).unwrap();
+    let declared = vec![records; spec.agencies.len()];
+    let spec = spec.with_resolved_defaults(&declared);
+    let plan = Plan::expected(&spec, &declared, false).unwrap();
+    (spec, plan)
+}
+
 pub(crate) fn manifest(text: &str) -> Manifest {
     let spec = JobSpec::from_toml(text).unwrap();
     let key = |i: u8| hex::encode([i; 32]);

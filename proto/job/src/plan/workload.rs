@@ -353,7 +353,7 @@ impl<'a> TuningTime<'a> {
 mod tests {
     use super::*;
     use crate::Version;
-    use crate::plan::{MAX_DOCUMENTS_PER_NODE, MAX_WINDOWS_PER_NODE};
+    use crate::plan::{MAX_DOCUMENTS_PER_NODE, MAX_WINDOWS_PER_NODE, Placement};
 
     /// Returns a private job on plain texts with a sampling rate of 1/8. `head` holds further top-level keys.
     fn job(head: &str, agencies: usize) -> JobSpec {
@@ -422,7 +422,12 @@ mod tests {
         let added_windows = |version, table: &TableSize| {
             let (spec, plan) = evaluated(false, Some(256), version);
             let bytes = |table: &TableSize| {
-                plan.memory_bytes(&spec, table, &spec.model.family().memory(&spec.data))
+                plan.memory_bytes(
+                    &spec,
+                    table,
+                    &spec.model.family().memory(&spec.data),
+                    Placement::Memory,
+                )
             };
             // A window has 2,050 values of 4 bytes.
             (bytes(table) - bytes(&TableSize::upper_bound(0))) / 8200

@@ -277,8 +277,7 @@ impl JobBrief {
     /// Builds the brief of a job.
     pub fn new(job: &Job, inputs: &BriefInputs<'_>) -> Self {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
-        let declared_records = manifest.roster.iter().find(|entry| entry.agency == inputs.agency);
-        let declared_records = declared_records.map_or(0, |entry| entry.declared_records);
+        let declared_records = job.declared_by(inputs.agency);
         let member = |entry: &tributary_job::RosterEntry| RosterMember {
             agency: entry.agency.clone(),
             fingerprint: fingerprint_of(entry),
@@ -319,7 +318,11 @@ impl JobBrief {
             least_survivors: plan.thresholds.u_min,
             colluders: plan.thresholds.corrupt,
             leaves: describe_disclosures(job),
-            policy: inputs.policy.check(job).err().map(|refusal| refusal.to_string()),
+            policy: inputs
+                .policy
+                .check(job, inputs.agency)
+                .err()
+                .map(|refusal| refusal.to_string()),
             decision: inputs.consent.decisions.get(&job.hash().to_string()).cloned(),
             approvals: inputs.approvals.clone(),
             requester: None,

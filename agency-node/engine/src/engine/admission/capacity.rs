@@ -61,7 +61,7 @@ impl Engine {
         for (resource, needed, limit) in [
             (
                 "memory",
-                total_mib(counts, &|job| resources::peak_memory_mib(job, policy)),
+                total_mib(counts, &|job| self.setup.memory_mib(job, self.place(job))),
                 policy.max_memory_mib,
             ),
             ("disk", total_mib(|_| true, &resources::disk_mib), policy.max_disk_mib),

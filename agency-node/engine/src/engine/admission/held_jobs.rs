@@ -4,13 +4,12 @@
 //! again when the job's next round starts, provided that a slot is free. The aggregator gains nothing by falsely calling
 //! a job held, because the policy's limits always apply to the jobs that are loaded.
 
-use tributary_job::Job;
+use tributary_job::{Job, Placement};
 use tributary_wire::session::JobOffer;
 
 use super::deferral::Deferral;
 use crate::engine::input::JobInput;
 use crate::engine::{ActiveJob, Engine, Output};
-use crate::policy::resources;
 
 impl ActiveJob {
     /// Whether the job's records and trainer are in memory.
@@ -46,14 +45,15 @@ impl Engine {
 
     /// Unloads the oldest jobs until a stored job fits into the policy's memory beside the others. A restart forgets
     /// which jobs had lent their memory.
-    pub(crate) fn free_memory_for(&mut self, job: &Job) {
+    pub(crate) fn free_memory_for(&mut self, job: &Job, placement: Placement) {
         if job.spec().is_query() {
             return;
         }
         let policy = &self.setup.policy;
-        let mut needed_mib = resources::peak_memory_mib(job, policy);
+        let mut needed_mib = self.setup.memory_mib(job, placement);
         for other in self.jobs.training.iter_mut().rev().filter(|other| other.is_loaded()) {
-            needed_mib = needed_mib.saturating_add(resources::peak_memory_mib(&other.job, policy));
+            needed_mib =
+                needed_mib.saturating_add(self.setup.memory_mib(&other.job, other.placement));
             if needed_mib > policy.max_memory_mib {
                 other.input = JobInput::Unloaded;
             }

@@ -5,6 +5,7 @@ mod capacity;
 pub(crate) mod deferral;
 mod held_jobs;
 pub(crate) mod offer;
+mod placement;
 pub(crate) mod postponed;
 pub(crate) mod precedence;
 pub(crate) mod rate_limit;

@@ -6,7 +6,7 @@
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
-use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Predecessor, Slot, Version};
+use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Placement, Predecessor, Slot, Version};
 use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
@@ -61,10 +61,11 @@ impl PendingOffer {
     }
 }
 
-/// The result of admitting an offer: the basis of its approval, and the agencies' keys to pin.
+/// The result of admitting an offer: the basis of its approval, the agencies' keys to pin, and the place of its records.
 struct Admission {
     grounds: ApprovalBasis,
     new_pins: Vec<NewPin>,
+    placement: Placement,
 }
 
 impl Engine {
@@ -393,7 +394,7 @@ impl Engine {
         let person_column_check = job.spec().check_person_column(column_key);
         person_column_check.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
         self.check_restored(job)?;
-        self.setup.policy.check(job)?;
+        self.setup.policy.check(job, &self.setup.agency)?;
         self.check_capacity(job)?;
         let dataset = &job.spec().dataset;
         if self.retired.contains(dataset) {
@@ -402,8 +403,8 @@ impl Engine {
         }
         if let Some(origin) = origin {
             // The node must also download the earlier job's final state, including the sums of all its evaluations, so
-            // its size is checked.
-            let checked = self.setup.policy.check_size(origin.job());
+            // its size is checked. Its records are not loaded.
+            let checked = self.setup.policy.check_size(origin.job(), 0);
             checked.map_err(|Refusal { code, text, .. }| {
                 Refusal::new(code, format!("the job to continue from: {text}"))
             })?;
@@ -423,7 +424,7 @@ impl Engine {
         let grounds = self.check_approval(now, &approval_check)?;
         match self.outside_hours(now) {
             Some(deferral) => Err(deferral),
-            None => Ok(Admission { grounds, new_pins }),
+            None => Ok(Admission { grounds, new_pins, placement: self.place(job) }),
         }
     }
 
@@ -515,7 +516,13 @@ impl Engine {
         let is_unreviewed = admitted.grounds.is_unreviewed();
         let trainer = self.take_trainer(&job);
         let periods = self.period_filter(&job)?;
-        let mut active = ActiveJob::prepare(&self.setup, (job, periods), trainer, &hidden_columns)?;
+        let mut active = ActiveJob::prepare(
+            &self.setup,
+            (job, periods),
+            admitted.placement,
+            trainer,
+            &hidden_columns,
+        )?;
         active.expect_start(origin);
         active.rank = precedence.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()

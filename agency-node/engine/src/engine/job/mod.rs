@@ -16,7 +16,7 @@ mod unchanged_table;
 
 use tributary_data::periods::PeriodFilter;
 use tributary_dp::DpError;
-use tributary_job::{Job, Manifest, ModelState, Plan};
+use tributary_job::{Job, Manifest, ModelState, Placement, Plan};
 use tributary_secagg::{Fault, Limits, NodeConfig, NodeEpoch, NodeIndex, ResultQc};
 use tributary_wire::session::{RefusalCode, ReportCode};
 
@@ -54,6 +54,8 @@ pub struct ActiveJob {
     /// A model state that is arriving in chunks.
     pub(super) transfer: Option<Transfer>,
     pub(super) input: JobInput,
+    /// Where the job's records are kept. A job on disk holds its reservation there until it ends, even while it is unloaded.
+    pub(super) placement: Placement,
     /// The periods of the job's reservation, to which every reading of the dataset is restricted.
     pub(super) periods: Option<PeriodFilter>,
     pub(super) noise_pool: NoisePool,
@@ -92,6 +94,7 @@ impl ActiveJob {
     pub(super) fn prepare(
         setup: &EngineSetup,
         (job, periods): (Job, Option<PeriodFilter>),
+        placement: Placement,
         trainer: Option<TrainerHandle>,
         hidden_columns: &[String],
     ) -> Result<Self, Deferral> {
@@ -99,12 +102,13 @@ impl ActiveJob {
         let (_, source) = resolve_participation(setup, &job)?;
         let loaded =
             JobInput::read(setup, (source, periods.as_ref()), (&job, trainer), hidden_columns)?;
-        Self::new(setup, (job, periods), loaded)
+        Self::new(setup, (job, periods), placement, loaded)
     }
 
     fn new(
         setup: &EngineSetup,
         (job, periods): (Job, Option<PeriodFilter>),
+        placement: Placement,
         (input, dataset_version): (JobInput, String),
     ) -> Result<Self, Deferral> {
         let (spec, plan) = (job.spec(), job.plan());
@@ -125,6 +129,7 @@ impl ActiveJob {
             own_index,
             state,
             input,
+            placement,
             periods,
             noise_pool,
             charged_vector: None,
@@ -162,6 +167,7 @@ impl ActiveJob {
     pub(super) fn restore(
         setup: &EngineSetup,
         (job, periods): (Job, Option<PeriodFilter>),
+        placement: Placement,
         stored: &StoredJob,
     ) -> Result<Self, RestoreError> {
         // A stored state replaces the starting values, so the tensor file may be gone by then.
@@ -169,8 +175,9 @@ impl ActiveJob {
             Err(_) if stored.state.is_some() => job,
             attached => attached.map_err(RestoreError::Unavailable)?,
         };
-        let mut job = Self::new(setup, (job, periods), (JobInput::Unloaded, String::new()))
-            .map_err(RestoreError::Unavailable)?;
+        let mut job =
+            Self::new(setup, (job, periods), placement, (JobInput::Unloaded, String::new()))
+                .map_err(RestoreError::Unavailable)?;
         job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());
         match (&stored.state, &stored.start) {
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,

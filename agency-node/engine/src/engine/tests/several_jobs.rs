@@ -148,7 +148,7 @@ fn node_replies_busy_to_a_job_beyond_the_slot_limit_until_another_job_ends() {
 fn memory_and_disk_limits_apply_to_the_total_of_all_accepted_jobs() {
     let job = Federation::new(JOB).job;
     let (memory, disk) =
-        (resources::peak_memory_mib(&job, &two_job_policy()), resources::disk_mib(&job));
+        (resources::memory_mib(&job, 10, &two_job_policy()), resources::disk_mib(&job));
     for (resource, max_memory_mib, max_disk_mib) in
         [("memory", 2 * memory - 1, 2 * disk), ("disk", 2 * memory, 2 * disk - 1)]
     {

@@ -22,7 +22,7 @@ use crate::engine::MakeTrainerError;
 use crate::policy::{Policy, resources};
 use crate::trainers::{Trainers, describe_runtime};
 use crate::trial::speed::store_seconds_per_row;
-use crate::trial::{WorstCase, declared_records, time_gradients};
+use crate::trial::{WorstCase, time_gradients};
 
 /// Maximum relative L2 difference from the CPU's gradient: for full precision, for bfloat16, and for a base model
 /// quantised to 4 bits, which is a slightly different model.
@@ -70,21 +70,23 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
         .trainers(&context.config, context.config.trainer, policy)
         .with_device(options.device);
     let policy = &Policy { machine: trainers.machine(), ..policy.clone() };
-    let declared_records = declared_records(&job, &context.config.agency);
-    tokio::task::block_in_place(|| report(&job, declared_records, (&trainers, policy), options))
+    tokio::task::block_in_place(|| {
+        report(&job, &context.config.agency, (&trainers, policy), options)
+    })
 }
 
 fn report(
     job: &Job,
-    declared_records: u64,
+    agency: &str,
     (trainers, policy): (&Trainers, &Policy),
     options: &Options,
 ) -> anyhow::Result<()> {
+    let declared_records = job.declared_by(agency);
     // Apply the policy even to a trial: a model that the policy refuses might use up the memory that a running daemon
     // needs, or run code that the policy does not allow.
     policy
         .check_model(job)
-        .and_then(|()| policy.check_size(job))
+        .and_then(|()| policy.check_size(job, declared_records))
         .context("the policy refuses this job's model")?;
     let case = WorstCase::new(job, declared_records, policy);
     let mut outcome = measure(job, trainers, policy, Some((&case, options)));
@@ -125,8 +127,10 @@ fn report(
         ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),
         ("estimated seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
     ];
-    let refusal =
-        policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
+    let refusal = policy
+        .check(job, agency)
+        .err()
+        .map(|refusal| format!("the policy refuses this job: {refusal}"));
     let title = format!("Trial of {} on synthetic records", job.manifest().identifier());
     print!("{}", format_sections(&[Section::new(title).facts(facts).warn(refusal)]));
     compare_with_cpu(job, (trainers, policy), &measurement.gradient, options)

@@ -127,7 +127,7 @@ async fn approvable_job(context: &CommandContext, prefix: &str) -> anyhow::Resul
              as a new job"
         );
     }
-    if let Err(refusal) = context.policy.check(&requested_job) {
+    if let Err(refusal) = context.policy.check(&requested_job, &context.config.agency) {
         bail!("the policy refuses this job, and no approval changes that: {refusal}");
     }
     Ok(requested_job)

@@ -16,7 +16,7 @@ use tributary_render::Section;
 
 use crate::commands::model::base::assets_folder;
 use crate::commands::support::context::CommandContext;
-use crate::policy::resources::local_memory_mib;
+use crate::policy::resources;
 use crate::trial::speed::read_seconds_per_row;
 
 /// The title of the section with the record.
@@ -61,7 +61,10 @@ impl TextReader {
     /// machine's memory.
     pub(crate) fn new(context: &CommandContext, job: &Job) -> Option<Self> {
         let spec = job.spec();
-        if spec.query.is_some() || spec.data.text.is_none() || context.policy.check(job).is_err() {
+        if spec.query.is_some()
+            || spec.data.text.is_none()
+            || context.policy.check(job, &context.config.agency).is_err()
+        {
             return None;
         }
         let own =
@@ -112,11 +115,15 @@ impl TextReader {
             let rows = main.computed_rows(job.spec(), &bound) as f64;
             (rows > 0.0).then(|| seconds * rows / time.round_seconds(main, &bound))
         });
+        let placement = resources::placement(job, self.declared, &context.policy);
         let mut lines =
             describe_times(job.spec(), job.plan(), size, relative_time).unwrap_or_default();
         lines.push((
             "memory",
-            format!("about {} MiB", local_memory_mib(job, size, &context.policy)),
+            format!(
+                "about {} MiB",
+                resources::placed_memory_mib(job, size, placement, &context.policy)
+            ),
         ));
         lines.push(("estimated from", basis.to_owned()));
         Section::new("Work at this node").facts(lines)

@@ -33,7 +33,6 @@ use crate::policy::Policy;
 use crate::state::audit::{self, Event};
 use crate::state::clock::Clock;
 use crate::state::storage::{Change, DatasetRow, Storage};
-use crate::trial::declared_records;
 use crate::trial::speed::read_seconds_per_row;
 
 /// Minimum length of a hash prefix that identifies a job or study.
@@ -255,7 +254,7 @@ impl CommandContext {
         };
         let requester = self.requesters.get(&job.hash().to_string()).cloned();
         let mut brief = JobBrief { requester, ..JobBrief::new(job, &sources) };
-        let table = TableSize::upper_bound(declared_records(job, &self.config.agency));
+        let table = TableSize::upper_bound(job.declared_by(&self.config.agency));
         brief.work.measured_seconds_a_round = read_seconds_per_row(self.storage.dir(), job)
             .map(|seconds| seconds * job.plan().main().computed_rows(job.spec(), &table) as f64);
         brief

@@ -74,9 +74,6 @@ pub fn findings(
             && spec.agencies.iter().any(|agency| agency == entry.agency())
     });
     let largest = members.map(|entry| entry.report.declared_records).max().unwrap_or(0);
-    let over_memory = plan
-        .memory_warning(spec, largest)
-        .map(|text| Finding { is_certain: false, ..Finding::certain(text) });
     let mut all_findings = Vec::new();
     for agency in &spec.agencies {
         let entry = entries.iter().find(|entry| {
@@ -102,7 +99,7 @@ pub fn findings(
         }
         agency_findings.extend(entry.and_then(|entry| too_few_colluders(spec, plan, entry)));
         agency_findings.extend(entry.and_then(|entry| unpinned_keys(spec, entry)));
-        agency_findings.extend(over_memory.clone());
+        agency_findings.extend(over_memory(spec, plan, entry, largest));
         // A disconnected node may reconnect with a different policy.
         let is_disconnected = entry.is_some_and(|entry| entry.report.away);
         agency_findings.iter_mut().for_each(|finding| finding.is_certain &= !is_disconnected);
@@ -156,6 +153,26 @@ impl Finding {
         let text = format!("{text}: lower the job's epsilon, or use more noise");
         Self { is_certain, epsilon_factor: Some(factor), ..Self::certain(text) }
     }
+}
+
+/// Returns a finding if the job needs more memory than the agency allows. It is uncertain, because the agency's hardware is not
+/// public. `largest` is the largest count that an agency of the job declares.
+fn over_memory(
+    spec: &JobSpec,
+    plan: &Plan,
+    entry: Option<&Entry>,
+    largest: u64,
+) -> Option<Finding> {
+    let capacity = entry.and_then(Entry::limits).and_then(|limits| limits.capacity);
+    // Older nodes judge a job by the largest agency's need.
+    let judges_own_need = |entry: &&Entry| {
+        capacity.is_some()
+            || entry.report.manifest_version > tributary_job::Version::SIXTEEN.number()
+    };
+    let declared =
+        entry.filter(judges_own_need).map_or(largest, |entry| entry.report.declared_records);
+    let text = plan.memory_warning(spec, declared, capacity)?;
+    Some(Finding { is_certain: false, ..Finding::certain(text) })
 }
 
 /// Returns an uncertain finding if the job waits for a data steward because it tolerates too few colluders.

@@ -179,3 +179,23 @@ fn a_spent_period_refuses_only_the_jobs_that_read_it() {
         []
     );
 }
+
+#[test]
+fn memory_is_judged_by_each_agencys_own_count_and_limit() {
+    let with_memory = |memory_mib| {
+        let capacity = tributary_job::plan::memory::NodeCapacity { memory_mib, prepared_mib: None };
+        Limits { capacity: Some(capacity), ..generous() }
+    };
+    let warned = |limit_of_largest| {
+        let mut entries = [
+            entry("nih", &with_memory(limit_of_largest)),
+            entry("va", &with_memory(300)),
+            // This is an older node.
+            entry("doe", &generous()),
+        ];
+        entries[0].report.declared_records = 1 << 30;
+        forecast(&entries, &[]).into_iter().map(|finding| finding.agency).collect::<Vec<_>>()
+    };
+    assert_eq!(warned(10_000), ["nih", "doe"]);
+    assert_eq!(warned(20_000), ["doe"]);
+}

@@ -125,7 +125,7 @@ fn check_policy(findings: &mut Findings, context: &CommandContext, job: &Job) {
             PolicyCheck::Agencies => "Number of agencies",
             PolicyCheck::Cost => "Epsilon of one job",
         };
-        let refusal = context.policy.apply(check, job).err();
+        let refusal = context.policy.apply(check, job, &context.config.agency).err();
         findings.check(subject, Outcome::Failed.only_if(refusal.is_some()));
         findings.point_out_messages(refusal.map(|refusal| {
             format!("the policy refuses the job ({}): {}", subject.to_lowercase(), refusal.text)

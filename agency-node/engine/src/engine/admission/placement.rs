@@ -1,0 +1,138 @@
+//! Decides whether a job's records are kept on disk or in memory.
+//!
+//! The decision affects the reply to an offer, so it uses the declared counts and never the store's actual size.
+
+use tributary_job::plan::TableSize;
+use tributary_job::{Job, Placement};
+
+use crate::engine::input::JobInput;
+use crate::engine::{Engine, EngineSetup};
+use crate::policy::resources;
+
+impl Engine {
+    /// Returns the placement of an accepted job, or the one that an offered job would get now.
+    pub(super) fn place(&self, job: &Job) -> Placement {
+        if let Some(accepted) = self.jobs.get(&job.hash().0) {
+            return accepted.placement;
+        }
+        let bound =
+            |job: &Job| job.plan().prepared_bytes(job.spec(), job.declared_by(&self.setup.agency));
+        let on_disk = self.jobs.training.iter().filter(|other| other.placement == Placement::Disk);
+        let reserved = on_disk.filter_map(|other| bound(&other.job)).fold(0, u64::saturating_add);
+        Placement::choose(bound(job), self.setup.policy.prepared_limit_mib, reserved)
+    }
+
+    /// Places a job after a restart, which forgets the placements. If the job fits only on disk, it takes the room of the jobs
+    /// that were restored before it and also fit into memory.
+    pub(crate) fn place_stored_job(&mut self, job: &Job) -> Placement {
+        let (setup, policy) = (&self.setup, &self.setup.policy);
+        let fits_memory =
+            |job: &Job| setup.memory_mib(job, Placement::Memory) <= policy.max_memory_mib;
+        let alone = resources::placement(job, job.declared_by(&setup.agency), policy);
+        while self.place(job) != alone && !fits_memory(job) {
+            let mut others = self.jobs.training.iter_mut();
+            let movable =
+                others.find(|other| other.placement == Placement::Disk && fits_memory(&other.job));
+            let Some(other) = movable else { break };
+            (other.placement, other.input) = (Placement::Memory, JobInput::Unloaded);
+        }
+        self.place(job)
+    }
+}
+
+impl EngineSetup {
+    /// Estimates a job's memory at this node, from this agency's declared count.
+    pub(super) fn memory_mib(&self, job: &Job, placement: Placement) -> u64 {
+        let table = TableSize::upper_bound(job.declared_by(&self.agency));
+        resources::placed_memory_mib(job, &table, placement, &self.policy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::version::MANIFEST_VERSION;
+    use tributary_training::BuiltInTrainer;
+    use tributary_wire::session::{JobDecision, RefusalCode};
+
+    use super::*;
+    use crate::engine::TrainerHandle;
+    use crate::fixtures::{Federation, JOB, policy};
+    use crate::policy::Policy;
+
+    /// Returns a federation with a job on a million declared pictures, which take 268 MiB on disk or 496 MiB in memory. The
+    /// job needs about 260 MiB of memory besides.
+    fn with_pictures(max_memory_mib: u64, prepared_limit_mib: Option<u64>) -> Federation {
+        let model = "family = 'cnn'\nimage = { height = 8, width = 8, channels = 1 }\nchannels = [2]\nkernel = 3";
+        let job = JOB
+            .replace(
+                "kind = \"numeric\", column = \"x\"",
+                "kind = 'block', prefix = 'x', count = 64",
+            )
+            .replace("family = \"mlp\"\nhidden = []", model);
+        let header: Vec<_> = (0..64).map(|pixel| format!("x{pixel}")).collect();
+        let table = format!("{},y\n{}1\n", header.join(","), "0,".repeat(64));
+        let mut federation =
+            Federation::with_declared_records(1_000_000, &job, vec![table; 5], MANIFEST_VERSION);
+        let engine = &mut federation.engines[0];
+        engine.setup.policy.prepared_limit_mib = prepared_limit_mib;
+        // No round runs, so any trainer will do.
+        let linear = Federation::new(JOB).job.spec().model.clone();
+        engine.setup.trainers = Box::new(move |_, _| {
+            TrainerHandle::Ready(Ok(Box::new(BuiltInTrainer::new(&linear, 64, 1))))
+        });
+        let model_families = vec!["cnn".into()];
+        engine.set_policy(Policy {
+            model_families,
+            max_memory_mib,
+            max_training_jobs: 2,
+            ..policy()
+        });
+        federation
+    }
+
+    fn offer(federation: &mut Federation, nonce: &str) -> Result<Placement, RefusalCode> {
+        federation.change(|manifest| manifest.nonce = nonce.into());
+        match federation.answer(0) {
+            JobDecision::Refused { code, .. } => Err(code),
+            _ => Ok(federation.engines[0].place(&federation.job)),
+        }
+    }
+
+    #[test]
+    fn a_node_judges_only_its_own_declared_count() {
+        let mut federation = Federation::new(JOB);
+        federation.change(|manifest| manifest.roster[1].declared_records = 10_000_000);
+        let policy = Policy { max_memory_mib: 300, ..policy() };
+        assert!(policy.check(&federation.job, "b").unwrap_err().text.contains("MiB of memory"));
+        federation.engines[0].set_policy(policy);
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
+    }
+
+    #[test]
+    fn a_job_beyond_the_store_uses_memory_or_waits_for_the_store() {
+        let (disk, memory) = (Ok(Placement::Disk), Ok(Placement::Memory));
+        for (memory_mib, store_mib, expected) in [
+            (2000, None, [memory, memory]),
+            (2000, Some(200), [memory, memory]),
+            (2000, Some(300), [disk, memory]),
+            (600, Some(600), [disk, disk]),
+            (600, Some(300), [disk, Err(RefusalCode::Busy)]),
+            (600, Some(200), [Err(RefusalCode::PolicyOperation); 2]),
+        ] {
+            let mut federation = with_pictures(memory_mib, store_mib);
+            let outcomes = ["01", "02"].map(|nonce| offer(&mut federation, nonce));
+            assert_eq!(outcomes, expected, "{memory_mib} {store_mib:?}");
+        }
+    }
+
+    #[test]
+    fn after_a_restart_the_store_goes_to_the_job_that_needs_it() {
+        let mut federation = with_pictures(1100, Some(600));
+        assert_eq!(offer(&mut federation, "01"), Ok(Placement::Disk));
+        let smaller = federation.job.clone();
+        federation.change(|manifest| manifest.roster[0].declared_records = 2_000_000);
+        let engine = &mut federation.engines[0];
+        assert_eq!(engine.place_stored_job(&federation.job), Placement::Disk);
+        assert_eq!(engine.place(&smaller), Placement::Memory);
+    }
+}
