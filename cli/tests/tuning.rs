@@ -190,7 +190,7 @@ fn long_documents_are_learned_from_one_window_per_round() {
         privacy = { mode = \"record\", epsilon = 8.0, delta = 1e-5, clip_norm = 1.0, sampling_rate = 0.5 }\n";
     fs::write(folder.join("job.toml"), job).unwrap();
     let plan = run_and_capture(folder, &["check-config", "scenario.toml"]);
-    assert!(plan.contains("training at real agencies"), "{plan}");
+    assert!(plan.contains("time on one processor core"), "{plan}");
     let run =
         run_and_capture(folder, &["run", "scenario.toml", "--out", "out", "--no-comparisons"]);
     let warning = "216 rows (90 %) were changed, because note has more windows than data.max_windows_per_text = 1";

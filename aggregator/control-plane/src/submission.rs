@@ -7,7 +7,7 @@ use rand_core::RngCore;
 use tributary_coordinator::Capacity;
 use tributary_dp::Unit;
 use tributary_job::catalogue::{Study, StudyRequester};
-use tributary_job::plan::TuningTime;
+use tributary_job::plan::Needs;
 use tributary_job::spec::stage::Stage;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
 use tributary_job::{JobSpec, Plan};
@@ -294,7 +294,7 @@ pub async fn preview(
     }
     let disagreements = catalogue::job_cards::training_warnings(spec, &entries).into_iter();
     notes.extend(disagreements.take(MAX_WARNINGS).map(|text| warning!("cards_disagree", "{text}")));
-    notes.extend(time_note(spec, &entries));
+    notes.extend(largest_needs(spec, &entries).map(needs_note));
     Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
 }
 
@@ -331,17 +331,25 @@ pub fn learning_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<
     Some(warning!("noise_too_large", "{warning}"))
 }
 
-/// Returns a note with the time that tuning a language model is expected to take at the agencies in `entries`. Returns `None`
-/// for other jobs, and if an agency has not declared any records yet.
-pub fn time_note(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Diagnostic> {
-    let declared = declared_records(spec, entries).filter(|_| spec.model.tunes_language_model())?;
-    let plan = Plan::expected(spec, &declared, false).ok()?;
-    let time = TuningTime::new(spec, &plan)?.describe_for_declared(&declared)?;
-    Some(note!("expected_time", "the job is expected to take {time}"))
+/// Estimates what a training job needs at the largest of its agencies in `entries`. Returns `None` for a query, and if an
+/// agency has not declared any records yet.
+pub fn largest_needs(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Needs> {
+    let declared = declared_records(spec, entries).filter(|_| !spec.is_query())?;
+    Needs::of_largest(spec, &Plan::expected(spec, &declared, false).ok()?, &declared, &[])
+}
+
+/// Returns a note with the largest agency's time, memory and disk.
+pub fn needs_note(needs: Needs) -> Diagnostic {
+    note!(
+        "expected_time",
+        "on one processor core of the largest agency, the job is expected to take {}; it needs {}",
+        needs.describe_time(),
+        needs.describe_space()
+    )
 }
 
 /// Returns the records that each of the job's agencies declares in `entries`, if all do.
-fn declared_records(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Vec<u64>> {
+pub fn declared_records(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Vec<u64>> {
     let declared = |agency: &String| {
         let is_own = |entry: &&catalogue::Entry| {
             entry.agency() == agency && entry.report.dataset.as_str() == spec.dataset

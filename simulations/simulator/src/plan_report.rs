@@ -7,7 +7,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 use tributary_dp::Adversary;
 use tributary_job::fairness::{Gate, GateSpec, Metric};
-use tributary_job::plan::TableSize;
+use tributary_job::plan::{Needs, TableSize, describe_mib};
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation, OperationPlan, Plan, PlanError};
 use tributary_render::{Section, Table, format_sections};
@@ -54,6 +54,12 @@ pub struct PlanReport {
     /// The noise of each operation's releases; absent in mode `none`, and for operations that the job does not run.
     #[serde(flatten, serialize_with = "serialize_by_operation")]
     pub noise: Vec<(Operation, Option<NoiseReport>)>,
+    /// The time, memory and disk at the agency with the most work; absent for a query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub largest_agency: Option<Needs>,
+    /// Why real nodes may refuse the job.
+    #[serde(skip)]
+    memory_warning: Option<String>,
     /// Estimated memory, time and noise for fine-tuning a pretrained language model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tuning: Option<TuningPlan>,
@@ -199,6 +205,11 @@ impl PlanReport {
                 .map(|planned| [plan.schedule.evaluations, planned.attempts]),
             parameters: plan.full_layout().total(),
             personal: plan.full_layout().total() - shared_parameters,
+            largest_agency: Needs::of_largest(spec, &plan, declared, tables),
+            memory_warning: declared
+                .iter()
+                .max()
+                .and_then(|largest| plan.memory_warning(spec, *largest, None)),
             tuning: TuningPlan::new(spec, &plan, declared, tables),
             gate: plan.gate.iter().flat_map(Gate::min_records).map(gate_report).collect(),
             split: plan.describe_split(spec, declared, false),
@@ -231,9 +242,22 @@ impl PlanReport {
         let noise =
             self.noise.iter().filter_map(|(kind, noise)| Some(noise.as_ref()?.section(*kind)));
         let tuning = self.tuning.iter().map(TuningPlan::section);
-        let leading_sections =
-            [job, aggregation, self.training()].into_iter().chain(tuning).chain(noise);
+        let leading_sections = [job, aggregation, self.training()]
+            .into_iter()
+            .chain(self.needs_section())
+            .chain(tuning)
+            .chain(noise);
         leading_sections.chain(self.fairness_section()).chain([self.privacy_section()]).collect()
+    }
+
+    fn needs_section(&self) -> Option<Section> {
+        let needs = self.largest_agency?;
+        let section = Section::new("Work at the largest agency").facts([
+            ("time on one processor core", needs.describe_time()),
+            ("memory", describe_mib(needs.memory_mib)),
+            ("disk", describe_mib(needs.disk_mib)),
+        ]);
+        Some(section.warn(self.memory_warning.clone()))
     }
 
     fn training(&self) -> Section {

@@ -3,8 +3,8 @@
 
 use serde::Serialize;
 use tributary_federation::tables::data::Tables;
-use tributary_job::plan::{Footprint, TableSize, TuningTime};
-use tributary_job::{JobSpec, Placement, Plan};
+use tributary_job::plan::{Footprint, JobTime, Needs, TableSize, describe_seconds};
+use tributary_job::{JobSpec, Plan};
 use tributary_render::Section;
 use tributary_training::compute::Precision;
 
@@ -27,9 +27,9 @@ pub struct TuningPlan {
     /// If the lengths of the texts are unknown, the processor seconds for short texts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub core_seconds_with_short_texts: Option<f64>,
-    /// The time of training and evaluation at real nodes, in words; absent for a classifier.
+    /// The time of training and evaluation at real nodes, in words.
     #[serde(skip)]
-    time_at_nodes: Option<String>,
+    time_at_nodes: String,
     /// The time of training in a simulation, if its tables were read.
     #[serde(skip)]
     simulated_time: Option<String>,
@@ -37,22 +37,20 @@ pub struct TuningPlan {
     pub noise_to_signal: Option<f64>,
     #[serde(skip)]
     noise_warning: Option<String>,
-    /// Why real nodes may refuse the job.
-    #[serde(skip)]
-    memory_warning: Option<String>,
 }
 
 impl TuningPlan {
     /// Computes the estimates. `declared` holds each agency's declared record count, and `tables` the sizes of their
-    /// tables, or nothing if these are unknown. Returns `None` in the same cases as [`TuningTime::new`], and for a
-    /// job that only evaluates.
+    /// tables, or nothing if these are unknown. Returns `None` unless the job sums
+    /// the gradients of a pretrained model.
     pub fn new(
         spec: &JobSpec,
         plan: &Plan,
         declared: &[u64],
         tables: &[TableSize],
     ) -> Option<Self> {
-        let time = TuningTime::new(spec, plan).filter(|_| !spec.only_evaluates())?;
+        let time = JobTime::new(spec, plan)
+            .filter(|_| !spec.only_evaluates() && spec.training.local.is_none())?;
         let footprint = |precision| Footprint::new((&spec.model, &spec.data), precision, None);
         let full = footprint(Precision::Full)?;
         let footprints = [full, footprint(Precision::Mixed)?, footprint(Precision::FourBit)?];
@@ -61,29 +59,27 @@ impl TuningPlan {
         let node_seconds = |table: &TableSize| time.round_seconds(plan.main(), table);
         let slowest = tables.iter().map(node_seconds).reduce(f64::max);
         let largest = declared.iter().copied().max()?;
-        let (short, long) = (time.short_texts(largest), TableSize::upper_bound(largest));
-        let job_seconds = tables.iter().map(|table| time.job_seconds(table)).reduce(f64::max);
-        let time_at_nodes = match job_seconds {
-            Some(seconds) => time
-                .describe(seconds)
-                .map(|time| format!("{time} on one processor core of the largest agency")),
-            None => time.describe_for_declared(declared),
-        };
-        let simulated_time = slowest.and_then(|_| time.describe(time.simulated_seconds(tables)));
+        let long = TableSize::upper_bound(largest);
+        let needs = Needs::of_largest(spec, plan, declared, tables)?;
+        let simulated_time = slowest.map(|_| describe_seconds(time.simulated_seconds(tables)));
         let memory = spec.model.family().memory(&spec.data);
-        let memory = plan.memory_bytes(spec, &long, &memory, Placement::Memory);
+        let memory = plan.memory_bytes(spec, &long, &memory, needs.placement);
         Some(Self {
             passes: sampling_rate * f64::from(rounds),
             memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
                 .then_some(memory),
             transformers_memory_bytes: footprints.map(|footprint| footprint.total_bytes()),
             core_seconds_per_round: slowest.unwrap_or_else(|| node_seconds(&long)),
-            core_seconds_with_short_texts: (slowest.is_none() && spec.data.text.is_some())
-                .then(|| node_seconds(&short)),
-            time_at_nodes,
+            core_seconds_with_short_texts: time
+                .short_texts(largest)
+                .filter(|_| slowest.is_none())
+                .map(|short| node_seconds(&short)),
+            time_at_nodes: format!(
+                "{} on one processor core of the largest agency",
+                describe_seconds(needs.seconds)
+            ),
             simulated_time: simulated_time.map(|time| format!("{time} of processor time")),
             noise_to_signal: plan.noise_to_signal(spec),
-            memory_warning: plan.memory_warning(spec, largest, None),
             noise_warning: plan.learning_warning(spec),
         })
     }
@@ -101,8 +97,7 @@ impl TuningPlan {
 
     /// Returns a sentence with the expected time of a simulation, and that of real agencies.
     pub fn time_note(&self) -> Option<String> {
-        let (simulated, at_nodes) =
-            self.simulated_time.as_ref().zip(self.time_at_nodes.as_ref())?;
+        let (simulated, at_nodes) = (self.simulated_time.as_ref()?, &self.time_at_nodes);
         Some(format!(
             "training is expected to take {simulated} in this simulation; in a real federation, {at_nodes}"
         ))
@@ -131,14 +126,13 @@ impl TuningPlan {
                 "time per round",
                 format!("about {seconds} s on one processor core of the largest agency{lengths}"),
             ),
-            ("training at real agencies", self.time_at_nodes.clone().unwrap_or_default()),
             ("training in a simulation", self.simulated_time.clone().unwrap_or_default()),
             (
                 "noise / largest gradient",
                 self.noise_to_signal.map(|ratio| format!("{ratio:.2}")).unwrap_or_default(),
             ),
         ]);
-        section.warn(self.warnings().into_iter().chain(self.memory_warning.clone()))
+        section.warn(self.warnings())
     }
 }
 

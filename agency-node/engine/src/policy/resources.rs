@@ -8,26 +8,17 @@ use std::collections::BTreeSet;
 
 use tributary_data::sums::{MICROBATCH, rows_per_call};
 use tributary_job::family::Memory;
-use tributary_job::plan::TableSize;
 use tributary_job::plan::memory::{BASE_BYTES, BYTES_PER_COORDINATE, BYTES_PER_ELEMENT};
+use tributary_job::plan::{JobTime, Needs, TableSize};
 use tributary_job::query::{Column, QuerySpec, Tally};
 use tributary_job::spec::JobSpec;
-use tributary_job::{Job, Placement};
+use tributary_job::{Job, Operation, Placement};
 use tributary_training::BuiltInTrainer;
 
 use super::Policy;
 
 /// Copies of the rows in one call to the trainer: the node's, the message, the trainer's and its tensors.
 const COPIES_OF_A_CALL: u64 = 4;
-
-/// Approximate multiply-adds per second of one thread.
-const MULTIPLY_ADDS_PER_SECOND: f64 = 4e9;
-
-/// Cost of computing one activation (an output or intermediate value of a network operation), in multiply-adds.
-const MULTIPLY_ADDS_PER_ACTIVATION: f64 = 4.0;
-
-/// Approximate fixed overhead of one libtorch operation, in seconds.
-const SECONDS_PER_OPERATION: f64 = 1e-5;
 
 /// Bytes per text column for the cache of distinct values while a query is computed.
 const TEXT_CACHE_BYTES: u64 = 4 << 20;
@@ -82,32 +73,32 @@ pub fn placed_memory_mib(
     mib(bytes.saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT)))
 }
 
-/// Estimates the single-core seconds of one training round at a node with `declared_records` records. Returns `None`
-/// unless the model is a custom network, because operations are counted only for those. The estimate assumes that the
-/// backward pass costs twice as much as the forward pass. The outputs of frozen layers are computed when a record is
-/// first used and are then cached, so the estimate is for the first rounds, which are the slowest.
-pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
-    let spec = job.spec();
-    let network = spec.model.family().custom_network()?;
-    let [trained_cost, frozen_cost] = network.record_costs();
-    let declared = declared_records as f64;
-    let records = match (spec.training.local, job.plan().main().local_steps) {
-        (Some(local), Some(steps)) => f64::from(steps) * f64::from(local.batch_size),
-        (Some(local), None) => f64::from(local.epochs) * declared,
-        (None, _) => spec.privacy.sampling_rate * declared,
-    };
-    let multiply_adds = trained_cost.multiply_adds as f64
-        + MULTIPLY_ADDS_PER_ACTIVATION * trained_cost.activations as f64;
-    let overhead =
-        SECONDS_PER_OPERATION * trained_cost.operations as f64 / f64::from(network.microbatch);
-    let frozen_multiply_adds = frozen_cost.multiply_adds as f64
-        + MULTIPLY_ADDS_PER_ACTIVATION * frozen_cost.activations as f64;
-    let frozen_seconds = frozen_multiply_adds / MULTIPLY_ADDS_PER_SECOND
-        + SECONDS_PER_OPERATION * frozen_cost.operations as f64;
-    Some(
-        3.0 * records * (multiply_adds / MULTIPLY_ADDS_PER_SECOND + overhead)
-            + records.min(declared) * frozen_seconds,
-    )
+/// Estimates a training job's time, memory and disk at this node, if it has no other job. `trial_seconds` is the node's measured
+/// time for a row of full length. If the table was measured, the result must stay at the agency.
+pub fn needs(
+    job: &Job,
+    table: &TableSize,
+    policy: &Policy,
+    trial_seconds: Option<f64>,
+) -> Option<Needs> {
+    let placement = placement(job, table.declared(), policy);
+    let mut needs = Needs::new(job.spec(), job.plan(), table, placement, trial_seconds)?;
+    needs.memory_mib = placed_memory_mib(job, table, placement, policy);
+    Some(needs)
+}
+
+/// Like [`needs`], for the seconds of one round of the first operation of a kind.
+pub fn round_seconds(
+    job: &Job,
+    is_wanted: fn(Operation) -> bool,
+    table: &TableSize,
+    policy: &Policy,
+    trial_seconds: Option<f64>,
+) -> Option<f64> {
+    let operation = job.plan().releases().find(|planned| is_wanted(planned.operation))?;
+    let time = JobTime::new(job.spec(), job.plan())?
+        .at_node(placement(job, table.declared(), policy), trial_seconds);
+    Some(time.round_seconds(operation, table))
 }
 
 /// Returns the memory for computing a query, apart from its sums. An SQL query streams rows without keeping them.

@@ -353,31 +353,6 @@ fn custom_networks_are_checked_against_the_allow_list() {
 }
 
 #[test]
-fn round_time_is_estimated_from_the_models_tensor_operations() {
-    let text = include_str!("../../../../proto/job/src/family/graph/samples/digits-cnn.toml");
-    let digits = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    // The network has 3x3 convolutions with 32 filters on 784 pixels and 64 filters on 196 pixels, and a linear layer
-    // with 640 weights. A round samples 1,000 records, the backward pass costs twice as much as the forward pass, and a
-    // thread is assumed to compute 4e9 multiply-adds per second.
-    let multiply_adds = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
-    let expected = 3.0 * f64::from(multiply_adds) * 1000.0 / 4e9;
-    let estimate = resources::seconds_per_round(&digits, 10_000).unwrap();
-    // Elementwise functions and pooling account for the amount by which the estimate exceeds `expected`.
-    assert!((1.0..1.3).contains(&(estimate / expected)), "{estimate} {expected}");
-    // The LSTM's time steps run sequentially, so the fixed overhead of each operation dominates the estimate.
-    let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
-    let lstm = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    let rate = lstm.spec().privacy.sampling_rate;
-    // A microbatch of 32 records takes 20 time steps, each with 16 operations of 1e-5 seconds. The factor 3 covers the
-    // forward and backward passes.
-    let overhead_seconds = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
-    let estimate = resources::seconds_per_round(&lstm, 10_000).unwrap();
-    assert!((1.0..1.5).contains(&(estimate / overhead_seconds)), "{estimate} {overhead_seconds}");
-    let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
-    assert_eq!(resources::seconds_per_round(&federation.job, 10_000), None);
-}
-
-#[test]
 fn transformers_job_needs_allowed_family_model_type_and_memory() {
     use tributary_training::compute::{Device, Precision};
 

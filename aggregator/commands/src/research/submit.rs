@@ -13,7 +13,7 @@ use tributary_control_plane::jobs::omitted_settings;
 use tributary_control_plane::planning::drafting::unpinned_base;
 use tributary_control_plane::planning::forecast;
 use tributary_control_plane::submission::{
-    describe_plan, learning_warning, provisional_plan, time_note,
+    describe_plan, largest_needs, learning_warning, needs_note, provisional_plan,
 };
 use tributary_job::JobSpec;
 use tributary_job::period::Period;
@@ -203,7 +203,8 @@ pub(super) async fn print_plan(
     omitted_settings::choose_defaults(&mut spec, declared).iter().for_each(Diagnostic::emit);
     let plan = provisional_plan(&spec, from_job.is_some())?;
     learning_warning(&spec, &entries).iter().for_each(Diagnostic::emit);
-    time_note(&spec, &entries).iter().for_each(Diagnostic::emit);
+    let needs = largest_needs(&spec, &entries);
+    needs.map(needs_note).iter().for_each(Diagnostic::emit);
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
     let mut refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
     refusals.extend(picture_refusals(&spec, &entries));
@@ -214,6 +215,7 @@ pub(super) async fn print_plan(
             "agencies": spec.agencies, "rounds": plan.rounds.saturating_sub(plan.first_round),
             "epsilon": cost.as_ref().map(|cost| cost.epsilon), "delta": cost.as_ref().map(|cost| cost.delta),
             "periods": spec.periods, "refusals": refusals, "possible_refusals": warnings,
+            "largest_agency": needs,
         });
         println!("{document:#}");
     } else {

@@ -152,7 +152,7 @@ pub struct TimeoutConfig {
     /// Timeout for a step in which nodes train, upload or fetch the sum. Each new chunk of an upload resets the
     /// timeout, but all uploads together may take at most `20 * train_seconds * ceil(agencies / capacity.uploads)`
     /// seconds. A node that is still computing also resets the timeout, for at most `20 * train_seconds` seconds or,
-    /// if that is longer, 20 times the plan's bound on that round of a pretrained model on one processor core.
+    /// if that is longer, 20 times the plan's bound on that round on one processor core.
     /// Once a quorum has confirmed the new state, the other agencies get as much further
     /// time as the quorum took to confirm, and at least `step_seconds`.
     pub train_seconds: u32,

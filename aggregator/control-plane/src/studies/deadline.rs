@@ -1,7 +1,7 @@
 //! Warns a submitter whose study ends before the job is expected to. The estimate uses only public numbers.
 
 use tributary_job::catalogue::Study;
-use tributary_job::plan::{TableSize, TuningTime};
+use tributary_job::plan::Needs;
 use tributary_job::{JobSpec, Plan};
 use tributary_messages::{Diagnostic, warning};
 use tributary_value::calendar::format_utc_date;
@@ -22,8 +22,8 @@ pub(crate) fn deadline_warning(
     if spec.is_query() || is_over(study, now) {
         return None;
     }
-    let seconds =
-        SECONDS_PER_ROUND * f64::from(plan.rounds) + tuning_seconds(spec, declared).unwrap_or(0.0);
+    let seconds = SECONDS_PER_ROUND * f64::from(plan.rounds)
+        + computing_seconds(spec, declared).unwrap_or(0.0);
     // The conversion saturates, which keeps the date within the calendar.
     let end = now.saturating_add((seconds as u32).into());
     is_over(study, end).then(|| {
@@ -37,12 +37,13 @@ pub(crate) fn deadline_warning(
     })
 }
 
-/// Estimates how long the largest agency computes to fine-tune a pretrained model, if its texts are long.
-fn tuning_seconds(spec: &JobSpec, declared: &[u64]) -> Option<f64> {
-    let largest = declared.iter().copied().max().filter(|_| spec.model.tunes_language_model())?;
+/// Estimates how long the largest agency computes, if its texts are long.
+fn computing_seconds(spec: &JobSpec, declared: &[u64]) -> Option<f64> {
+    if declared.is_empty() {
+        return None;
+    }
     let plan = Plan::expected(spec, declared, false).ok()?;
-    let time = TuningTime::new(spec, &plan)?;
-    Some(time.job_seconds(&TableSize::upper_bound(largest)))
+    Some(Needs::of_largest(spec, &plan, declared, &[])?.seconds)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::plan::{TableSize, TuningTime};
+use tributary_job::plan::{JobTime, TableSize};
 use tributary_job::{JobSpec, Plan};
 use tributary_secagg::{NodeIndex, NodeSet, ServerPhase};
 
@@ -183,8 +183,8 @@ impl Coordinator {
 /// assumes a core's speed, and a round that is cut short wastes all its work.
 fn max_computing_millis(spec: &JobSpec, plan: &Plan, round: u32, timeouts: Timeouts) -> u64 {
     let seconds =
-        TuningTime::new(spec, plan).zip(plan.operation(round)).map_or(0.0, |(time, operation)| {
-            time.round_seconds(operation, &TableSize::upper_bound(operation.max_records))
+        JobTime::new(spec, plan).zip(plan.operation(round)).map_or(0.0, |(time, operation)| {
+            time.unprepared_round_seconds(operation, &TableSize::upper_bound(operation.max_records))
         });
     let planned = timeouts.train.max((1000.0 * seconds) as u64).saturating_mul(MAX_TIMEOUT_FACTOR);
     planned.min(timeouts.max_computing.unwrap_or(u64::MAX))

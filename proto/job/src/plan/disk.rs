@@ -80,7 +80,7 @@ impl Plan {
 }
 
 /// Returns the most bytes that the frozen part of a model produces for one row.
-fn frozen_feature_bytes(spec: &JobSpec) -> u64 {
+pub(super) fn frozen_feature_bytes(spec: &JobSpec) -> u64 {
     let embedding = match &spec.model {
         ModelSpec::Encoder(model) if model.trains_head_alone() && !model.pairs => model.width,
         ModelSpec::Transformers(model) if model.trains_head_alone() => {

@@ -7,6 +7,9 @@ use crate::spec::{JobSpec, concentrated_mu};
 /// `records / noise`, where `noise` is what remains in the whole job's mean gradient (`docs/reference/training/recipe.md`).
 const EQUIVALENT_SHARE: f64 = 0.13;
 
+/// The records of all agencies to which [`EQUIVALENT_SHARE`] applies. It was measured on 10,000, and declared counts are rounded.
+const MEASURED_RECORDS: std::ops::RangeInclusive<f64> = 5_000.0..=20_000.0;
+
 /// A larger epsilon protects so little that it is never suggested.
 const MAX_SUGGESTED_EPSILON: f64 = 20.0;
 
@@ -52,6 +55,10 @@ impl Plan {
         let rounds = f64::from(self.schedule.training);
         let noise = self.main.noise_in_units(self.thresholds.n.into()) / spec.privacy.clip_norm;
         let records = self.batch / self.main.sampling_rate() / (1.0 - self.main.holdout);
+        // A limit on weights can make a large corpus count as a small one.
+        if !MEASURED_RECORDS.contains(&records.round().max(self.main.max_records as f64)) {
+            return None;
+        }
         let equivalent = EQUIVALENT_SHARE * self.batch * rounds.sqrt() / noise;
         let shortfall = records / agencies / equivalent;
         if !(shortfall.is_finite() && shortfall > 1.0) {
@@ -104,9 +111,24 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use crate::plan::tests::JOB;
+    use crate::plan::tests::{JOB, planned};
     use crate::spec::PrivacyMode;
     use crate::{JobSpec, Plan};
+
+    #[test]
+    fn training_alone_is_advised_only_at_the_measured_sizes() {
+        let job = include_str!("../family/transformers/llama-8b.toml")
+            .replace("rank = 8", "rank = 1")
+            .replace(
+                "mode = \"none\"",
+                "mode = 'record'\nepsilon = 8.0\ndelta = 1e-8\nsampling_rate = 0.1",
+            );
+        let is_advised = |records| {
+            let (spec, plan) = planned(&job, records);
+            plan.comparison_with_one_agency(&spec).is_some()
+        };
+        assert_eq!([300, 3000, 30_000, 300_000].map(is_advised), [false, true, false, false]);
+    }
 
     #[test]
     fn more_records_remove_the_warning() {

@@ -10,11 +10,13 @@ mod footprint;
 mod learning;
 mod measurement;
 pub mod memory;
+mod needs;
 mod operation;
 pub mod recount;
 pub mod row_counts;
 pub(crate) mod slot;
 mod split;
+mod time;
 mod workload;
 
 use serde_json::json;
@@ -25,8 +27,10 @@ use tributary_secagg::{Digest, ParameterError, Thresholds};
 pub use disk::Placement;
 pub use footprint::Footprint;
 pub use measurement::Measurement;
+pub use needs::{Needs, describe_mib, describe_seconds};
 pub use operation::OperationPlan;
-pub use workload::{TableSize, TuningTime};
+pub use time::{JobTime, SHORT_TEXT_TOKENS};
+pub use workload::TableSize;
 
 pub use crate::data::MAX_DOCUMENTS_PER_NODE;
 pub use crate::family::layout::MAX_PARAMETERS;

@@ -1,14 +1,12 @@
-//! How many rows a round computes at a node, including the padding that hides the size of its sample, and how long that takes
-//! for a pretrained model. Nodes pad by these functions, so estimates and time limits agree with their work. They depend only
-//! on the job and on the sizes that the caller gives.
+//! How many rows a round computes at a node, including the padding that hides the size of its sample. Nodes pad by these
+//! functions, so estimates and time limits agree with their work. They depend only on the job and on the sizes that the caller gives.
 
 use std::collections::BTreeMap;
 
 use tributary_dp::{Part, Unit};
 
-use super::{OperationPlan, Plan};
-use crate::evaluation::ScoredModels;
-use crate::spec::{JobSpec, MAX_RECORDS_PER_PERSON, ModelSpec};
+use super::OperationPlan;
+use crate::spec::{JobSpec, MAX_RECORDS_PER_PERSON};
 
 /// The padding bound, in standard deviations above the mean sample size. Under the normal approximation, one sample in
 /// three million exceeds it; the bound is exceeded more often if the mean sample size is small.
@@ -16,25 +14,6 @@ const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
 /// The rows of a trainer's microbatch, which a privacy unit must fit into.
 const MICROBATCH: usize = MAX_RECORDS_PER_PERSON as usize;
-
-/// Assumed floating-point operations per second of one processor core. This corresponds to 150 tokens per second for
-/// distilgpt2.
-const CORE_FLOPS: f64 = 5e10;
-
-/// Operations per parameter and token: two forward and two backward. A frozen base needs no weight gradients.
-const FLOPS_PER_PARAMETER: f64 = 4.0;
-
-/// Operations of attention per block, pair of tokens and unit of the model's width: four forward and eight backward.
-const FLOPS_OF_ATTENTION: f64 = 12.0;
-
-/// The time to score a row with one model, relative to the time for its gradient.
-const SCORING_COST: f64 = 0.5;
-
-/// The overhead per transformer block of computing one record on its own, as nodes do. Measured with pythia-14m.
-const SECONDS_PER_BLOCK: f64 = 0.008;
-
-/// The length of a short text, in tokens.
-const SHORT_TEXT_TOKENS: u32 = 32;
 
 impl OperationPlan {
     /// Whether a privacy unit consists of the windows of plain texts, of which a round uses a limited number.
@@ -71,7 +50,7 @@ impl OperationPlan {
     }
 
     /// Returns the probability that a training round computes a privacy unit of an agency with `declared` records.
-    fn gradient_rate(&self, spec: &JobSpec, declared: u64) -> f64 {
+    pub(super) fn gradient_rate(&self, spec: &JobSpec, declared: u64) -> f64 {
         self.sampling_rate() * spec.training.gradient_weight(declared)
     }
 
@@ -180,7 +159,7 @@ pub struct TableSize {
     /// The number of texts, persons or records with each number of rows; `None` if only `declared` is known.
     units: Option<BTreeMap<u64, u64>>,
     /// The mean number of tokens in a row; `None` if the rows fill the model's input.
-    tokens: Option<f64>,
+    pub(super) tokens: Option<f64>,
 }
 
 impl TableSize {
@@ -203,6 +182,12 @@ impl TableSize {
         Self { declared, units: Some(units), tokens }
     }
 
+    /// Returns the table whose `declared` records are all texts of one row with this many tokens.
+    #[must_use]
+    pub fn of_texts(declared: u64, tokens: u32) -> Self {
+        Self { declared, units: Some([(1, declared)].into()), tokens: Some(tokens.into()) }
+    }
+
     /// Returns the declared number of records.
     #[must_use]
     pub fn declared(&self) -> u64 {
@@ -217,143 +202,11 @@ impl TableSize {
     }
 }
 
-/// Estimates the time to fine-tune and evaluate a pretrained model on one processor core, from a count of operations.
-/// Start-up, reading, communication and repeated attempts are not included.
-#[derive(Debug, Clone, Copy)]
-pub struct TuningTime<'a> {
-    spec: &'a JobSpec,
-    plan: &'a Plan,
-    /// The parameters that a token is multiplied with, which exclude the table of input embeddings.
-    parameters: f64,
-    blocks: u32,
-    width: u32,
-    /// The length of a full row, in tokens or image patches.
-    positions: u32,
-}
-
-impl<'a> TuningTime<'a> {
-    /// Returns `None` for a model without a pretrained base, and for a job with `training.local`, which
-    /// reads all records in every round.
-    #[must_use]
-    pub fn new(spec: &'a JobSpec, plan: &'a Plan) -> Option<Self> {
-        let context = spec.data.text.as_ref().map(|text| text.context);
-        let table = |vocabulary: u32, width: u32| f64::from(vocabulary) * f64::from(width);
-        let (parameters, blocks, width, positions) = match &spec.model {
-            ModelSpec::Pretrained(model) => {
-                let base = &model.resolved.network;
-                let inputs = if base.tied { 0.0 } else { table(base.vocabulary, base.width) };
-                (base.parameter_count() as f64 - inputs, base.layers, base.width, context?)
-            }
-            ModelSpec::Transformers(model) => {
-                let base = &model.resolved.architecture;
-                let outputs =
-                    if base.task.has_head() { 0.0 } else { table(base.vocabulary, base.width) };
-                let positions = context.unwrap_or(base.positions);
-                (base.linear_parameters as f64 + outputs, base.layers, base.width, positions)
-            }
-            _ => return None,
-        };
-        let sums_gradients = spec.training.local.is_none();
-        sums_gradients.then_some(Self { spec, plan, parameters, blocks, width, positions })
-    }
-
-    /// Returns the seconds of one round of an operation at a real node, including its padding.
-    #[must_use]
-    pub fn round_seconds(&self, operation: &OperationPlan, table: &TableSize) -> f64 {
-        let cost = match operation.per_record {
-            _ if operation.operation.is_training() => 1.0,
-            Some(ScoredModels::ModelAndBase) => 2.0 * SCORING_COST,
-            Some(ScoredModels::Model) | None => SCORING_COST,
-        };
-        let rows = operation.computed_rows(self.spec, table) as f64;
-        cost * rows * self.gradient_seconds(table)
-    }
-
-    /// Returns the seconds of one row's gradient at a real node.
-    #[must_use]
-    pub fn gradient_seconds(&self, table: &TableSize) -> f64 {
-        self.seconds_per_row(table) + SECONDS_PER_BLOCK * f64::from(self.blocks)
-    }
-
-    /// Returns the seconds of all rounds that the job runs at a real node.
-    #[must_use]
-    pub fn job_seconds(&self, table: &TableSize) -> f64 {
-        let seconds = |operation: &OperationPlan| {
-            let rounds = (self.plan.first_round..self.plan.rounds)
-                .filter(|round| self.plan.schedule.operation(*round) == Some(operation.operation));
-            rounds.count() as f64 * self.round_seconds(operation, table)
-        };
-        self.plan.releases().map(seconds).sum()
-    }
-
-    /// Returns the processor seconds of all training rounds of all agencies in a simulation, which pads nothing and computes
-    /// in batches.
-    #[must_use]
-    pub fn simulated_seconds(&self, tables: &[TableSize]) -> f64 {
-        let main = self.plan.main();
-        let seconds = tables.iter().map(|table| {
-            let rows = main.drawable_rows(self.spec, table) as f64;
-            main.gradient_rate(self.spec, table.declared) * rows * self.seconds_per_row(table)
-        });
-        (1.0 - main.holdout) * f64::from(self.plan.schedule.training) * seconds.sum::<f64>()
-    }
-
-    /// Returns the table of an agency whose declared records are all short texts.
-    #[must_use]
-    pub fn short_texts(&self, declared: u64) -> TableSize {
-        TableSize {
-            declared,
-            units: Some([(1, declared)].into()),
-            tokens: Some(self.short_tokens().into()),
-        }
-    }
-
-    /// Describes the upper bound on the job's time at real nodes, from the agencies' declared records alone. Returns `None`
-    /// for a classifier, whose nodes may cache most of their work.
-    #[must_use]
-    pub fn describe_for_declared(&self, declared: &[u64]) -> Option<String> {
-        let largest = declared.iter().copied().max()?;
-        let long = self.describe(self.job_seconds(&TableSize::upper_bound(largest)))?;
-        let short = self.describe(self.job_seconds(&self.short_texts(largest)))?;
-        // If the agency is the privacy unit, nothing limits the windows of a text.
-        let is_unlimited = self.spec.data.has_documents() && self.plan.main().unit == Unit::Silo;
-        let scope = if is_unlimited { " for each window of an average text" } else { "" };
-        let shorter = (short != long)
-            .then(|| format!(", or {short} with texts of {} tokens", self.short_tokens()));
-        Some(format!(
-            "at most {long} on one processor core of the largest agency{scope}{}",
-            shorter.unwrap_or_default()
-        ))
-    }
-
-    /// Describes a time, as in "about 12 min". Returns `None` for a classifier.
-    #[must_use]
-    pub fn describe(&self, seconds: f64) -> Option<String> {
-        self.spec.model.tunes_language_model().then(|| match seconds {
-            ..90.0 => format!("about {:.0} s", seconds.ceil()),
-            90.0..5400.0 => format!("about {:.0} min", seconds / 60.0),
-            5400.0..36_000.0 => format!("about {:.1} h", seconds / 3600.0),
-            _ => format!("about {:.0} h", seconds / 3600.0),
-        })
-    }
-
-    fn short_tokens(&self) -> u32 {
-        SHORT_TEXT_TOKENS.min(self.positions)
-    }
-
-    fn seconds_per_row(&self, table: &TableSize) -> f64 {
-        let tokens = table.tokens.unwrap_or(self.positions.into());
-        let attention =
-            FLOPS_OF_ATTENTION * f64::from(self.blocks) * f64::from(self.width) * tokens;
-        tokens * (FLOPS_PER_PARAMETER * self.parameters + attention) / CORE_FLOPS
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::Version;
-    use crate::plan::{MAX_DOCUMENTS_PER_NODE, MAX_WINDOWS_PER_NODE, Placement};
+    use crate::plan::{JobTime, MAX_DOCUMENTS_PER_NODE, MAX_WINDOWS_PER_NODE, Placement, Plan};
 
     /// Returns a private job on plain texts with a sampling rate of 1/8. `head` holds further top-level keys.
     fn job(head: &str, agencies: usize) -> JobSpec {
@@ -408,11 +261,9 @@ mod tests {
                 assert!(rows.is_sorted() && rows[0] < rows[3], "{rows:?}");
                 assert_eq!(rows[3], operation.computed_rows(&spec, &bound));
             }
-            let time = TuningTime::new(&spec, &plan).unwrap();
-            let training =
-                f64::from(plan.schedule.training) * time.round_seconds(plan.main(), &bound);
+            let time = JobTime::new(&spec, &plan).unwrap();
             let evaluations =
-                (time.job_seconds(&bound) - training) / time.round_seconds(evaluation, &bound);
+                time.evaluation_seconds(&bound) / time.round_seconds(evaluation, &bound);
             assert!((evaluations - 1.0).abs() < 1e-6, "{evaluations}");
         }
     }
@@ -509,28 +360,5 @@ mod tests {
         assert!(refusal(&spec, MAX_WINDOWS_PER_NODE + 1).unwrap().ends_with("split the dataset"));
         spec.data.max_windows_per_text = Some(9);
         assert!(refusal(&spec, MAX_DOCUMENTS_PER_NODE + 1).unwrap().contains("to at most 8"));
-    }
-
-    #[test]
-    fn the_time_counts_tokens_and_only_a_nodes_padding() {
-        let spec = job(DRAFT, 10).with_resolved_defaults(&[1000; 10]);
-        let plan = Plan::expected(&spec, &[1000; 10], false).unwrap();
-        // These are the dimensions of pythia-14m.
-        let time = TuningTime {
-            parameters: 7.6e6,
-            blocks: 6,
-            width: 128,
-            ..TuningTime::new(&spec, &plan).unwrap()
-        };
-        let table = table(1000, 1);
-        let at_node = time.round_seconds(plan.main(), &table) / 177.0;
-        let simulated =
-            time.simulated_seconds(&vec![table; 10]) / 1250.0 / f64::from(plan.schedule.training);
-        assert!((simulated - 0.025).abs() < 0.001 && (at_node - 0.073).abs() < 0.001);
-        assert_eq!(time.describe(720.0).unwrap(), "about 12 min");
-        assert_eq!(time.describe(9000.0).unwrap(), "about 2.5 h");
-        assert!(
-            time.describe_for_declared(&[1000; 10]).unwrap().ends_with("with texts of 32 tokens")
-        );
     }
 }

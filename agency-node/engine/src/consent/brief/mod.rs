@@ -11,8 +11,9 @@ use serde::Serialize;
 use tributary_dp::{Adversary, Wording};
 use tributary_job::catalogue::UnpublishedColumns;
 use tributary_job::period::Period;
+use tributary_job::plan::{Needs, TableSize};
 use tributary_job::spec::printable;
-use tributary_job::{Job, OperationPlan};
+use tributary_job::{Job, Operation, OperationPlan};
 
 use super::columns::{CardLookup, unshown_columns};
 use super::error::VersionError;
@@ -127,7 +128,10 @@ pub struct WorkSummary {
     pub papers: Vec<String>,
     /// Estimated memory use, in MiB.
     pub memory_mib: u64,
-    /// Estimated seconds per round on one processor core. Absent if the time cannot be estimated for this model.
+    /// The time, memory and disk for this agency's declared records. Absent for a query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needs: Option<Needs>,
+    /// Estimated seconds per round on one processor core. Absent if the job trains nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seconds_a_round: Option<f64>,
     /// Seconds per round on records of full length, at the speed of this node's trial. Absent before the trial.
@@ -334,6 +338,7 @@ impl JobBrief {
 
 fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSummary {
     let (spec, plan) = (job.spec(), job.plan());
+    let table = TableSize::upper_bound(declared_records);
     WorkSummary {
         model: description::describe_model(spec),
         parameters: plan.full_layout().total() as u64,
@@ -351,8 +356,14 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         gate: description::describe_gate(spec),
         papers: description::describe_card_texts(spec),
         memory_mib: resources::memory_mib(job, declared_records, policy),
-        seconds_a_round: resources::seconds_per_round(job, declared_records)
-            .filter(|_| !spec.only_evaluates()),
+        needs: resources::needs(job, &table, policy, None),
+        seconds_a_round: resources::round_seconds(
+            job,
+            Operation::is_training,
+            &table,
+            policy,
+            None,
+        ),
         measured_seconds_a_round: None,
         warning: plan.learning_warning(spec),
     }

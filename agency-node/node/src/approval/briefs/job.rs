@@ -108,30 +108,20 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     });
     // Add the fairness gate, and the intended use and limitations for the model card (`papers`).
     lines.extend(work.gate.iter().chain(&work.papers).cloned());
-    lines.push(format!("about {} MiB of memory", work.memory_mib));
-    if let Some(seconds) = work.measured_seconds_a_round {
-        let time = format_duration(seconds);
-        lines.push(format!(
-            "about {time} for each round on records of full length, by this node's trial"
-        ));
-        return lines;
+    if let Some(needs) = work.needs {
+        let speed = describe_speed(work.measured_seconds_a_round.is_some());
+        lines.push(needs.describe_space());
+        lines.push(format!("for the declared records {speed}: {}", needs.describe_time()));
     }
-    lines.extend(work.seconds_a_round.map(|seconds| {
-        format!(
-            "about {} of one processor core for each round of training",
-            format_duration(seconds)
-        )
-    }));
     lines
 }
 
-/// Formats an estimated duration in the largest suitable unit.
-fn format_duration(seconds: f64) -> String {
-    match seconds {
-        s if s <= 1.0 => "a second or less".to_owned(),
-        s if s < 100.0 => format!("{s:.0} seconds"),
-        s if s < 6000.0 => format!("{:.0} minutes", s / 60.0),
-        s => format!("{:.0} hours", s / 3600.0),
+/// Says which speed an estimated time assumes.
+pub(crate) fn describe_speed(has_trial: bool) -> &'static str {
+    if has_trial {
+        "at the speed of this node's last trial"
+    } else {
+        "on one typical processor core"
     }
 }
 

@@ -9,6 +9,7 @@ use tributary_render::Section;
 
 use crate::consent::{ANY_VERSION, ApprovalSummary};
 
+pub(crate) use job::describe_speed;
 pub use job::{describe_cost, job_sections};
 pub use study::{describe_research, study_sections, terms_section};
 

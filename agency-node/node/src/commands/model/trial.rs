@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use tributary_job::plan::TableSize;
+use tributary_job::plan::{JobTime, TableSize};
 use tributary_job::{Job, JobSpec};
 use tributary_messages::warning;
 use tributary_render::{Section, format_sections};
@@ -110,7 +110,11 @@ fn report(
         .emit();
     }
     let rows = operation.computed_rows(spec, &table);
-    let seconds = measurement.seconds_per_record * rows as f64;
+    let placement = resources::placement(job, declared_records, policy);
+    let time = JobTime::new(spec, job.plan()).context("the job is a query")?;
+    let seconds = time
+        .at_node(placement, Some(measurement.seconds_per_record))
+        .round_seconds(operation, &table);
     let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));
     let host_bytes: u64 = measurement.usage.iter().map(|usage| usage.host_bytes).sum();
     let gpu_bytes = measurement.usage.iter().filter_map(|usage| usage.gpu_bytes).max();

@@ -385,7 +385,12 @@ async fn show(
     let request = context.request(job).await?;
     let job = context.parse_job(&request)?;
     if json {
-        return print_json(&context.brief(&job));
+        let mut brief = context.brief(&job);
+        if options.read_texts {
+            let measured = texts::measure_needs(context, &job).map_err(anyhow::Error::msg)?;
+            brief.work.needs = measured.or(brief.work.needs);
+        }
+        return print_json(&brief);
     }
     let TableInspection { rows, warnings } = inspect_table(context, &job);
     let brief = context.brief_with(&job, rows);

@@ -8,15 +8,16 @@ use std::io::IsTerminal as _;
 use tributary_data::language::preview::{Preview, preview};
 use tributary_data::records::Records;
 use tributary_data::{Assets, DataError};
-use tributary_job::plan::{TableSize, TuningTime};
+use tributary_job::plan::{Needs, TableSize, describe_mib, describe_seconds};
 use tributary_job::spec::{DataSpec, TokenizerSpec};
-use tributary_job::{Job, JobSpec, OperationPlan, Plan};
+use tributary_job::{Job, Operation};
 use tributary_messages::note;
 use tributary_render::Section;
 
+use crate::approval::briefs::describe_speed;
 use crate::commands::model::base::assets_folder;
 use crate::commands::support::context::CommandContext;
-use crate::policy::resources;
+use crate::policy::{Policy, resources};
 use crate::trial::speed::read_seconds_per_row;
 
 /// The title of the section with the record.
@@ -31,6 +32,9 @@ pub struct Options {
     /// Do not tokenize the dataset's texts, which takes minutes for a large one. The time is then an upper bound.
     #[arg(long)]
     pub(super) no_texts: bool,
+    /// With --json, estimate a job's `work.needs` from the dataset's texts. Keep that output at the agency.
+    #[arg(long, conflicts_with = "no_texts")]
+    pub(super) read_texts: bool,
 }
 
 impl Options {
@@ -110,21 +114,8 @@ impl TextReader {
             Some(facts) => (&facts.size, "your texts; these figures stay at this node"),
             None => (&bound, "your declared records, if each is as long as the job allows"),
         };
-        let relative_time = read_seconds_per_row(context.storage.dir(), job).and_then(|seconds| {
-            let (time, main) = (TuningTime::new(job.spec(), job.plan())?, job.plan().main());
-            let rows = main.computed_rows(job.spec(), &bound) as f64;
-            (rows > 0.0).then(|| seconds * rows / time.round_seconds(main, &bound))
-        });
-        let placement = resources::placement(job, self.declared, &context.policy);
-        let mut lines =
-            describe_times(job.spec(), job.plan(), size, relative_time).unwrap_or_default();
-        lines.push((
-            "memory",
-            format!(
-                "about {} MiB",
-                resources::placed_memory_mib(job, size, placement, &context.policy)
-            ),
-        ));
+        let trial = read_seconds_per_row(context.storage.dir(), job);
+        let mut lines = describe_work(job, size, &context.policy, trial).unwrap_or_default();
         lines.push(("estimated from", basis.to_owned()));
         Section::new("Work at this node").facts(lines)
     }
@@ -166,34 +157,37 @@ pub(super) fn print(context: &CommandContext, job: &Job, options: Options) {
     print!("\n{}", reader.cost_section(context, job, facts.as_ref()).warn(problem));
 }
 
-/// Describes the time of the job and of its rounds. Returns `None` unless it uses a pretrained language model.
-fn describe_times(
-    spec: &JobSpec,
-    plan: &Plan,
+/// Reads the texts, and estimates what the job needs for them. Returns `None` in the same cases as [`TextReader::new`].
+pub(super) fn measure_needs(context: &CommandContext, job: &Job) -> Result<Option<Needs>, String> {
+    let Some(reader) = TextReader::new(context, job) else { return Ok(None) };
+    let facts = reader.read(&context.records_of(job)?)?;
+    let trial = read_seconds_per_row(context.storage.dir(), job);
+    Ok(resources::needs(job, &facts.size, &context.policy, trial))
+}
+
+/// Describes the time of the job and of its parts, its memory and its disk space.
+fn describe_work(
+    job: &Job,
     size: &TableSize,
-    relative_time: Option<f64>,
+    policy: &Policy,
+    trial: Option<f64>,
 ) -> Option<Vec<(&'static str, String)>> {
-    let time = TuningTime::new(spec, plan)?;
-    let describe = |seconds: f64| time.describe(seconds * relative_time.unwrap_or(1.0));
-    let describe_round = |operation: Option<&OperationPlan>| {
-        operation
-            .and_then(|operation| describe(time.round_seconds(operation, size)))
+    let needs = resources::needs(job, size, policy, trial)?;
+    let describe_round = |is_wanted| {
+        resources::round_seconds(job, is_wanted, size, policy, trial)
+            .map(describe_seconds)
             .unwrap_or_default()
     };
-    let speed = match relative_time {
-        Some(_) => "at the speed of this node's last trial",
-        None => "on one typical processor core",
-    };
     Some(vec![
-        ("whole job", format!("{} {speed}", describe(time.job_seconds(size))?)),
         (
-            "a training round",
-            describe_round(plan.releases().find(|planned| planned.operation.is_training())),
+            "whole job",
+            format!("{} {}", describe_seconds(needs.seconds), describe_speed(trial.is_some())),
         ),
-        (
-            "an evaluation",
-            describe_round(plan.releases().find(|planned| planned.operation.is_evaluation())),
-        ),
+        ("preparation", describe_seconds(needs.preparation_seconds)),
+        ("a training round", describe_round(Operation::is_training)),
+        ("an evaluation", describe_round(Operation::is_evaluation)),
+        ("memory", describe_mib(needs.memory_mib)),
+        ("disk", describe_mib(needs.disk_mib)),
     ])
 }
 
@@ -223,17 +217,15 @@ mod tests {
         assert!(context.brief(&job).work.measured_seconds_a_round.unwrap() >= 0.25);
     }
 
-    #[test]
-    fn the_time_follows_the_texts_and_the_measured_speed() {
-        let job = include_str!("../../../../../proto/job/src/family/transformers/llama-8b.toml");
-        let job = job.replace("[privacy]", "[privacy]\nsampling_rate = 1.0");
-        let spec = JobSpec::from_toml(&job).unwrap();
-        let plan = Plan::expected(&spec, &[1000; 3], false).unwrap();
-        let round = |windows: usize, relative_time| {
-            let size = TableSize::measured(1000, std::iter::repeat_n(windows, 1000), None);
-            describe_times(&spec, &plan, &size, relative_time).unwrap().remove(1)
-        };
-        assert_ne!(round(4, None), round(1, None));
-        assert_eq!(round(4, Some(0.25)), round(1, None));
+    #[tokio::test]
+    async fn the_time_follows_the_texts_and_the_measured_speed() {
+        let (_root, dir, hash) = node_with_pending_text_job().await;
+        let context = context(&dir).await;
+        let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
+        let measured = || measure_needs(&context, &job).unwrap().unwrap().seconds;
+        let usual = measured();
+        assert!(usual < context.brief(&job).work.needs.unwrap().seconds);
+        store_seconds_per_row(dir.path(), &job, 100.0).unwrap();
+        assert!(measured() > 10.0 * usual);
     }
 }

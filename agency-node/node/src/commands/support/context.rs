@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, bail, ensure};
-use tributary_job::Job;
 use tributary_job::plan::TableSize;
+use tributary_job::{Job, Operation};
 use tributary_messages::warning;
 use tributary_secagg::VerifyingKey;
 use zeroize::Zeroizing;
@@ -29,7 +29,7 @@ use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
 use crate::datasets::version::VersionTracker;
 use crate::engine::{Now, job_cost};
-use crate::policy::Policy;
+use crate::policy::{Policy, resources};
 use crate::state::audit::{self, Event};
 use crate::state::clock::Clock;
 use crate::state::storage::{Change, DatasetRow, Storage};
@@ -255,8 +255,16 @@ impl CommandContext {
         let requester = self.requesters.get(&job.hash().to_string()).cloned();
         let mut brief = JobBrief { requester, ..JobBrief::new(job, &sources) };
         let table = TableSize::upper_bound(job.declared_by(&self.config.agency));
-        brief.work.measured_seconds_a_round = read_seconds_per_row(self.storage.dir(), job)
-            .map(|seconds| seconds * job.plan().main().computed_rows(job.spec(), &table) as f64);
+        if let trial @ Some(_) = read_seconds_per_row(self.storage.dir(), job) {
+            let is_main = if job.spec().only_evaluates() {
+                Operation::is_evaluation
+            } else {
+                Operation::is_training
+            };
+            brief.work.needs = resources::needs(job, &table, &self.policy, trial);
+            brief.work.measured_seconds_a_round =
+                resources::round_seconds(job, is_main, &table, &self.policy, trial);
+        }
         brief
     }
 
