@@ -5,6 +5,7 @@
 
 pub mod columns;
 pub mod event;
+pub mod hours;
 mod job;
 
 pub use tributary_decisions::*;

@@ -39,6 +39,8 @@ pub enum Topic {
     Cards,
     /// What the privacy guarantee does not cover, such as bounds taken from the table.
     Privacy,
+    /// How the job fits into the time that the user allows.
+    Time,
 }
 
 /// One choice that was made for the user.

@@ -83,6 +83,7 @@ def fit(
     person: Any = None,
     epsilon: Optional[float] = 2.0,
     family: Optional[str] = None,
+    hours: Optional[float] = None,
     kind: Optional[str] = None,
     exposure: Any = None,
     positive: Any = None,
@@ -138,6 +139,8 @@ def fit(
         epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy. The noise is
             derived from the seed and gives no privacy: it shows the accuracy that a real federation would reach.
         family: The model family, such as ``"trees"`` or ``"mlp"``. ``hidden`` implies ``"mlp"``.
+        hours: The most time that the job may take on one processor core of the largest agency. A longer job is shortened,
+            and a decision says how much noise that adds.
         kind: The type of the target, if it is ambiguous: ``"classes"``, ``"number"`` or ``"count"``.
         exposure: For a count target, the column with the exposure, such as the time or population observed.
         positive: The positive label of a binary target, which comes second in ``classes_``.
@@ -208,7 +211,7 @@ def fit(
         **given.column_options(choices, infers_kind=kind is None and exposure is None),
         **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
         "kind": kind, "family": family, "keep_all": keep_all, "missing": missing if isinstance(missing, Mapping) else _texts(missing),
-        "timezone": timezone,
+        "timezone": timezone, "hours": hours,
         "network": network, **formats,
     }
     file = given.file(folder / GIVEN / "table.csv", encoding, skip_rows, pattern)

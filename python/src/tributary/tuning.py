@@ -73,6 +73,7 @@ def tune(
     context: int | None = None,
     rank: int | None = None,
     passes: float | str | None = None,
+    hours: float | None = None,
     positive: Any = None,
     picture: str | None = None,
     pattern: str | None = None,
@@ -105,6 +106,8 @@ def tune(
             of the texts. Longer records are truncated, and a warning counts them.
         rank: The rank of the adapters.
         passes: How often each text is used on average. ``"auto"``, the default, derives that from the job.
+        hours: The most time that the job may take on one processor core of the largest agency. A longer job is shortened,
+            and a decision says how much noise that adds.
         positive: For a classifier, the label whose probability is predicted.
         picture: The size to which pictures are converted, such as ``"224x224x3"``.
         pattern: The files of a folder that hold its records, such as ``"{person}/*.pdf"`` or ``"*/{label}/*.png"``.
@@ -128,7 +131,7 @@ def tune(
     options = {
         "base": os.path.expanduser(base), "target": target, "prompt": prompt, "site": site, "person": person,
         "context": context, "keep": column_names(keep), "ignore": column_names(ignore), "picture": picture,
-        "positive": None if positive is None else label_text(positive), "pattern": pattern,
+        "positive": None if positive is None else label_text(positive), "pattern": pattern, "hours": hours,
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
     table, output = texts_file(texts if rows is None else rows, folder / GIVEN, pattern), Output()

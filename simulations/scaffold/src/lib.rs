@@ -6,6 +6,7 @@
 //! because differential privacy does not cover them.
 
 mod classifier;
+mod hours;
 mod labels;
 mod network;
 mod options;
@@ -86,7 +87,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         }
         found => matches!(found, Some(Ok(true))),
     };
-    let drafted = match earlier {
+    let mut drafted = match earlier {
         Some(base) => stage::draft(options, &job_options, &base, ask)?,
         None => draft(options, &job_options, ask)?,
     };
@@ -105,11 +106,13 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
         (with_settings(&drafted.job, options, false)?, with_settings(&text, options, true)?);
     write_file(&job, job_text.as_bytes())?;
     write_file(&scenario, text.as_bytes())?;
-    write_file(
-        &out.join(DECISIONS_FILE),
-        format!("{:#}\n", serde_json::json!(drafted.decisions)).as_bytes(),
-    )?;
-    if let Err(error) = Scenario::load(&scenario) {
+    let checked = Scenario::load(&scenario).and_then(|loaded| {
+        if let Some(hours) = options.hours {
+            drafted.decisions.push(hours::fit_job(&loaded, &job_text, &options.settings, hours)?);
+        }
+        Ok(())
+    });
+    if let Err(error) = checked {
         // Remove the invalid files, so that the user can rerun a corrected command without `--replace`.
         let files = [&job, &scenario, &out.join(DECISIONS_FILE)];
         files.into_iter().for_each(|path| _ = std::fs::remove_file(path));
@@ -118,6 +121,10 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
             other => other,
         });
     }
+    write_file(
+        &out.join(DECISIONS_FILE),
+        format!("{:#}\n", serde_json::json!(drafted.decisions)).as_bytes(),
+    )?;
     Ok(DraftOutput {
         report_lines: report_lines(&drafted, &job, &scenario),
         scenario,

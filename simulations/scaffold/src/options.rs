@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
+use tributary_drafting::hours::parse_hours;
 use tributary_drafting::{EpsilonTarget, FAMILIES, JobOptions, Kind, TuningOptions};
 use tributary_federation::tables::user_tables::TableFormat;
 use tributary_settings::edit::Setting;
@@ -104,6 +105,10 @@ pub struct Options {
     /// The model family [default: trees].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
+    /// Shorten the job until its estimated time on one processor core of the largest agency is at most this many hours, and
+    /// say how much noise that adds.
+    #[arg(long, value_name = "HOURS", value_parser = parse_hours, allow_negative_numbers = true)]
+    pub hours: Option<f64>,
     /// Change a setting of the job or the scenario, as in `--set training.rounds=25` or `--set partition.agencies=8`.
     /// VALUE is TOML or plain text. Repeatable.
     #[arg(long = "set", value_name = "KEY=VALUE")]

@@ -2,7 +2,6 @@
 //! privacy noise.
 
 use serde::Serialize;
-use tributary_federation::tables::data::Tables;
 use tributary_job::plan::{Footprint, JobTime, Needs, TableSize, describe_seconds};
 use tributary_job::{JobSpec, Plan};
 use tributary_render::Section;
@@ -134,10 +133,4 @@ impl TuningPlan {
         ]);
         section.warn(self.warnings())
     }
-}
-
-/// Measures the training tables of a job, whose defaults need not be resolved yet.
-pub fn measure_tables(spec: &JobSpec, tables: &Tables) -> Vec<TableSize> {
-    let silos = tables.silos.iter().zip(tables.declared_records(spec.privacy.mode));
-    silos.map(|((_, data), declared)| data.table_size(&spec.data, declared)).collect()
 }

@@ -57,11 +57,14 @@ fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
     draft_job(&["toy", "--target", "x1", "--kind", "count"]).refused(&["\"x1\" can be negative"]);
     draft_job(&["toy", "--target", "y", "--exposure", "x2"])
         .refused(&["no dataset card describes \"x2\", which --exposure names"]);
+    draft_job(&["toy", "--target", "y", "--hours", "0.00001"])
+        .refused(&["does not fit into", "Allow "]);
 
     let job = federation.root().join("first.toml");
     fs::write(&job, text).unwrap();
     let submitted =
         call_with_identity(&ada, &["job", "submit", "--rounds", "4", job.to_str().unwrap()]);
+    assert!(submitted.stderr.contains("of preparation"), "{}", submitted.stderr);
     federation.aggregator.wait_until_done(&submitted.last_line());
 }
 

@@ -4,9 +4,13 @@
 use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
+use tributary_control_plane::catalogue::Entry;
+use tributary_control_plane::catalogue::job_cards::apply_cards;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Evaluations, Scope};
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
+use tributary_control_plane::submission::declared_records;
+use tributary_drafting::hours::{TimedDraft, parse_hours};
 use tributary_drafting::{EpsilonTarget, FAMILIES, Kind, describe_earlier_model};
 use tributary_hub_client::HubError;
 use tributary_job::{JobSpec, Operation};
@@ -17,6 +21,7 @@ use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
 use super::agencies::AgencyArgs;
+use super::submit::{PinFile, pin_draft};
 use crate::client::Client;
 
 /// The options that describe the prediction task.
@@ -122,6 +127,10 @@ pub struct Changes {
     /// Remove a setting or a section of the job file. May be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
+    /// Shorten the job until its estimated time on one processor core of the largest agency is at most this many hours, and
+    /// say how much noise that adds.
+    #[arg(long, value_name = "HOURS", value_parser = parse_hours, allow_negative_numbers = true)]
+    hours: Option<f64>,
 }
 
 impl Changes {
@@ -135,6 +144,29 @@ impl Changes {
             JobSpec::from_toml(&text).context("with --set the job is not valid")?;
         }
         Ok(text)
+    }
+
+    /// Shortens a job file as far as `--hours` requires, and prints what that costs.
+    fn fit_to_hours(
+        &self,
+        draft: String,
+        entries: &[Entry],
+        pin: Option<PinFile>,
+    ) -> anyhow::Result<String> {
+        let Some(hours) = self.hours else { return Ok(draft) };
+        let mut job = JobSpec::from_toml(&pin_draft(&draft, pin)?).context("the drafted job")?;
+        apply_cards(&mut job, entries);
+        let declared = declared_records(&job, entries)
+            .context("--hours needs every agency's declared records: leave out the agencies that do not offer the dataset yet")?;
+        let timed = TimedDraft {
+            job: &job.to_toml()?,
+            stated: &self.set,
+            declared: &declared,
+            tables: &[],
+        };
+        let fit = timed.fit(hours).map_err(anyhow::Error::msg)?;
+        note!("time", "{}", fit.decision.text).emit();
+        Ok(edit::apply(&draft, &fit.settings, &[])?)
     }
 }
 
@@ -191,6 +223,7 @@ pub(super) async fn draft(
     project: Option<&str>,
     study: StudyChoice<'_>,
     settings: &Changes,
+    pin: Option<PinFile>,
 ) -> anyhow::Result<String> {
     let search_for = |words: &str| CatalogueSearch::Words(Text::clipped(words));
     let mut entries = client.find_datasets(search_for(&request.dataset)).await?;
@@ -232,6 +265,7 @@ pub(super) async fn draft(
     );
     let text = settings.apply(&text)?;
     notes.iter().for_each(Diagnostic::emit);
+    let text = settings.fit_to_hours(text, &entries, pin)?;
     if request.evaluation.is_none() && !text.contains("\n[evaluation]") {
         note!(
             "no_evaluation",

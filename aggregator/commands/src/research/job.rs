@@ -164,7 +164,7 @@ impl JobCommand {
                 let request = options.into();
                 let study = StudyChoice { named: study.as_deref(), joins_own: submit };
                 let draft =
-                    first_job::draft(client, &request, project.as_deref(), study, &settings)
+                    first_job::draft(client, &request, project.as_deref(), study, &settings, pin)
                         .await?;
                 if submit {
                     return Submit::run_draft(&draft, project, wait, (target, pin)).await;

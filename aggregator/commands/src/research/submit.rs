@@ -83,16 +83,7 @@ impl Submit {
         wait: Wait,
         (target, pin): (&TargetArgs, Option<PinFile>),
     ) -> anyhow::Result<()> {
-        // A base's folder is relative to the job file, and becomes the model's name, which agencies see.
-        let is_relative = unpinned_base(draft)
-            .is_some_and(|base| Path::new(&base).is_relative() && Path::new(&base).is_dir());
-        let folder = if is_relative { PathBuf::from(".") } else { std::env::temp_dir() };
-        let file = tempfile::Builder::new().prefix(".draft-").suffix(".toml").tempfile_in(&folder);
-        let file = file.with_context(|| format!("cannot write into {}", folder.display()))?;
-        std::fs::write(file.path(), draft).context("cannot write the draft")?;
-        let name = file.path().file_name().filter(|_| is_relative);
-        let text = read_pinned(name.map_or(file.path(), Path::new), pin)?;
-        drop(file);
+        let text = pin_draft(draft, pin)?;
         let spec = parse_job_file(&text, None, None).context("the drafted job")?;
         let options = Self {
             job: PathBuf::new(),
@@ -242,6 +233,19 @@ pub(super) async fn print_plan(
     }
     ensure!(refusals.is_empty(), "the job would be refused\n  {}", refusals.join("\n  "));
     Ok(())
+}
+
+/// Returns the text of a job file that was just drafted, with its base model pinned.
+pub(super) fn pin_draft(draft: &str, pin: Option<PinFile>) -> anyhow::Result<String> {
+    // A base's folder is relative to the job file, and becomes the model's name, which agencies see.
+    let is_relative = unpinned_base(draft)
+        .is_some_and(|base| Path::new(&base).is_relative() && Path::new(&base).is_dir());
+    let folder = if is_relative { PathBuf::from(".") } else { std::env::temp_dir() };
+    let file = tempfile::Builder::new().prefix(".draft-").suffix(".toml").tempfile_in(&folder);
+    let file = file.with_context(|| format!("cannot write into {}", folder.display()))?;
+    std::fs::write(file.path(), draft).context("cannot write the draft")?;
+    let name = file.path().file_name().filter(|_| is_relative);
+    read_pinned(name.map_or(file.path(), Path::new), pin)
 }
 
 /// Reads a job file, and pins its base model unless that has been done.

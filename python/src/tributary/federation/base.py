@@ -401,7 +401,7 @@ class Federation(ABC):
             epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its privacy cost instead.
-            options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration`` and
+            options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
                 With ``base`` and no ``model``, the call is that of ``tune``.
         """
@@ -457,7 +457,7 @@ class Federation(ABC):
             progress: Whether to show notes and the job's progress. The default is the federation's setting.
             plan: Whether to return the job file and its privacy cost instead.
             options: The other arguments of ``tributary.tune``, such as ``target``, ``prompt``, ``context``, ``person``,
-                ``rounds`` and ``learning_rate``; and the options of ``tributary job new``, such as ``study`` and ``evaluate``.
+                ``hours``, ``rounds`` and ``learning_rate``; and the options of ``tributary job new``, such as ``study`` and ``evaluate``.
         """
         for name, advice in SIMULATION_ARGUMENTS.items():
             if options.get(name) is not None:

@@ -254,6 +254,12 @@ impl DataDir {
 }
 
 impl Tables {
+    /// Measures the agencies' training tables for a job.
+    pub fn sizes(&self, spec: &tributary_job::JobSpec) -> Vec<tributary_job::plan::TableSize> {
+        let silos = self.silos.iter().zip(self.declared_records(spec.privacy.mode));
+        silos.map(|((_, data), declared)| data.table_size(&spec.data, declared)).collect()
+    }
+
     /// Returns each agency's [`declared_records`].
     pub fn declared_records(&self, mode: PrivacyMode) -> Vec<u64> {
         self.silos.iter().map(|(_, data)| declared_records(data, mode)).collect()

@@ -73,6 +73,7 @@ fn options(table: &Path, target: &str) -> Options {
         replace: false,
         settings: Vec::new(),
         unset: Vec::new(),
+        hours: None,
         tables: TableFormat::default(),
     }
 }
@@ -331,4 +332,16 @@ fn a_category_that_is_not_utf8_needs_its_encoding() {
     options.tables = toml::from_str("encoding = 'windows-1252'").unwrap();
     let job = write(&options).unwrap().scenario.with_file_name("job.toml");
     assert!(std::fs::read_to_string(job).unwrap().contains("Süd Eins"));
+}
+
+#[test]
+fn hours_write_a_shorter_schedule_into_the_job() {
+    let draft = |hours| {
+        draft_job("p.csv", &drivers(), |options| {
+            (options.target, options.family) = (Some("died".to_owned()), Some("mlp".to_owned()));
+            options.hours = Some(hours);
+        })
+    };
+    let [(usual, ..), (fitted, ..)] = [1.0, 3.0 / 3600.0].map(draft);
+    assert!(fitted.training.rounds < usual.training.rounds);
 }

@@ -27,7 +27,7 @@ use tributary_scenario_loader::scenario::{DataSource, Scenario};
 
 use crate::cli::RunArgs;
 use crate::commands::run_summary::print_summary;
-use crate::tuning_plan::{TuningPlan, measure_tables};
+use crate::tuning_plan::TuningPlan;
 
 /// Runs the scenario and writes its results.
 pub fn run(args: &RunArgs) -> Result<()> {
@@ -222,7 +222,7 @@ fn prepare(
     Ok(PreparedTables {
         data,
         declared: tables.declared_records(privacy.mode),
-        sizes: measure_tables(&scenario.job, &tables),
+        sizes: tables.sizes(&job),
         test: tables.test,
         remarks,
         findings,
