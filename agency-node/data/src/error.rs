@@ -25,6 +25,9 @@ pub enum DataError {
     /// The database is unreachable or rejects the query.
     #[error("{0}")]
     Database(String),
+    /// The store of prepared records cannot be written or read.
+    #[error("the store of prepared records has failed: {0}")]
+    Storage(String),
     /// No header, or no row below it.
     #[error("the table is empty: it needs a header line and at least one row")]
     Empty,
@@ -230,6 +233,11 @@ fn suggestion(nearest: &Option<String>) -> String {
 }
 
 impl DataError {
+    /// Wraps an error of a [`RowStore`](crate::dataset::RowStore).
+    pub fn from_store(error: impl std::fmt::Display) -> Self {
+        Self::Storage(error.to_string())
+    }
+
     /// Returns the error for a row that is not UTF-8 and has no declared encoding.
     pub(crate) fn not_utf8(line: u64) -> Self {
         Self::Unreadable { line, problem: NOT_UTF8 }

@@ -15,10 +15,17 @@ use aws_lc_rs::digest::{Context, SHA256, digest};
 use crate::source::Row;
 
 /// Target number of records whose digests are in memory at once.
-const RECORDS_PER_PARTITION: usize = 1 << 22;
+const RECORDS_PER_PARTITION: usize = 3 << 19;
 
 /// The key of a secret split.
+#[derive(Clone)]
 pub(crate) struct SplitSecret(Context);
+
+impl std::fmt::Debug for SplitSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("<redacted>")
+    }
+}
 
 impl SplitSecret {
     /// Derives the key from a node's secret.

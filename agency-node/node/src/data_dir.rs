@@ -1,6 +1,5 @@
 //! A node's data directory: credentials, signing key, state database, configuration.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +8,7 @@ use anyhow::{Context, bail};
 use tributary_daemon::data_dir::file_modes::create_private_dir;
 use tributary_daemon::data_dir::restore_marker::{RestoreMarker, is_database_lost};
 use tributary_daemon::keys::signing_key;
-use tributary_data::periods::PeriodFilter;
-use tributary_data::query::QuerySums;
-use tributary_data::query::pushdown::QueryOutcome;
-use tributary_data::{Assets, DataError};
+use tributary_data::Assets;
 use tributary_dp::SecretRng;
 use tributary_model_files::merged::job_of_weights;
 use tributary_secagg::{Identity, VerifyingKey};
@@ -21,13 +17,9 @@ use tributary_training::remote::{Library, Program};
 use tributary_transport::NodeCredentials;
 
 use crate::config::{Config, OwnTls};
-use crate::consent::VersionError;
-use crate::datasets::declared::RowCountWatch;
-use crate::datasets::format_changes::FormatWatch;
-use crate::datasets::records::Records;
-use crate::datasets::records::{Kind, postgres};
+use crate::datasets::sources::Sources;
 use crate::datasets::usable;
-use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QuerySumComputer};
+use crate::engine::EngineSetup;
 use crate::policy::Policy;
 use crate::policy_file;
 use crate::state::ledger_copy::{LedgerCopy, LedgerCopyConfig};
@@ -124,7 +116,11 @@ impl DataDir {
     /// As [`policy_file::load`].
     pub fn policy(&self, config: &Config) -> anyhow::Result<Policy> {
         let policy = policy_file::load(&self.0.join(&config.policy))?;
-        Ok(Policy { machine: self.trainers(config, config.trainer, &policy).machine(), ..policy })
+        Ok(Policy {
+            machine: self.trainers(config, config.trainer, &policy).machine(),
+            prepared_limit_mib: config.prepared.as_ref().map(|prepared| prepared.limit_mib),
+            ..policy
+        })
     }
 
     /// The signing identity.
@@ -272,15 +268,12 @@ impl DataDir {
         }
     }
 
-    /// Returns the engine's readers for these datasets. `salt` keys the digests that identify dataset versions, and the
-    /// held-out split.
-    pub fn sources(&self, datasets: &[DatasetRow], salt: &[u8]) -> BTreeMap<String, DatasetSource> {
-        let source =
-            |row| dataset_source(RowCountWatch::new(&self.0, row), row, salt, self.assets());
-        datasets.iter().map(source).collect()
+    /// Returns the readers of datasets, without a store of prepared records.
+    pub(crate) fn sources(&self) -> Sources {
+        Sources::new(&self.0, self.assets())
     }
 
-    /// Builds the engine's setup.
+    /// Builds the setup of an engine that does all work on the calling thread.
     ///
     /// # Errors
     /// If key, policy or configuration cannot be used.
@@ -305,152 +298,20 @@ impl DataDir {
             identity: Arc::new(self.identity()?),
             aggregator: VerifyingKey::from_hex(&config.aggregator_key)?,
             policy,
-            datasets: self.sources(datasets, salt),
+            datasets: self.sources().open(datasets, salt),
+            spawn: Box::new(|work| work()),
             reread_interval: Duration::from_secs(config.database_reread_seconds),
-            on_table_loaded: Box::new(move |job, data| usable::observe(&data_dir, job, data)),
+            on_table_loaded: Arc::new(move |job, data| usable::observe(&data_dir, job, data)),
             trainers,
             tensor_files: Box::new(move |sha256| {
                 std::fs::read(tensor_folder.find("tensor file", sha256).ok()?).ok()
             }),
-            base_origin: Box::new(move |sha256| job_of_weights(&assets.find("base", sha256).ok()?)),
+            base_origin: Arc::new(move |sha256| job_of_weights(&assets.find("base", sha256).ok()?)),
             threads,
             constant_time: true,
             simulated: false,
             randomness: Box::new(SecretRng::from_os),
         })
-    }
-}
-
-/// Returns a registered dataset's name and the callbacks with which the engine reads the dataset.
-fn dataset_source(
-    row_count_watch: RowCountWatch,
-    row: &DatasetRow,
-    salt: &[u8],
-    assets: Assets,
-) -> (String, DatasetSource) {
-    let (path, records) = (PathBuf::from(&row.path), row.records());
-    let format_watch = Arc::new(FormatWatch::new(&row.name));
-    let row_count_watch = Arc::new(row_count_watch);
-    let compute_sums =
-        query_sum_computer(records.clone(), row_count_watch.clone(), format_watch.clone());
-    let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
-    let split_secret = salt.to_owned();
-    let load = Box::new(move |spec: &_, periods: Option<&PeriodFilter>| {
-        let records = records.as_ref().map_err(Clone::clone)?;
-        let read = records.in_periods(periods).and_then(|records| records.load(spec, &assets));
-        crate::datasets::converted::log_changes(&path);
-        format_watch.check(records);
-        let (data, skipped) = read.map_err(|error| dataset_problem(&path, error))?;
-        if skipped.any() {
-            // The counts depend on the records, so they go only to the local log.
-            tracing::warn!(
-                path = %path.display(), %skipped, records = data.len(),
-                "unusable rows or cells were skipped; `tributary node dataset check` locates them"
-            );
-        }
-        Ok(data.with_split_secret(&split_secret))
-    });
-    let version = crate::datasets::version::VersionTracker::for_dataset(row, salt);
-    let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
-    let declared_records = row.declared_records;
-    let is_database = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
-    let (registration, secret) = (row.clone(), salt.to_owned());
-    let split_origin = Box::new(move || hash_split_origin(&registration, &secret));
-    (
-        row.name.clone(),
-        DatasetSource {
-            declared_records,
-            load,
-            compute_sums,
-            read_analysis,
-            version,
-            is_database,
-            split_origin,
-        },
-    )
-}
-
-/// Computes [`DatasetSource::split_origin`].
-pub(crate) fn hash_split_origin(row: &DatasetRow, salt: &[u8]) -> String {
-    let is_database = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
-    let config = is_database.then(|| postgres::Config::load(Path::new(&row.path)).ok()).flatten();
-    let statement = config.map(|config| config.query).unwrap_or_default();
-    tributary_secagg::hash("tributary/split-origin/v1", &[salt, statement.as_bytes()]).to_string()
-}
-
-/// Converts a read error to a dataset problem whose message names the file.
-fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
-    // An I/O error already names the file.
-    let includes_path = matches!(error, DataError::Io { .. });
-    let with_path = |text| if includes_path { text } else { format!("{}: {text}", path.display()) };
-    match DatasetProblem::from(error) {
-        DatasetProblem::SchemaMismatch(text) => DatasetProblem::SchemaMismatch(with_path(text)),
-        DatasetProblem::Unreadable(text) => DatasetProblem::Unreadable(with_path(text)),
-    }
-}
-
-fn query_sum_computer(
-    records: Result<Records, String>,
-    row_count_watch: Arc<RowCountWatch>,
-    format_watch: Arc<FormatWatch>,
-) -> QuerySumComputer {
-    Box::new(move |spec, hidden, grid, rng, periods| {
-        let records = records.as_ref().map_err(Clone::clone)?;
-        let query_sums = records
-            .in_periods(periods)
-            .and_then(|records| records.compute_sums_at_source(spec, hidden, grid, rng));
-        format_watch.check(records);
-        let QueryOutcome { sums: query_sums, covers_all_rows, received } =
-            query_sums.map_err(|error| dataset_problem(records.path(), error))?;
-        if let Some(rows) = received {
-            tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
-        }
-        if covers_all_rows {
-            row_count_watch.record_read(query_sums.rows, periods.is_some());
-        }
-        log_unusable(records, &query_sums);
-        Ok(query_sums.sums)
-    })
-}
-
-fn analysis_reader(
-    records: Result<Records, String>,
-    row_count_watch: Arc<RowCountWatch>,
-    format_watch: Arc<FormatWatch>,
-) -> AnalysisReader {
-    Box::new(move |spec, hidden, rng, periods| {
-        let records = records.as_ref().map_err(Clone::clone)?;
-        let read = records
-            .in_periods(periods)
-            .and_then(|records| records.read_analysis(spec, hidden, rng));
-        format_watch.check(records);
-        let (table, query_sums) = read.map_err(|error| dataset_problem(records.path(), error))?;
-        row_count_watch.record_read(query_sums.rows, periods.is_some());
-        log_unusable(records, &query_sums);
-        Ok(table)
-    })
-}
-
-/// Logs the numbers of rows and cells that a query or analysis could not use as they are.
-fn log_unusable(records: &Records, query_sums: &QuerySums) {
-    if query_sums.skipped_rows > 0 {
-        // The count depends on the records, so it goes only to the local log.
-        tracing::warn!(
-            path = %records.path().display(), rows = query_sums.skipped_rows,
-            "rows that cannot be read, or have no person identifier, are left out of answers"
-        );
-    }
-    if query_sums.bad_numbers > 0 {
-        tracing::warn!(
-            path = %records.path().display(), cells = query_sums.bad_numbers,
-            "cells that are not numbers count as missing in answers; `tributary node study show` names the columns"
-        );
-    }
-    for (column, share) in &query_sums.clamped_columns {
-        tracing::warn!(
-            path = %records.path().display(), column,
-            "{share} % of the numbers are outside the query's bounds and are clamped: check the unit of measurement"
-        );
     }
 }
 
@@ -483,78 +344,5 @@ mod tests {
         DataDir::create(&path).unwrap();
         DataDir::create(&path).unwrap();
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o700);
-    }
-
-    #[test]
-    fn malformed_cells_do_not_prevent_reading_a_dataset() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("t.csv");
-        std::fs::write(&path, "x,y\n1,0\nNaN,1\n3,maybe\n4\n").unwrap();
-        let row = DatasetRow {
-            name: "d".into(),
-            path: path.to_str().unwrap().into(),
-            declared_records: 10,
-            content: None,
-            source: crate::state::storage::Source::default(),
-        };
-        let (_, source) =
-            dataset_source(RowCountWatch::new(dir.path(), &row), &row, &[7; 32], Assets::none());
-        let spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap();
-        // The row with `NaN` is kept. The rows with an unknown label and with too few cells are skipped.
-        assert_eq!((source.load)(&spec.data, None).unwrap().len(), 2);
-        (source.version)().unwrap();
-        let mut rng = SecretRng::danger_deterministic([1; 32]);
-        let mut run_query = |hidden: &[String]| {
-            let job = crate::fixtures::queries::job();
-            let grid = job.plan().main().release().unwrap().grid().unwrap();
-            let sums = (source.compute_sums)(
-                job.spec().query.as_ref().unwrap(),
-                hidden,
-                grid,
-                &mut rng,
-                None,
-            );
-            // Each group has three sums. The first is its row count, in units of grid steps.
-            sums.map(|sums| {
-                sums.iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>()
-            })
-        };
-        // The row counts are for y = 0, y = 1, an unlisted value of y, and a missing y. The table's last row has too
-        // few cells and is skipped.
-        assert_eq!(run_query(&[]).unwrap(), [1, 1, 1, 0]);
-        assert_eq!(crate::datasets::declared::recorded_counts(dir.path())["d"], 4);
-        // A hidden column is treated as absent, and its name is matched case-insensitively.
-        assert!(run_query(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
-        std::fs::remove_file(&path).unwrap();
-        assert!(run_query(&[]).is_err());
-        assert!((source.load)(&spec.data, None).is_err());
-    }
-
-    #[tokio::test]
-    async fn the_held_out_split_is_keyed_with_the_databases_salt() {
-        let (_root, dir, _) = crate::fixtures::steward::node_with_pending_job().await;
-        let storage = dir.storage().await.unwrap();
-        let (rows, salt) = (storage.datasets().await.unwrap(), storage.salt().await.unwrap());
-        let mut spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;
-        spec.secret_split = true;
-        let split = |salt: &[u8]| {
-            (dir.sources(&rows, salt)["d"].load)(&spec, None).unwrap().split_keys_hash()
-        };
-        assert_eq!(split(&salt), split(&salt));
-        assert_ne!(split(&salt), split(&[]));
-        let origin = |salt: &[u8]| (dir.sources(&rows, salt)["d"].split_origin)();
-        assert_ne!(origin(&salt), origin(&[]));
-
-        let mut database = rows[0].clone();
-        database.source.kind = "postgres".into();
-        let origin = |user: &str, key: &str| {
-            let config = format!(
-                "host = 'localhost'\ndatabase = 'd'\nuser = '{user}'\nquery = 'SELECT {key} AS id FROM t'"
-            );
-            std::fs::write(&database.path, config).unwrap();
-            (dir.sources(std::slice::from_ref(&database), &salt)["d"].split_origin)()
-        };
-        assert_eq!(origin("reader", "patient"), origin("other", "patient"));
-        assert_ne!(origin("reader", "patient"), origin("reader", "pseudonym"));
     }
 }

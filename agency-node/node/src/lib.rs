@@ -15,6 +15,7 @@ pub mod datasets;
 mod fixtures;
 pub mod monitoring;
 pub mod policy_file;
+mod prepared;
 pub mod program;
 pub mod renewal;
 #[warn(clippy::indexing_slicing)]

@@ -8,7 +8,6 @@ use std::cell::Cell;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 
 use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
@@ -23,7 +22,7 @@ use tributary_training::trainers::text_head::{self, CacheScope};
 use tributary_training::trainers::{Machine, Runtimes, transformers};
 use tributary_training::{Compute, Trainer, TrainerKind, trainers};
 
-use crate::engine::{MakeTrainerError, TrainerFactory, TrainerHandle, TrainerResult};
+use crate::engine::{MakeTrainerError, TrainerFactory, TrainerResult};
 use crate::policy::Policy;
 use crate::trial::WorstCase;
 use crate::trial::speed::store_seconds_per_row;
@@ -84,23 +83,15 @@ impl Unconfined {
 }
 
 impl Trainers {
-    /// Returns the factory that creates each of `agency`'s trainers. A model that is slow to load gets a separate thread,
-    /// and must pass its trial there. The others take the same memory for every record.
+    /// Returns the factory that creates each of `agency`'s trainers. A model that is slow to load must pass its trial.
+    /// The others take the same memory for every record.
     pub fn factory(self, agency: String) -> TrainerFactory {
-        Box::new(move |job, policy| {
+        Arc::new(move |job, policy| {
             let JobSpec { model, data, .. } = job.spec();
-            if !trainers::is_slow_to_open(model, self.program.compute.device) {
-                return TrainerHandle::Ready(self.create_trainer(model, data, policy));
-            }
-            let policy = policy.clone();
-            let (trainer_config, job, declared) =
-                (self.clone(), job.clone(), job.declared_by(&agency));
-            let thread = thread::Builder::new().name("load-model".into());
-            match thread.spawn(move || trainer_config.create_and_try(&job, declared, &policy)) {
-                Ok(thread) => TrainerHandle::Loading(thread),
-                Err(error) => TrainerHandle::Ready(Err(MakeTrainerError::Factory(format!(
-                    "cannot start a thread to load the model: {error}"
-                )))),
+            if trainers::is_slow_to_open(model, self.program.compute.device) {
+                self.create_and_try(job, job.declared_by(&agency), policy)
+            } else {
+                self.create_trainer(model, data, policy)
             }
         })
     }
@@ -438,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_models_load_on_a_separate_thread() {
+    fn only_custom_networks_need_the_trainer_program() {
         let folder = tempfile::tempdir().unwrap();
         let factory =
             trainers(TrainerKind::Auto, Device::Cpu, folder.path()).factory("north".into());
@@ -451,16 +442,12 @@ mod tests {
             )
         };
         let small = open_trainer(r#"{"family": "mlp", "hidden": [3]}"#);
-        assert!(matches!(small, TrainerHandle::Ready(Ok(_))));
+        assert!(small.is_ok());
         let shape = [1, spec.data.input_width()];
         let graph = serde_json::json!({"family": "graph", "inputs": [{"shape": shape}],
             "steps": [{"op": "linear", "x": 0, "weight": "head.weight"}],
             "tensors": [{"name": "head.weight", "shape": shape, "initial": {"uniform": 0.3}}]});
-        let graph_trainer = open_trainer(&graph.to_string());
-        let TrainerHandle::Loading(thread) = graph_trainer else {
-            panic!("a graph model must load on a separate thread")
-        };
-        let problem = thread.join().unwrap().err().unwrap().to_string();
+        let problem = open_trainer(&graph.to_string()).err().unwrap().to_string();
         assert!(problem.contains("/no/such/program"), "{problem}");
     }
 

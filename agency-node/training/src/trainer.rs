@@ -90,6 +90,11 @@ pub trait Trainer: Send {
     /// Sets whether calls add records to the cache. By default they do. Reads are always enabled.
     fn allow_cache_writes(&mut self, _allowed: bool) {}
 
+    /// Returns the frozen part of the model, if its output for each record can be prepared before the rounds.
+    fn frozen_encoder(&mut self) -> Option<&mut dyn FrozenEncoder> {
+        None
+    }
+
     /// Lets a custom network compute any number of rows together. The last bits of a row's results then depend on the other rows,
     /// so a node never allows this.
     fn allow_batching(&mut self, _allowed: bool) {}
@@ -361,6 +366,24 @@ pub trait Trainer: Send {
         let what = "compute survival losses";
         Err(TrainerError::Unsupported { trainer: self.name(), what })
     }
+}
+
+/// The part of a model that maps a text to features, whatever the parameters.
+pub trait FrozenEncoder {
+    /// Describes everything in the job that the features depend on.
+    fn identity(&self) -> &str;
+
+    /// Returns the number of a text's features.
+    fn width(&self) -> usize;
+
+    /// Returns the features `[texts, width]`. Each row depends, bit for bit, on its own text alone.
+    ///
+    /// # Errors
+    /// As [`Trainer::token_states`].
+    fn encode(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError>;
+
+    /// Sets whether the trainer's rows are results of [`Self::encode`] instead of tokens.
+    fn expect_features(&mut self, expects: bool);
 }
 
 /// The size of one forward and backward pass.

@@ -4,6 +4,7 @@
 use half::f16;
 
 use super::Dataset;
+use super::stored::StoredRows;
 use crate::source::exact_bytes;
 
 /// Elements per chunk, unless one record has more.
@@ -20,6 +21,8 @@ pub(super) struct Arrays {
     chunks: Vec<Chunk>,
     /// The records after the last full chunk.
     open: Vec<f32>,
+    /// The store that holds all records instead, if there is one.
+    pub(super) stored: Option<StoredRows>,
 }
 
 /// The elements of consecutive records.
@@ -50,7 +53,15 @@ impl Arrays {
     /// Creates empty storage. `bounds` must be in ascending order.
     pub(super) fn new(width: usize, bounds: (f32, f32), channels: Option<usize>) -> Self {
         let rows_per_chunk = (ELEMENTS_PER_CHUNK / width.max(1)).max(1);
-        Self { width, rows_per_chunk, bounds, channels, chunks: Vec::new(), open: Vec::new() }
+        Self {
+            width,
+            rows_per_chunk,
+            bounds,
+            channels,
+            chunks: Vec::new(),
+            open: Vec::new(),
+            stored: None,
+        }
     }
 
     /// Stops clamping the elements.
@@ -65,6 +76,9 @@ impl Arrays {
 
     /// Appends a record, which must have `width` elements.
     pub(super) fn push(&mut self, elements: &[f32]) {
+        if let Some(stored) = &mut self.stored {
+            return stored.push(elements);
+        }
         self.open.extend_from_slice(elements);
         if self.open.len() == self.rows_per_chunk * self.width {
             self.chunks.push(Chunk::new(&self.open));
@@ -79,9 +93,10 @@ impl Arrays {
     /// If there is no such record.
     pub(super) fn write(&self, row: usize, out: &mut Vec<f32>) {
         let (first, start) = (row % self.rows_per_chunk * self.width, out.len());
-        match self.chunks.get(row / self.rows_per_chunk) {
-            Some(chunk) => chunk.write(first, self.width, out),
-            None => out.extend_from_slice(&self.open[first..first + self.width]),
+        match (&self.stored, self.chunks.get(row / self.rows_per_chunk)) {
+            (Some(stored), _) => stored.write(row, out),
+            (None, Some(chunk)) => chunk.write(first, self.width, out),
+            (None, None) => out.extend_from_slice(&self.open[first..first + self.width]),
         }
         let (min, max) = self.bounds;
         out[start..].iter_mut().for_each(|element| *element = element.clamp(min, max));
@@ -100,6 +115,9 @@ impl Arrays {
 
     /// Keeps the records for which `is_retained` is true. Each chunk is freed once it has been copied.
     pub(super) fn retain(&mut self, is_retained: &[bool]) {
+        if let Some(stored) = &mut self.stored {
+            return stored.retain(is_retained);
+        }
         let open = Chunk::Floats(std::mem::take(&mut self.open));
         let chunks = std::mem::take(&mut self.chunks).into_iter().chain([open]);
         let mut elements = Vec::new();

@@ -13,6 +13,7 @@ use super::codes::Codes;
 use super::inputs::Inputs;
 use super::real_targets::UnclampedLabels;
 use super::row_log::{Origin, RowLog};
+use super::stored::{MemoryRows, StoreFactory, StoredRows};
 use super::{CategoryCoverage, Dataset, Feature, TableId};
 use crate::chunked::ChunkedRows;
 use crate::holdout::{ContentHash, SplitSecret};
@@ -90,6 +91,10 @@ impl Builder {
         let hashes_cells =
             has_key || spec.person_column.is_some() || (spec.secret_split && spec.text.is_some());
         let unlisted_indices = if spec.score_unlisted { UNLISTED_INDICES as usize } else { 0 };
+        let mut plain = Inputs::new(plain_width);
+        if spec.text.is_some() {
+            plain.stored = Some(StoredRows::new(plain_width, Box::new(MemoryRows::default())));
+        }
         let dataset = Dataset {
             id: TableId::next(),
             input_width: spec.input_width(),
@@ -101,7 +106,9 @@ impl Builder {
             durations: ChunkedRows::new(usize::from(times_to_event)),
             numerics: ChunkedRows::new(spec.numeric_count()),
             categories: Codes::new(max_categories),
-            plain: Inputs::new(plain_width),
+            plain,
+            frozen: None,
+            window_hashes: OnceLock::new(),
             arrays: arrays.collect(),
             // A language model's token windows belong to no fairness group.
             groups: ChunkedRows::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),
@@ -149,6 +156,18 @@ impl Builder {
             samples_large_units: spec.row_account || spec.max_windows_per_text.is_some(),
             windows_per_text: spec.windows_per_text() as usize,
         }
+    }
+
+    /// Keeps the tokens, pixels and arrays of all rows in new stores.
+    pub(super) fn use_stores(&mut self, create: StoreFactory<'_>) -> std::io::Result<()> {
+        let Dataset { plain, arrays, .. } = &mut self.dataset;
+        if plain.width() > 0 {
+            plain.stored = Some(StoredRows::new(plain.width(), create()?));
+        }
+        for column in arrays {
+            column.stored = Some(StoredRows::new(column.width(), create()?));
+        }
+        Ok(())
     }
 
     /// Adds a row unless the limit per person excludes it. Returns whether the row was added. A later row of the same
@@ -260,6 +279,11 @@ impl Builder {
         dataset.numerics.shrink();
         dataset.categories.shrink();
         dataset.plain.finish();
+        dataset
+            .arrays
+            .iter_mut()
+            .filter_map(|arrays| arrays.stored.as_mut())
+            .for_each(StoredRows::finish);
         dataset.groups.shrink();
         dataset.log.origin_of.shrink();
         Built { dataset, is_retained, over_person_limit }

@@ -81,7 +81,7 @@ impl Columns<'_> {
         let row = row as usize;
         match self.locations.get(column) {
             Some(ColumnLocation::Number(at)) => self.data.numerics.row(row)[*at],
-            Some(ColumnLocation::Plain(at)) => self.data.plain.row(row).at(*at),
+            Some(ColumnLocation::Plain(at)) => self.data.plain.row(row, &mut Vec::new()).at(*at),
             Some(ColumnLocation::Category(at)) => {
                 let code = self.data.categories.get(row * self.data.category_count + at);
                 code.map_or(f32::NAN, |code| code as f32)

@@ -57,7 +57,12 @@ impl Dataset {
 
     /// Writes one record's inputs to `out`, in specification order.
     fn write(&self, row: usize, norm: &Normalisation, out: &mut impl Output) {
-        let (numerics, inputs) = (self.numerics.row(row), self.plain.row(row));
+        if let Some(frozen) = &self.frozen {
+            let features = frozen.read(row, self.input_width);
+            return out.push_inputs(Row::Dense(&features), 0..self.input_width);
+        }
+        let mut buffer = Vec::new();
+        let (numerics, inputs) = (self.numerics.row(row), self.plain.row(row, &mut buffer));
         let skips_standardisation = norm.mean.len() < self.numeric_count;
         // The next index to read in `numerics`, `inputs` and `self.categories`.
         let (mut numeric, mut plain, mut category) = (0, 0, row * self.category_count);

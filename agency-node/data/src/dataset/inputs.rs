@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use super::stored::StoredRows;
 use crate::chunked::ChunkedRows;
 use crate::sparse::{SparseRow, SparseRows};
 
@@ -16,6 +17,8 @@ pub(super) struct Inputs {
     dense: ChunkedRows<f32>,
     /// One entry per completed chunk: its sparse form, or `None` if it stays dense.
     sparse: Vec<Option<SparseRows>>,
+    /// The store that holds all rows instead, if there is one.
+    pub(super) stored: Option<StoredRows>,
 }
 
 /// One record's inputs.
@@ -30,11 +33,19 @@ pub(super) enum Row<'a> {
 impl Inputs {
     /// Creates empty storage for rows of `width` inputs.
     pub(super) fn new(width: usize) -> Self {
-        Self { width, dense: ChunkedRows::new(width), sparse: Vec::new() }
+        Self { width, dense: ChunkedRows::new(width), sparse: Vec::new(), stored: None }
+    }
+
+    /// Number of inputs in a row.
+    pub(super) fn width(&self) -> usize {
+        self.width
     }
 
     /// Appends a row, which must have `width` inputs.
     pub(super) fn push(&mut self, row: &[f32]) {
+        if let Some(stored) = &mut self.stored {
+            return stored.push(row);
+        }
         self.dense.push(row.iter().copied());
         // Only the last chunk can still grow.
         self.sparsify_chunks(self.dense.chunk_count().saturating_sub(1));
@@ -42,10 +53,13 @@ impl Inputs {
 
     /// Keeps the rows for which `is_retained` is true.
     pub(super) fn retain(&mut self, is_retained: &[bool]) {
+        if let Some(stored) = &mut self.stored {
+            return stored.retain(is_retained);
+        }
         let (mut retained, mut values) = (Self::new(self.width), Vec::new());
         for (row, _) in is_retained.iter().enumerate().filter(|(_, is_kept)| **is_kept) {
             values.clear();
-            self.row(row).write(0..self.width, &mut values);
+            self.row(row, &mut Vec::new()).write(0..self.width, &mut values);
             retained.push(&values);
         }
         *self = retained;
@@ -55,6 +69,7 @@ impl Inputs {
     pub(super) fn finish(&mut self) {
         self.sparsify_chunks(self.dense.chunk_count());
         self.dense.shrink();
+        self.stored.iter_mut().for_each(StoredRows::finish);
     }
 
     /// Converts each of the first `complete` chunks to sparse form if at least half of its values are zero.
@@ -78,7 +93,7 @@ impl Inputs {
     /// # Panics
     /// If there is no such record.
     pub(super) fn add_bytes(&self, row: usize, out: &mut Vec<u8>) {
-        match self.row(row) {
+        match self.row(row, &mut Vec::new()) {
             Row::Dense(dense) => out.extend(dense.iter().flat_map(|v| v.to_bits().to_le_bytes())),
             Row::Sparse((indices, values)) => {
                 let start = out.len();
@@ -91,11 +106,15 @@ impl Inputs {
         }
     }
 
-    /// The inputs of a record.
+    /// The inputs of a record. A stored row is read into `buffer`, which must be empty.
     ///
     /// # Panics
     /// If there is no such record.
-    pub(super) fn row(&self, row: usize) -> Row<'_> {
+    pub(super) fn row<'a>(&'a self, row: usize, buffer: &'a mut Vec<f32>) -> Row<'a> {
+        if let Some(stored) = &self.stored {
+            stored.write(row, buffer);
+            return Row::Dense(buffer);
+        }
         let (chunk, row_in_chunk) = self.dense.locate(row);
         match self.sparse.get(chunk) {
             Some(Some(rows)) => Row::Sparse(rows.row(row_in_chunk)),
@@ -159,7 +178,8 @@ mod tests {
             }
             inputs.finish();
             for row in (0..count).step_by(501).chain([count - 1]) {
-                let found = inputs.row(row);
+                let mut buffer = Vec::new();
+                let found = inputs.row(row, &mut buffer);
                 assert_eq!(matches!(found, Row::Sparse(_)), is_sparse, "{width} {step}");
                 let mut bytes = vec![9];
                 inputs.add_bytes(row, &mut bytes);

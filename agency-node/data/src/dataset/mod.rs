@@ -1,4 +1,4 @@
-//! An agency's dataset in memory: labels, scaled numeric features, category indices, *plain* inputs (which need no
+//! An agency's dataset: labels, scaled numeric features, category indices, *plain* inputs (which need no
 //! standardisation), and the grouping of records by person.
 //!
 //! This module turns records into model inputs and into contributions to the statistics round. It must not depend on
@@ -17,6 +17,7 @@ mod real_targets;
 mod row_log;
 mod size;
 mod split;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,9 +35,11 @@ use codes::Codes;
 use inputs::Inputs;
 use real_targets::UnclampedLabels;
 use row_log::RowLog;
+use stored::FrozenFeatures;
 
 pub use columns::{Columns, TableId};
 pub use features::STANDARDISED_LIMIT;
+pub use stored::{Encode, FeatureCounts, MemoryRows, RowStore, StoreFactory};
 
 /// The records of one dataset, in file order.
 pub struct Dataset {
@@ -56,6 +59,11 @@ pub struct Dataset {
     categories: Codes,
     /// The inputs that need no standardisation.
     plain: Inputs,
+    /// The features that take the place of the tokens in `plain`.
+    frozen: Option<FrozenFeatures>,
+    /// The hash of each window's tokens. It is computed on first use, and for all windows, because a read of the sampled
+    /// ones alone would show the sample's size in a round's duration.
+    window_hashes: OnceLock<Vec<u32>>,
     /// The columns of arrays.
     arrays: Vec<Arrays>,
     /// One group index per record and sensitive attribute.
@@ -186,12 +194,29 @@ impl Dataset {
     /// # Panics
     /// If there is no such record.
     pub fn window_draws(&self, window: u32, key: u64) -> impl FnMut() -> u64 + use<> {
-        let mut tokens = Vec::new();
-        self.plain.add_bytes(window as usize, &mut tokens);
-        let (seed, mut draws) = (splitmix(key, ContentHash::digest(&tokens).into()), 0);
+        let (seed, mut draws) = (splitmix(key, self.window_hashes()[window as usize].into()), 0);
         move || {
             draws += 1;
             splitmix(seed, draws)
+        }
+    }
+
+    fn window_hashes(&self) -> &[u32] {
+        let hash = |window| {
+            let mut tokens = Vec::new();
+            self.plain.add_bytes(window, &mut tokens);
+            ContentHash::digest(&tokens)
+        };
+        self.window_hashes.get_or_init(|| (0..self.len()).map(hash).collect())
+    }
+
+    /// Computes now what the first round would otherwise derive from all records, so that it reads only its sample.
+    pub fn precompute_hashes(&self, has_holdout: bool) {
+        if self.is_language_model {
+            self.window_hashes();
+        }
+        if has_holdout {
+            self.split_keys();
         }
     }
 

@@ -8,7 +8,7 @@ use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
 use tributary_job::spec::DataSpec;
 
 use super::builder::{Builder, Built};
-use super::{DataError, Dataset};
+use super::{DataError, Dataset, StoreFactory};
 use crate::assets::Assets;
 use crate::language::text;
 use crate::source::{CsvDialect, CsvTable, Table};
@@ -38,8 +38,9 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
-        let read = open_csv_table(table::open(path)?)
-            .and_then(|mut table| Self::read_with_mode(&mut table, spec, assets, ReadMode::Strict));
+        let read = open_csv_table(table::open(path)?).and_then(|mut table| {
+            Self::read_with_mode(&mut table, spec, assets, ReadMode::Strict, None)
+        });
         read.map_err(|error| error.with_file(path))
     }
 
@@ -86,7 +87,7 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<Self, DataError> {
-        Self::read_with_mode(table, spec, assets, ReadMode::Strict).map(|(data, _)| data)
+        Self::read_with_mode(table, spec, assets, ReadMode::Strict, None).map(|(data, _)| data)
     }
 
     /// Reads a table of any format as [`Dataset::load_tolerant`] does: no cell can make it fail.
@@ -98,16 +99,20 @@ impl Dataset {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Result<(Self, Skipped), DataError> {
-        Self::read_with_mode(table, spec, assets, ReadMode::Tolerant)
+        Self::read_with_mode(table, spec, assets, ReadMode::Tolerant, None)
     }
 
-    fn read_with_mode(
+    pub(crate) fn read_with_mode(
         table: &mut dyn Table,
         spec: &DataSpec,
         assets: &Assets,
         mode: ReadMode,
+        stores: Option<StoreFactory<'_>>,
     ) -> Result<(Self, Skipped), DataError> {
         let mut builder = Builder::new(spec);
+        if let Some(stores) = stores {
+            builder.use_stores(stores).map_err(DataError::from_store)?;
+        }
         let push = |cells: &TypedRow| builder.push(cells);
         let mut omissions = Omissions::default();
         let skipped = match &spec.text {
@@ -121,6 +126,7 @@ impl Dataset {
             }
         };
         let Built { dataset, over_person_limit, .. } = builder.finish(omissions);
+        dataset.check_storage()?;
         Ok((dataset, Skipped { over_person_limit, ..skipped }))
     }
 }

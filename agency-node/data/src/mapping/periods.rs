@@ -43,7 +43,7 @@ pub struct DateRule {
 }
 
 /// The periods whose rows are read.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeriodFilter {
     /// How the rows are dated.
     pub rule: DateRule,

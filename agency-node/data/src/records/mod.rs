@@ -9,6 +9,7 @@ mod changes;
 mod columns;
 mod folder;
 mod inspection;
+mod loading;
 mod non_records;
 mod periods;
 mod pictures;
@@ -30,6 +31,7 @@ pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
 pub use self::non_records::examine_rows;
 pub use self::registration::{Registration, RegistrationError};
+use crate::holdout::SplitSecret;
 use crate::mapping::{CardRules, MappedTable, Mapping};
 use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, compute_sums};
@@ -38,7 +40,7 @@ use crate::source::survey::{Findings, select_all, survey};
 use crate::source::{
     self, ColumnTypes, CsvDialect, Format, Inventory, Names, ReadOptions, Row, Table,
 };
-use crate::{Assets, DataError, Dataset, Skipped, check_counted, check_table};
+use crate::{DataError, check_counted, check_table};
 
 /// The source of a dataset's records.
 #[derive(Debug, Clone, Default)]
@@ -86,6 +88,8 @@ pub struct Records {
     mapping: Mapping,
     /// See [`ReadOptions::omitted_files`]. It is empty for jobs.
     omitted_files: BTreeSet<u64>,
+    /// The key of the held-out split, or `None` for that of simulations.
+    split_secret: Option<SplitSecret>,
 }
 
 impl Records {
@@ -104,6 +108,7 @@ impl Records {
             source: source.into(),
             mapping: mapping.unwrap_or_default(),
             omitted_files: BTreeSet::new(),
+            split_secret: None,
         })
     }
 
@@ -139,40 +144,6 @@ impl Records {
             records.source = Source::External(fetched);
         }
         Ok(records)
-    }
-
-    /// Loads the records for a job. Invalid records are counted in `Skipped` instead of causing an error.
-    ///
-    /// # Errors
-    /// [`DataError`], which must stay local. No error depends on a cell.
-    pub fn load(&self, spec: &DataSpec, assets: &Assets) -> Result<(Dataset, Skipped), DataError> {
-        let mut table = self.open_for_job(spec)?;
-        Dataset::read_table_tolerant(&mut table, spec, assets).map_err(|e| e.with_file(&self.path))
-    }
-
-    /// Loads the records for a job, failing on any invalid record.
-    ///
-    /// # Errors
-    /// [`DataError`] with the line of the first problem.
-    pub fn load_strict(&self, spec: &DataSpec, assets: &Assets) -> Result<Dataset, DataError> {
-        let mut table = self.open_for_job(spec)?;
-        Dataset::read_table(&mut table, spec, assets).map_err(|e| e.with_file(&self.path))
-    }
-
-    /// Like [`Records::load`], for a tabular job. Also passes each record's cells in the extra `columns` to
-    /// `on_record`, for local use by the table's owner.
-    ///
-    /// # Errors
-    /// As [`Records::load`], or if one of `columns` is missing.
-    pub fn load_with_extra_columns(
-        &self,
-        spec: &DataSpec,
-        columns: &[String],
-        on_record: impl FnMut(&Row),
-    ) -> Result<(Dataset, Skipped), DataError> {
-        let mut table = self.open_for_job(spec)?;
-        Dataset::read_table_with_extra_columns(&mut table, spec, columns, on_record)
-            .map_err(|e| e.with_file(&self.path))
     }
 
     /// Computes the table's contribution to a query's sums, in units of the fixed-point grid's spacing. `hidden`

@@ -9,7 +9,7 @@ impl Records {
     ///
     /// # Errors
     /// As [`Mapping::in_periods`](crate::mapping::Mapping::in_periods).
-    pub fn in_periods(&self, filter: Option<&PeriodFilter>) -> Result<Self, DataError> {
+    pub(super) fn in_periods(&self, filter: Option<&PeriodFilter>) -> Result<Self, DataError> {
         let Some(filter) = filter else { return Ok(self.clone()) };
         let mapping =
             self.mapping.in_periods(filter, || self.open()).map_err(|e| e.with_file(&self.path))?;

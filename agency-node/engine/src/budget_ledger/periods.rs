@@ -101,6 +101,14 @@ impl BudgetLedger {
         Ok(self.date_rule(&spec.dataset).map(|rule| PeriodFilter { rule: rule.clone(), periods }))
     }
 
+    /// Returns the restriction under which a job has read its rows. There is none for a job that ran before the dataset had
+    /// periods, or that never ran here.
+    pub fn past_period_filter(&self, job: &Job) -> Option<PeriodFilter> {
+        let periods = self.periods_of_job(&job.hash().to_string()).to_vec();
+        let rule = self.date_rule(&job.spec().dataset).filter(|_| !periods.is_empty())?;
+        Some(PeriodFilter { rule: rule.clone(), periods })
+    }
+
     /// Returns the periods with which a job was accepted, or would be accepted now.
     pub(super) fn select_periods(
         &self,

@@ -103,9 +103,6 @@ pub enum MakeTrainerError {
     /// The trainer failed on the job's worst case, which consists of synthetic records. The message names the remedy.
     #[error("{0}")]
     Trial(String),
-    /// The thread that loads the trainer panicked.
-    #[error("the thread that loads the trainer panicked")]
-    Panicked,
 }
 
 /// Why an agency's model cannot be assembled or encoded.

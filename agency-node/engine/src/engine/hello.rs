@@ -41,6 +41,8 @@ impl Engine {
         // Job offers that this node has deferred can be dropped, because the aggregator offers their jobs again in the
         // new session.
         self.waiting.clear();
+        let loading_job =
+            self.offer_loads.carry_over().filter(|job| !self.earlier_requests.contains(job));
         self.study_replies.reset();
         self.published = Default::default();
         let datasets = self.setup.datasets.iter().filter_map(|(name, source)| {
@@ -80,6 +82,7 @@ impl Engine {
                 .chain(self.postponed_queries.iter().map(|job| job.hash()))
                 .chain(self.unresumable_jobs.iter().map(|stuck| stuck.job))
                 .chain(self.restored_jobs())
+                .chain(loading_job)
                 .chain(self.earlier_requests.iter().copied())
                 .take(MAX_WAITING_JOBS)
                 .collect(),

@@ -17,15 +17,14 @@ mod ending;
 mod error;
 mod exact;
 mod hello;
-mod input;
 mod job;
+mod loading;
 mod model;
 mod permission;
 mod published_limits;
 mod restored;
 mod slots;
 mod studies;
-mod trainer;
 pub mod unmasked;
 mod withdrawn;
 
@@ -34,13 +33,11 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use tributary_data::Dataset;
-use tributary_data::periods::PeriodFilter;
 use tributary_dp::{DpError, SecretRng};
-use tributary_job::query::{Grid, QuerySpec};
-use tributary_job::spec::DataSpec;
 use tributary_job::{Job, Manifest};
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, ServerMessage, Upload, VerifyingKey};
+use tributary_training::Trainer;
 use tributary_wire::reasons::released;
 use tributary_wire::session::{
     self, FromNode, JobReply, Report, ReportCode, Secagg, ToNode, Withdrawal,
@@ -55,12 +52,14 @@ use crate::policy::Policy;
 
 pub use admission::trial::TrialOutcome;
 pub use error::{AgencyModelError, MakeTrainerError};
-pub use input::DatasetProblem;
 pub use job::checkpoints::StoredCheckpoint;
 pub use job::{ActiveJob, job_cost};
+pub use loading::{
+    AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, Preparation, QuerySumComputer,
+    Recency, Spawner,
+};
 pub use model::{AgencyModel, personalise_release};
 pub use restored::survives_restore;
-pub use trainer::{TrainerFactory, TrainerHandle, TrainerResult};
 
 /// The engine's configuration and dependencies.
 pub struct EngineSetup {
@@ -74,6 +73,8 @@ pub struct EngineSetup {
     pub policy: Policy,
     /// Registered datasets.
     pub datasets: BTreeMap<String, DatasetSource>,
+    /// Runs everything that reads a source or loads a model.
+    pub spawn: Spawner,
     /// The time after which a training job reads a database again.
     pub reread_interval: std::time::Duration,
     /// Is shown every table that a training job has loaded.
@@ -96,67 +97,20 @@ pub struct EngineSetup {
     pub randomness: Box<dyn Fn() -> Result<SecretRng, DpError> + Send>,
 }
 
+/// The result of creating a trainer.
+pub type TrainerResult = Result<Box<dyn Trainer>, MakeTrainerError>;
+
+/// Creates a trainer for a job under the current policy.
+pub type TrainerFactory = Arc<dyn Fn(&Job, &Policy) -> TrainerResult + Send + Sync>;
+
 /// Returns the contents of the installed file with this SHA-256.
 pub type TensorReader = Box<dyn Fn(&str) -> Option<Vec<u8>> + Send>;
 
 /// Returns the hash of the job that the installed file of weights with this SHA-256 names as its origin.
-pub type BaseOrigin = Box<dyn Fn(&str) -> Option<String> + Send>;
-
-/// Loads a dataset's rows according to a job's data specification.
-pub type DatasetLoader =
-    Box<dyn Fn(&DataSpec, Option<&PeriodFilter>) -> Result<Dataset, DatasetProblem> + Send>;
+pub type BaseOrigin = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Examines a job's records for the agency's own staff. It returns nothing, so its findings cannot affect the engine.
-pub type TableObserver = Box<dyn Fn(&Job, &Dataset) + Send>;
-
-/// A registered dataset. A reader that is given a [`PeriodFilter`] must use no row outside its periods.
-pub struct DatasetSource {
-    /// The declared, public record count.
-    pub declared_records: u64,
-    /// Loads the rows for a job. The result determines the reply to the aggregator, so no cell value may cause a
-    /// failure ([`Dataset::load_tolerant`]). The error text stays at the agency.
-    pub load: DatasetLoader,
-    /// Computes a query's sums over the whole table. As with `load`, no cell value may cause a failure.
-    pub compute_sums: QuerySumComputer,
-    /// Reads the rows that a statistical analysis uses. As with `load`, no cell value may cause a failure.
-    pub read_analysis: AnalysisReader,
-    /// Returns the version of the source's current contents. Equal bytes give equal versions, and no other party can
-    /// compute a version, because it is a digest keyed with a secret salt. The function is called before every round,
-    /// so it should be fast if nothing has changed.
-    pub version: DatasetVersion,
-    /// Whether the rows come from a database, whose version does not change with them.
-    pub is_database: bool,
-    /// Returns a digest of what decides a record's side of the split besides its key: the node's secret and, for a database,
-    /// the statement that selects the key. It depends on no row.
-    pub split_origin: Box<dyn Fn() -> String + Send>,
-}
-
-/// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The `&[String]` argument lists the
-/// hidden columns, which are treated as if the table lacked them.
-pub type QuerySumComputer = Box<
-    dyn Fn(
-            &QuerySpec,
-            &[String],
-            Grid,
-            &mut SecretRng,
-            Option<&PeriodFilter>,
-        ) -> Result<Vec<i64>, DatasetProblem>
-        + Send,
->;
-
-/// Reads the rows of an analysis. The `&[String]` argument lists the hidden columns, which must not be read.
-pub type AnalysisReader = Box<
-    dyn Fn(
-            &QuerySpec,
-            &[String],
-            &mut SecretRng,
-            Option<&PeriodFilter>,
-        ) -> Result<tributary_job::analyses::Table, DatasetProblem>
-        + Send,
->;
-
-/// Returns the version of a dataset's current contents.
-pub type DatasetVersion = Box<dyn Fn() -> Result<String, VersionError> + Send>;
+pub type TableObserver = Arc<dyn Fn(&Job, &Dataset) + Send + Sync>;
 
 /// The state machine of one node.
 pub struct Engine {
@@ -171,10 +125,9 @@ pub struct Engine {
     unresumable_jobs: Vec<UnresumableJob>,
     /// The agency's stewards, decisions and pinned keys.
     consent: Consent,
-    /// Offers that wait for an approval, for an hour of the day that the policy permits, or for a trainer.
+    /// Offers that wait for an approval, for an hour of the day that the policy permits, or for their input.
     waiting: Vec<admission::offer::PendingOffer>,
-    /// The trainer being created for an otherwise acceptable offer, with the job's hash.
-    trainer: Option<([u8; 32], TrainerHandle)>,
+    offer_loads: loading::OfferLoads,
     /// Jobs that the aggregator offered in an earlier session, that are still waiting, and that it has not offered
     /// again in this session.
     earlier_requests: BTreeSet<[u8; 32]>,
@@ -456,7 +409,7 @@ impl Engine {
             unresumable_jobs: Vec::new(),
             consent: Consent::default(),
             waiting: Vec::new(),
-            trainer: None,
+            offer_loads: Default::default(),
             earlier_requests: BTreeSet::new(),
             process_id: None,
             cards: BTreeMap::new(),
@@ -532,6 +485,7 @@ impl Engine {
         self.free_memory_for(&planned, placement);
         let periods = self.period_filter(&planned).map_err(error::RestoreError::Unavailable)?;
         let mut job = ActiveJob::restore(&self.setup, (planned, periods), placement, stored)?;
+        self.load_restored(&mut job).map_err(error::RestoreError::Unavailable)?;
         job.prepare_noise(&self.setup.randomness);
         self.postponed_queries.extend(self.jobs.add(job));
         self.recheck_policy();
@@ -667,6 +621,7 @@ impl Engine {
             }
         }
         if let Some(job) = self.jobs.get_mut(&chunk.job).filter(|_| !is_awaited) {
+            job.pending_start = None;
             job.handle_state_chunk(chunk, out);
             job.compare_with_ledger(&self.ledger, out);
         }
@@ -691,9 +646,12 @@ impl Engine {
                 return;
             }
         };
-        let is_round_start = matches!(message, ServerMessage::RoundStart(_));
-        if (is_round_start || job.may_charge()) && !self.may_proceed(now, hash, is_round_start, out)
-        {
+        if let ServerMessage::RoundStart(start) = message {
+            return self.handle_round_start(now, hash, start, out);
+        }
+        // The aggregator no longer waits for this node to join the attempt.
+        job.pending_start = None;
+        if job.may_charge() && !self.may_proceed(now, hash, false, out) {
             return;
         }
         let Some(job) = self.jobs.get_mut(hash) else { return };
@@ -702,19 +660,6 @@ impl Engine {
             | ServerMessage::EpochHellos(_)
             | ServerMessage::EpochPeers(_)
             | ServerMessage::EpochKems(_) => job.handle_epoch_message(&self.setup, message, out),
-            ServerMessage::RoundStart(start) if job.lacks_initial_state() => {
-                let (round_and_attempt, code) =
-                    ((start.view.round, start.view.attempt), ReportCode::StateMissing);
-                job.report_attempt_failure(
-                    round_and_attempt,
-                    code,
-                    "this node does not have the job's initial model",
-                    out,
-                );
-            }
-            ServerMessage::RoundStart(start) => {
-                job.start_round(&self.setup, &self.ledger, start, out);
-            }
             message => {
                 let (ledger, seeds) = (&mut self.ledger, &mut self.sample_seeds);
                 job.handle_round_message(now, &self.setup, ledger, seeds, message, out);
@@ -731,6 +676,8 @@ impl Engine {
         let was_earlier_request = self.earlier_requests.remove(&end.job);
         let waiting_count = self.waiting.len();
         self.waiting.retain(|waiting| waiting.hash != end.job);
+        self.offer_loads.mark_mentioned(&end.job);
+        self.cancel_unwanted_loads();
         if was_earlier_request || self.waiting.len() < waiting_count {
             out.push(Output::Note(format!("a waiting job has ended: {outcome}")));
             if self.offer_limiter.admit_event(now) {

@@ -145,7 +145,7 @@ fn trainer_memory(spec: &JobSpec, policy: &Policy) -> Memory {
 
 /// Mebibytes that a job's state takes on disk, rounded up.
 pub fn disk_mib(job: &Job) -> u64 {
-    mib(job.plan().state_bytes(job.spec()))
+    mib(job.plan().state_disk_bytes(job.spec()))
 }
 
 fn mib(bytes: u64) -> u64 {

@@ -1,6 +1,7 @@
 //! `node.toml`: where the aggregator is and how this node runs. Unknown fields are refused.
 
 mod desk;
+mod prepared;
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -17,6 +18,7 @@ use tributary_transport::Proxy;
 use tributary_transport::client::address;
 
 pub use self::desk::DeskConfig;
+pub use self::prepared::PreparedConfig;
 use crate::policy::Policy;
 use crate::state::audit::notification_kinds::KINDS;
 use crate::state::ledger_copy::LedgerCopyConfig;
@@ -88,6 +90,10 @@ pub struct Config {
     /// the job still uses deleted rows. A job that needs an unchanged table is exempt.
     #[serde(default = "default_database_reread_seconds")]
     pub database_reread_seconds: u64,
+    /// Maximum seconds between two inspections of a dataset with more than 256 files. Until the next one, a job still uses
+    /// deleted files. Smaller datasets are inspected before every round.
+    #[serde(default = "default_folder_check_seconds")]
+    pub folder_check_seconds: u64,
     /// Socket address on which the daemon serves metrics and health checks. If left out, neither is served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
@@ -131,6 +137,9 @@ pub struct Config {
     /// Targets that receive notifications about events, or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
+    /// The store on disk for the records of jobs on texts and pictures. Without it, they are kept in memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prepared: Option<PreparedConfig>,
     /// A second folder or a bucket to which the node copies each entry of its budget ledger, before it sends anything
     /// that the entry pays for. `tributary node budget copy` writes this section and starts the copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -189,6 +198,10 @@ fn default_renewal_check_seconds() -> u64 {
 /// The default of `database_reread_seconds`: one hour.
 fn default_database_reread_seconds() -> u64 {
     3600
+}
+/// The default of `folder_check_seconds`: five minutes.
+pub(crate) fn default_folder_check_seconds() -> u64 {
+    300
 }
 fn default_drain() -> u64 {
     10
@@ -263,6 +276,9 @@ impl Config {
         }
         if config.database_reread_seconds == 0 {
             return Err("database_reread_seconds must be at least 1".into());
+        }
+        if config.folder_check_seconds == 0 {
+            return Err("folder_check_seconds must be at least 1".into());
         }
         if config.trainer_seconds == 0 {
             return Err("trainer_seconds must be at least 1".into());

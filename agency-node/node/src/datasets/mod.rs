@@ -8,5 +8,7 @@ pub mod header;
 pub(crate) mod periods;
 pub mod records;
 pub(crate) mod retired_datasets;
+pub(crate) mod sources;
 pub(crate) mod usable;
 pub mod version;
+mod watch;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,12 +32,36 @@ pub struct VersionTracker {
 type HashCache = Arc<Mutex<BTreeMap<PathBuf, (FileStamp, String)>>>;
 
 /// The metadata that changes when a file is written or replaced, or its modification time is set.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct FileStamp {
     length: u64,
     modified: Option<SystemTime>,
     /// Device, inode, and the ctime in seconds and nanoseconds. The file's owner cannot set the ctime back.
     inode_and_ctime: (u64, u64, i64, i64),
+}
+
+/// A digest of the names and metadata of a source's files. Unlike a version, it needs no sorting and no memory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct SourceStamp {
+    pub(super) files: usize,
+    digest: u64,
+}
+
+impl SourceStamp {
+    fn add(&mut self, path: &Path, meta: &Metadata) {
+        let mut hasher = DefaultHasher::new();
+        (path.as_os_str(), FileStamp::from_metadata(meta)).hash(&mut hasher);
+        self.digest = self.digest.wrapping_add(hasher.finish());
+        self.files += usize::from(meta.is_file());
+        if meta.is_dir() {
+            for entry in path.read_dir().into_iter().flatten().flatten() {
+                // This call follows no link.
+                if let Ok(meta) = entry.metadata() {
+                    self.add(&entry.path(), &meta);
+                }
+            }
+        }
+    }
 }
 
 impl VersionTracker {
@@ -65,6 +90,20 @@ impl VersionTracker {
     /// Fails if the file is unreadable. The message contains its path and must stay at the agency.
     pub fn current(&self) -> Result<String, String> {
         self.current_with_clock(SystemTime::now)
+    }
+
+    /// Inspects every file without opening it.
+    pub(super) fn stamp(&self) -> SourceStamp {
+        let mut stamp = SourceStamp::default();
+        if let Ok(meta) = self.path.metadata() {
+            stamp.add(&self.path, &meta);
+        }
+        stamp
+    }
+
+    /// Whether the last version holds for as long as the stamp does. It may not if a file was unreadable or had just been written.
+    pub(super) fn covers(&self, stamp: SourceStamp) -> bool {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).len() == stamp.files
     }
 
     /// Returns the current version, using the given clock.

@@ -12,7 +12,7 @@ use crate::budget_ledger::BudgetLedger;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates;
-use crate::engine::{Engine, Now, Output};
+use crate::engine::{Engine, EngineSetup, Now, Output};
 use crate::monitoring::metrics::Metrics;
 use crate::policy_file::{PolicyError, PolicyWatcher};
 use crate::session::OperatorState;
@@ -50,9 +50,9 @@ impl Node {
         storage.update_copy().await?;
         storage.close_ended_requests().await?;
         let policy = PolicyWatcher::new(dir.path().join(&config.policy));
-        let mut operator = OperatorState::open(&storage, policy).await?.with_data_dir(dir);
-        let mut engine =
-            restore_engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
+        let mut operator = OperatorState::open(&storage, policy).await?.with_data_dir(dir, config);
+        let mut engine = restore_engine(dir, config, trainer, (&storage, &mut operator)).await?;
+        operator.delete_unused_features(&engine);
         audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;
         // Start the `on_request` hook last, so that a failed start notifies no steward.
         let operator = operator.with_hook(&config.on_request, &storage);
@@ -173,8 +173,9 @@ async fn restore_engine(
     dir: &DataDir,
     config: &Config,
     trainer: Option<TrainerKind>,
-    (storage, now): (&Storage, &Now),
+    (storage, operator): (&Storage, &mut OperatorState),
 ) -> anyhow::Result<Engine> {
+    let now = &operator.clock().now();
     let (mut datasets, withdrawn) = (storage.datasets().await?, storage.withdrawn().await?);
     datasets.retain(|row| !withdrawn.contains_key(&row.name));
     if datasets.is_empty() {
@@ -182,7 +183,11 @@ async fn restore_engine(
     }
     let salt = storage.salt().await?;
     let trainer = trainer.unwrap_or(config.trainer);
-    let setup = dir.setup(config, trainer, &datasets, &salt)?;
+    let setup = EngineSetup {
+        datasets: operator.open_sources(&datasets, &salt),
+        spawn: operator.spawner(),
+        ..dir.setup(config, trainer, &[], &salt)?
+    };
     let trainers = dir.trainers(config, trainer, &setup.policy);
     match trainers.probe_devices_at_start(&setup.policy) {
         Ok(probe) => {

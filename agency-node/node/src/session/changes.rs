@@ -30,7 +30,7 @@ pub async fn pause(
     changed.retain(|row| !operator.datasets.contains(row));
     engine.apply_external_changes(
         &storage.ledger_entries().await?,
-        dir.sources(&changed, &storage.salt().await?),
+        operator.open_sources(&changed, &storage.salt().await?),
     )?;
     for row in &changed {
         tracing::info!(dataset = %row.name, "the dataset is new or changed, and is used from now on");

@@ -4,6 +4,7 @@
 //! The engine runs on its own thread, because training must not block the connection. Each state change that the engine
 //! emits is made durable before any later frame is sent.
 
+mod background;
 mod changes;
 mod held_state;
 mod operator;
@@ -208,6 +209,7 @@ async fn exchange_frames(
     let mut poll = tokio::time::interval(POLL_INTERVAL);
     poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut handover_requested, mut last_job_frame) = (false, Instant::now());
+    let work_ended = operator.work_ended.clone();
     loop {
         if handover_requested && engine.can_restart() {
             return Ok(SessionEnd::HandoverRequested);
@@ -229,6 +231,10 @@ async fn exchange_frames(
             () = immediate_stop_requested(&mut immediate_stop) => return Ok(SessionEnd::Stopped),
             () = stop_requested(stop), if !draining => continue,
             Ok(()) = certificate_renewed.changed() => continue,
+            () = work_ended.notified() => {
+                poll.reset_immediately();
+                continue;
+            }
             _ = heartbeat_timer.tick() => {
                 // An idle node notices an outage of its ledger's copy here, before it accepts work that it cannot do.
                 storage.update_copy().await?;
@@ -252,6 +258,7 @@ async fn exchange_frames(
                 }
                 handover_requested = ledger_handover::is_requested(dir.path()) && !ledger_handover::is_pause_requested(dir.path());
                 let now = operator.refresh(engine, storage).await?;
+                operator.delete_unused_features(engine);
                 let mut outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
                 outputs.extend(engine.limits_update(&now).map(Output::Send));
                 outputs.extend(operator.fetch_bases(engine).map(Output::Audit));

@@ -1,15 +1,21 @@
 //! Keeps the engine up to date with external changes: approvals, the policy file, retired and withdrawn datasets,
 //! dataset cards and the time. It also drives the `on_request` hook, which notifies data stewards.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
 
 use super::requesters::Requesters;
 use crate::approval::hook::Hook;
 use crate::bases::{BaseModel, Downloader};
+use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates::content_hash;
 use crate::datasets::retired_datasets::RetiredDatasets;
-use crate::engine::{Engine, Now};
+use crate::datasets::sources::Sources;
+use crate::engine::{DatasetSource, Engine, Now, Spawner};
 use crate::policy_file::PolicyWatcher;
 use crate::state::audit::Event;
 use crate::state::clock::Clock;
@@ -33,8 +39,11 @@ pub struct OperatorState {
     policy_problem: Option<String>,
     /// The database rows of the datasets that the engine was last given.
     pub(super) datasets: Vec<DatasetRow>,
-    /// The directory from which the datasets' readers are rebuilt when a card changes.
     data_dir: Option<DataDir>,
+    /// Rebuilds a dataset's reader when its registration or card changes.
+    sources: Option<Sources>,
+    /// Is notified when the engine's background work has ended.
+    pub(super) work_ended: Arc<Notify>,
     /// The retired and withdrawn datasets. It also tracks every other change that requires a new hello frame.
     pub(super) retired_datasets: RetiredDatasets,
     /// The number of jobs and studies that await a data steward's decision.
@@ -57,6 +66,8 @@ impl OperatorState {
         Ok(Self {
             datasets,
             data_dir: None,
+            sources: None,
+            work_ended: Arc::default(),
             clock,
             last_load: None,
             policy,
@@ -77,9 +88,35 @@ impl OperatorState {
 
     /// Makes the engine's datasets follow their cards' reading rules, and gives downloads their folder.
     #[must_use]
-    pub fn with_data_dir(self, dir: &DataDir) -> Self {
+    pub fn with_data_dir(self, dir: &DataDir, config: &Config) -> Self {
         let downloader = dir.assets().folder().map(|assets| Downloader::new(assets.to_owned()));
-        Self { data_dir: Some(dir.clone()), downloader, ..self }
+        Self {
+            data_dir: Some(dir.clone()),
+            sources: Some(dir.sources().for_daemon(config)),
+            downloader,
+            ..self
+        }
+    }
+
+    /// Returns the engine's sources for these datasets.
+    pub(crate) fn open_sources(
+        &self,
+        datasets: &[DatasetRow],
+        salt: &[u8],
+    ) -> BTreeMap<String, DatasetSource> {
+        self.sources.as_ref().map(|sources| sources.open(datasets, salt)).unwrap_or_default()
+    }
+
+    /// Returns the spawner whose work wakes this node's sessions.
+    pub(crate) fn spawner(&self) -> Spawner {
+        super::background::spawner(self.work_ended.clone())
+    }
+
+    /// Deletes the prepared features of the datasets that no job can use any more.
+    pub(crate) fn delete_unused_features(&self, engine: &Engine) {
+        if let Some(store) = self.sources.as_ref().and_then(|sources| sources.store.as_ref()) {
+            store.retain_datasets(engine.datasets());
+        }
     }
 
     /// Lets downloads use the connection of a new session.
@@ -164,7 +201,7 @@ impl OperatorState {
         engine: &mut Engine,
         storage: &Storage,
     ) -> Result<(), StorageError> {
-        let Some(dir) = &self.data_dir else { return Ok(()) };
+        let Some(sources) = &self.sources else { return Ok(()) };
         for stored in storage.datasets().await? {
             let known = self.datasets.iter_mut().find(|known| known.name == stored.name);
             let Some(row) = known else { continue };
@@ -173,7 +210,8 @@ impl OperatorState {
                 continue;
             }
             row.source = source;
-            engine.replace_datasets(dir.sources(std::slice::from_ref(row), &storage.salt().await?));
+            engine
+                .replace_datasets(sources.open(std::slice::from_ref(row), &storage.salt().await?));
             self.retired_datasets.mark_replaced(&row.name);
             tracing::info!(dataset = %row.name, "the dataset is read with its new card from now on");
         }
@@ -311,7 +349,8 @@ mod tests {
         };
         storage.add_dataset(&row, None).await.unwrap();
         let operator = OperatorState::open(&storage, PolicyWatcher::new(policy)).await.unwrap();
-        let (mut operator, mut federation) = (operator.with_data_dir(&dir), Federation::new(JOB));
+        let (mut operator, mut federation) =
+            (operator.with_data_dir(&dir, &dir.config().unwrap()), Federation::new(JOB));
         let engine = &mut federation.engines[0];
         operator.refresh(engine, &storage).await.unwrap();
         let before = engine.dataset_version("d").unwrap().unwrap();

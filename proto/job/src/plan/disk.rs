@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use super::{Plan, TableSize};
-use crate::spec::{JobSpec, ModelSpec};
+use crate::spec::{FeatureSpec, JobSpec, ModelSpec};
 
 /// Bytes on disk per parameter. The parameter and its momentum take 8 bytes and are stored three times: in the
 /// database, in its write-ahead log, and during the log's write-back.
@@ -52,7 +52,7 @@ impl Placement {
 impl Plan {
     /// Returns the bytes that the job's state takes on a node's disk.
     #[must_use]
-    pub fn state_bytes(&self, spec: &JobSpec) -> u64 {
+    pub fn state_disk_bytes(&self, spec: &JobSpec) -> u64 {
         let scaffold_bytes = self.main().local_steps.map_or(0, |_| DISK_PER_SCAFFOLD_PARAMETER);
         let bytes_per_parameter = DISK_PER_PARAMETER
             + scaffold_bytes
@@ -60,19 +60,26 @@ impl Plan {
         (self.full_layout().total() as u64).saturating_mul(bytes_per_parameter)
     }
 
-    /// Returns the bytes that a node reserves in its store for `declared` texts or pictures of the largest size, with their
+    /// Returns the bytes that a node reserves in its store for `declared` texts or arrays of the largest size, with their
     /// frozen features. Returns `None` for other records, which stay in memory.
     ///
-    /// Nothing public limits the length of a document, so it counts with as many windows as in the estimate of memory.
+    /// Nothing public limits the length of a document, so it counts with as many windows as in the estimate of memory. An
+    /// array with the bounds 0 and 255 counts as a picture of bytes.
     #[must_use]
     pub fn prepared_bytes(&self, spec: &JobSpec, declared: u64) -> Option<u64> {
-        let bytes_per_input = match (&spec.data.text, spec.model.image()) {
-            (Some(_), _) => BYTES_PER_VALUE,
-            (None, Some(_)) => 1,
-            (None, None) => return None,
-        };
-        let inputs = (spec.data.input_width() as u64).saturating_mul(bytes_per_input);
-        let contents = inputs.saturating_add(frozen_feature_bytes(spec));
+        let data = &spec.data;
+        if data.text.is_none() && spec.model.image().is_none() && data.array_elements() == 0 {
+            return None;
+        }
+        let pixels = data
+            .features
+            .iter()
+            .filter(|feature| matches!(feature, FeatureSpec::Array { min: 0.0, max: 255.0, .. }));
+        let pixels: u64 = pixels.map(|feature| feature.width() as u64).sum();
+        let inputs = pixels + (data.input_width() as u64 - pixels) * BYTES_PER_VALUE;
+        // During a refresh, the old features are kept until the new ones are complete.
+        let features = spec.model.text_features().map_or(0, |_| 2 * frozen_feature_bytes(spec));
+        let contents = inputs.saturating_add(features);
         // The database's pages are not full, for which a quarter is added.
         let row = contents.saturating_add(contents / 4 + DATABASE_BYTES_PER_RECORD);
         Some(row.saturating_mul(self.stored_rows(spec, &TableSize::upper_bound(declared))))
@@ -80,7 +87,8 @@ impl Plan {
 }
 
 /// Returns the most bytes that the frozen part of a model produces for one row.
-pub(super) fn frozen_feature_bytes(spec: &JobSpec) -> u64 {
+#[must_use]
+pub fn frozen_feature_bytes(spec: &JobSpec) -> u64 {
     let embedding = match &spec.model {
         ModelSpec::Encoder(model) if model.trains_head_alone() && !model.pairs => model.width,
         ModelSpec::Transformers(model) if model.trains_head_alone() => {
@@ -103,7 +111,7 @@ mod tests {
     fn texts_reserve_their_tokens_and_features_and_tables_nothing() {
         let (spec, plan) = planned(CLASSIFIER, 1000);
         // A text has 128 tokens, an embedding of 384 values, and at most 128 buckets.
-        let record = 4 * (128 + 384 + 2 * 128) * 5 / 4 + 200;
+        let record = 4 * (128 + 2 * (384 + 2 * 128)) * 5 / 4 + 200;
         assert_eq!(plan.prepared_bytes(&spec, 1000), Some(1000 * record));
         assert_eq!(plan.prepared_bytes(&spec, u64::MAX), Some(u64::MAX));
         let (spec, plan) = planned(JOB, 1000);

@@ -120,11 +120,21 @@ impl Plan {
             .saturating_mul(column_bytes)
             .saturating_add(elements.saturating_mul(BYTES_PER_ELEMENT))
             .saturating_add(self.cache_bytes(spec, table, trainer));
-        match placement {
-            Placement::Memory => in_memory,
-            // A store must never make a node refuse a job that it would accept without one.
-            Placement::Disk => rows.saturating_mul(BYTES_PER_ROW_ON_DISK).min(in_memory),
+        // The documents of each person are joined in memory before they are stored.
+        if placement == Placement::Memory
+            || (spec.data.has_documents() && spec.data.person_column.is_some())
+        {
+            return in_memory;
         }
+        // Numbers and categories stay in memory, and so do the outputs of frozen layers other than text features.
+        let row_bytes = BYTES_PER_ROW_ON_DISK + BYTES_PER_CELL * spec.data.features.len() as u64;
+        let cache = if spec.model.text_features().is_some() {
+            0
+        } else {
+            self.cache_bytes(spec, table, trainer)
+        };
+        // A store must never make a node refuse a job that it would accept without one.
+        rows.saturating_mul(row_bytes).saturating_add(cache).min(in_memory)
     }
 
     /// Estimates the bytes to which the trainer's cache of frozen outputs grows.

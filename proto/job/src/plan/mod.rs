@@ -24,7 +24,7 @@ use tributary_dp::{DpError, Epsilon, JobPrivacy};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, ParameterError, Thresholds};
 
-pub use disk::Placement;
+pub use disk::{Placement, frozen_feature_bytes};
 pub use footprint::Footprint;
 pub use measurement::Measurement;
 pub use needs::{Needs, describe_mib, describe_seconds};

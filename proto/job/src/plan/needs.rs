@@ -50,7 +50,7 @@ impl Needs {
             seconds_with_short_texts: short_texts.map(|short| time.job_seconds(&short)),
             memory_mib: plan.cpu_memory_mib(spec, table, placement),
             disk_mib: plan
-                .state_bytes(spec)
+                .state_disk_bytes(spec)
                 .saturating_add(prepared.unwrap_or(0))
                 .div_ceil(1 << 20),
             placement,

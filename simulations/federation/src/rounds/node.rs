@@ -16,7 +16,7 @@ use tributary_engine::budget_ledger::{
 };
 use tributary_engine::engine::{
     AgencyModel, AnalysisReader, DatasetSource, Engine, EngineSetup, MakeTrainerError, Output,
-    QuerySumComputer, StateChange, TrainerHandle,
+    QuerySumComputer, StateChange,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
 use tributary_job::period::Period;
@@ -200,14 +200,17 @@ impl VirtualNode {
         let (files, assets) = (node_setup.assets.clone(), node_setup.assets.clone());
         let source = DatasetSource {
             is_database: false,
-            split_origin: Box::new(String::new),
+            prepare_features: None,
+            inspect: Arc::new(|_| {}),
+            split_origin: Arc::new(String::new),
             declared_records: node_setup.declared_records,
-            load: Box::new(move |spec, _| {
+            load: Arc::new(move |preparation| {
+                let spec = &preparation.job.data_spec();
                 Dataset::load_csv(&table, spec, &files).map_err(Into::into)
             }),
             compute_sums: query_sum_computer(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),
-            version: Box::new(|| Ok("simulated".to_owned())),
+            version: Arc::new(|| Ok("simulated".to_owned())),
         };
         let (trainer, tensors) = (node_setup.trainer, node_setup.tensors.clone());
         let (seed, agency, draws) =
@@ -218,17 +221,16 @@ impl VirtualNode {
             aggregator: node_setup.aggregator,
             policy: node_setup.policy.clone(),
             datasets: BTreeMap::from([(node_setup.dataset.clone(), source)]),
+            spawn: Box::new(|work| work()),
             reread_interval: std::time::Duration::MAX,
-            on_table_loaded: Box::new(|_, _| {}),
-            trainers: Box::new(move |job, _| {
+            on_table_loaded: Arc::new(|_, _| {}),
+            trainers: Arc::new(move |job, _| {
                 let (model, data) = (&job.spec().model, &job.spec().data);
-                TrainerHandle::Ready(
-                    trainers::make(trainer, (model, data), &assets)
-                        .map_err(|e| MakeTrainerError::Factory(e.to_string())),
-                )
+                trainers::make(trainer, (model, data), &assets)
+                    .map_err(|e| MakeTrainerError::Factory(e.to_string()))
             }),
             // Reading the scenario has listed the stages of its base.
-            base_origin: Box::new(|_| None),
+            base_origin: Arc::new(|_| None),
             tensor_files: Box::new(move |_| tensors.as_deref().map(<[u8]>::to_vec)),
             threads: std::num::NonZeroUsize::MIN,
             constant_time: false,
@@ -271,7 +273,7 @@ fn open_periods(
 /// Returns the callback that computes a query's sums over a table. A simulated agency has no dataset card, and so hides
 /// no columns.
 fn query_sum_computer(table: PathBuf) -> QuerySumComputer {
-    Box::new(move |spec, _, grid, rng, _| {
+    Arc::new(move |spec, _, grid, rng, _| {
         let rows = source::open(&table, ReadOptions::from_path(&table));
         let counted = rows.and_then(|mut rows| query::compute_sums(rows.as_mut(), spec, grid, rng));
         counted.map(|counted| counted.sums).map_err(Into::into)
@@ -280,7 +282,7 @@ fn query_sum_computer(table: PathBuf) -> QuerySumComputer {
 
 /// Returns the callback that reads an analysis's input rows from a table.
 fn analysis_reader(table: PathBuf) -> AnalysisReader {
-    Box::new(move |spec, _, rng, _| {
+    Arc::new(move |spec, _, rng, _| {
         let mut rows = source::open(&table, ReadOptions::from_path(&table))?;
         Ok(query::read_analysis_table(rows.as_mut(), spec, rng)?.0)
     })

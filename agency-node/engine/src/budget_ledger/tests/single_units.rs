@@ -163,7 +163,7 @@ impl Agency {
     fn read(&self, filter: Option<&PeriodFilter>) -> BTreeSet<usize> {
         let source = Source::External(Arc::new(Csv(self.table.clone())));
         let records =
-            Records::new(PathBuf::new(), source, None).unwrap().in_periods(filter).unwrap();
+            Records::new(PathBuf::new(), source, None).unwrap().for_job(filter, &[]).unwrap();
         let (mut table, mut row, mut units) =
             (records.open_mapped().unwrap(), Row::default(), BTreeSet::new());
         table.select(&["unit".to_owned()]).unwrap();

@@ -80,6 +80,14 @@ impl Deferral {
         Self::with_detail(RefusalDetail::DatasetUnreadable, local)
     }
 
+    /// Defers a job until its records are prepared.
+    pub(crate) fn preparing(dataset: &str) -> Self {
+        Self::with_detail(
+            RefusalDetail::Preparing,
+            format!("the node is preparing the records of the dataset {dataset}"),
+        )
+    }
+
     /// Defers a job that needs the table with which it began.
     pub(crate) fn table_changed(local: String) -> Self {
         Self::with_detail(RefusalDetail::TableChanged, local)

@@ -8,11 +8,11 @@ use tributary_job::{Job, Placement};
 use tributary_wire::session::JobOffer;
 
 use super::deferral::Deferral;
-use crate::engine::input::JobInput;
+use crate::engine::loading::JobInput;
 use crate::engine::{ActiveJob, Engine, Output};
 
 impl ActiveJob {
-    /// Whether the job's records and trainer are in memory.
+    /// Whether the job's records or trainer take memory.
     pub(crate) fn is_loaded(&self) -> bool {
         !matches!(self.input, JobInput::Unloaded)
     }

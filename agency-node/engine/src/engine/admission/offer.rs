@@ -1,8 +1,8 @@
 //! Checks a job offer before the node loads data or a model, reserves privacy budget, or replies to the aggregator.
 //!
 //! The checks that need neither records nor a data steward come first (signature, plan, policy, roster, budget), then
-//! the approval, then the permitted hours. An offer waits if it only needs an approval, a permitted hour, or a trainer
-//! that has finished loading the model. The offer is reconsidered when the missing condition is met.
+//! the approval, then the permitted hours. An offer waits if it only needs an approval, a permitted hour, or its model
+//! and records. The offer is reconsidered when the missing condition is met.
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
@@ -35,7 +35,7 @@ struct ParsedOffer {
     precedence: Option<Precedence>,
 }
 
-/// An offer that waits in this session for an approval, for a permitted hour or for its trainer.
+/// An offer that waits in this session for an approval, for a permitted hour or for its input.
 pub(crate) struct PendingOffer {
     pub(crate) hash: [u8; 32],
     offered: ParsedOffer,
@@ -43,20 +43,29 @@ pub(crate) struct PendingOffer {
     epsilon: Option<f64>,
     cost: Option<JobCost>,
     /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if the offer waits only
-    /// for its trainer to be ready.
+    /// for its input to be loaded.
     deferral: Option<Deferral>,
     /// The retry schedule, if the dataset could not be read.
     retry: Option<ReadRetry>,
+    /// Whether the aggregator has been told that the node is preparing records.
+    is_announced: bool,
 }
 
 impl PendingOffer {
+    fn new(offered: ParsedOffer, deferral: Option<Deferral>, retry: Option<ReadRetry>) -> Self {
+        let job = &offered.job;
+        let (hash, epsilon, cost) =
+            (job.hash().0, planned_epsilon(job.plan()), job_cost(job).ok().flatten());
+        Self { hash, offered, epsilon, cost, deferral, retry, is_announced: false }
+    }
+
     /// Returns whether the job is a query.
-    fn is_query(&self) -> bool {
+    pub(crate) fn is_query(&self) -> bool {
         self.offered.job.spec().is_query()
     }
 
-    /// Returns whether the offer waits only for its model to be loaded.
-    pub(crate) fn lacks_trainer(&self) -> bool {
+    /// Returns whether the offer waits only for its input to be loaded.
+    pub(crate) fn awaits_load(&self) -> bool {
         self.deferral.is_none()
     }
 }
@@ -89,7 +98,7 @@ impl Engine {
         let lacks_model = |offer: &&PendingOffer| match &offer.deferral {
             Some(deferral) => deferral.detail == Some(RefusalDetail::ModelMissing),
             // The node is looking for the model again.
-            None => offer.retry.is_some(),
+            None => offer.retry.is_some() && self.offer_loads.preparing_job().is_none(),
         };
         self.waiting.iter().filter(lacks_model).map(|offer| &offer.offered.job).filter(is_allowed)
     }
@@ -102,6 +111,7 @@ impl Engine {
     pub(crate) fn handle_offer(&mut self, now: &Now, offer: &JobOffer, out: &mut Vec<Output>) {
         let hash = JobHash::from_canonical(&offer.manifest).0;
         self.earlier_requests.remove(&hash);
+        self.offer_loads.mark_mentioned(&hash);
         let offered = match self.read_offer(offer) {
             Ok(parsed) => parsed,
             Err(refusal) => return self.refuse(now, hash, &refusal.into(), out),
@@ -137,7 +147,7 @@ impl Engine {
         // An accepted query that is not running yields its slot to the next query.
         if let Some(job) = &self.jobs.query
             && slot == Slot::Query
-            && job.running.is_some()
+            && job.is_in_attempt()
         {
             let text = format!("occupied by job {}", super::capacity::public_job_name(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
@@ -186,16 +196,16 @@ impl Engine {
     /// Keeps the pending training offers that come first in order of precedence, at most one for each slot, and refuses
     /// the rest as `Busy` so that they are offered again later.
     ///
-    /// One further offer stays if it waits only for its trainer. If that offer were refused, the node would start
+    /// One further offer stays if it waits only for its input. If that offer were refused, the node would start
     /// loading the model anew each time the offer is repeated, and would never accept the job.
     fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
         let training = self.waiting.iter().filter(|waiting| !waiting.is_query());
         let mut surplus: Vec<_> = training
-            .map(|pending| (pending.offered.precedence, pending.hash, pending.lacks_trainer()))
+            .map(|pending| (pending.offered.precedence, pending.hash, pending.awaits_load()))
             .collect();
         surplus.sort_unstable();
         surplus.drain(..surplus.len().min(self.max_training_jobs() as usize));
-        if let Some(loading) = surplus.iter().position(|&(.., lacks_trainer)| lacks_trainer) {
+        if let Some(loading) = surplus.iter().position(|&(.., awaits_load)| awaits_load) {
             surplus.remove(loading);
         }
         for (_, hash, _) in surplus {
@@ -205,7 +215,7 @@ impl Engine {
         }
     }
 
-    /// Reconsiders the pending offers that have been approved, have reached a permitted hour, or whose trainer is
+    /// Reconsiders the pending offers that have been approved, have reached a permitted hour, or whose input is
     /// ready.
     pub(crate) fn reconsider_offers(&mut self, now: &Now, out: &mut Vec<Output>) {
         for mut waiting in std::mem::take(&mut self.waiting) {
@@ -227,23 +237,45 @@ impl Engine {
                 self.consider_offer(now, waiting.offered, waiting.retry, out);
             }
         }
-        self.drop_unused_trainer();
+        self.cancel_unwanted_loads();
+        self.announce_preparation(out);
+    }
+
+    /// Defers the training jobs that wait for a long preparation, which the aggregator would otherwise give up on.
+    fn announce_preparation(&mut self, out: &mut Vec<Output>) {
+        let job = self.offer_loads.preparing_job();
+        let Some(notice) = job.and_then(|job| self.setup.preparation_notice(job)) else { return };
+        for offer in &mut self.waiting {
+            if offer.awaits_load() && !offer.is_query() && !offer.is_announced {
+                offer.is_announced = true;
+                out.push(Output::Note(format!(
+                    "job {} is deferred: {notice}",
+                    offer.offered.job.spec().name
+                )));
+                out.push(reply(offer.hash, notice.to_job_decision()));
+            }
+        }
     }
 
     /// Returns whether a pending offer is still blocked for the same reason.
     fn is_still_blocked(&self, now: &Now, waiting: &PendingOffer) -> bool {
-        // Accepting a query scans the table, which would delay this node's vector for the query that is already
-        // running.
+        // An accepted query takes the slot of the one that is running.
         if waiting.is_query() && self.is_answering_query() {
             return true;
         }
-        let Some(previous_deferral) = &waiting.deferral else { return self.is_loading_trainer() };
         let (job, epsilon) = (&waiting.offered.job, waiting.epsilon);
         let approval_check =
             ApprovalCheck { job, epsilon, cost: waiting.cost.as_ref(), loaded_version: None };
         let deferral =
             self.check_approval(now, &approval_check).err().or_else(|| self.outside_hours(now));
-        deferral.is_some_and(|deferral| deferral.is_equivalent_to(previous_deferral))
+        match &waiting.deferral {
+            Some(previous) => deferral.is_some_and(|deferral| deferral.is_equivalent_to(previous)),
+            // The load copes with a source that is briefly unreadable.
+            None => {
+                deferral.is_none_or(|deferral| deferral.is_unreadable())
+                    && self.offer_loads.blocks(job)
+            }
+        }
     }
 
     /// Accepts, defers or refuses an offer. `retry` holds the backoff after earlier failures to read its dataset.
@@ -265,17 +297,7 @@ impl Engine {
             Ok(admission) => admission,
             Err(deferral) if deferral.is_temporary() => {
                 self.defer_offer(now, &offered.job, &deferral, out);
-                let (deferral, epsilon) = (Some(deferral), planned_epsilon(offered.job.plan()));
-                let cost = job_cost(&offered.job).ok().flatten();
-                self.waiting.push(PendingOffer {
-                    hash,
-                    offered,
-                    epsilon,
-                    cost,
-                    deferral,
-                    retry: None,
-                });
-                return;
+                return self.waiting.push(PendingOffer::new(offered, Some(deferral), None));
             }
             Err(deferral) => return self.refuse(now, hash, &deferral, out),
         };
@@ -284,23 +306,22 @@ impl Engine {
         if retry.is_none() {
             self.preempt_jobs(now, &preempted, &offered.job, out);
         }
-        if !self.poll_trainer(&offered.job) {
+        let Some(loaded) = self.poll_load(&offered.job, admitted.placement).transpose() else {
             let name = &offered.job.spec().name;
-            let note = format!("the offer of job {name} will be answered once its model is loaded");
+            let note = format!("the offer of job {name} will be answered once its input is loaded");
             out.extend(retry.is_none().then_some(Output::Note(note)));
-            let (epsilon, cost, deferral) = (None, None, None);
-            self.waiting.push(PendingOffer { hash, offered, epsilon, cost, deferral, retry });
-            return;
-        }
-        let offer_for_retry = offered.clone();
-        match self.accept_job(now, offered, (admitted, &preempted), out) {
+            return self.waiting.push(PendingOffer::new(offered, None, retry));
+        };
+        match loaded.and_then(|active| {
+            self.accept_job(now, (active, &offered), (admitted, &preempted), out)
+        }) {
             Ok(job) => {
                 let spec = &job.manifest().spec;
                 out.push(Output::Note(format!("accepted job {}: {}", spec.name, spec.purpose())));
                 out.push(job.acceptance());
                 self.postponed_queries.extend(self.jobs.add(job));
             }
-            Err(deferral) => self.handle_load_failure(now, offer_for_retry, (deferral, retry), out),
+            Err(deferral) => self.handle_load_failure(now, offered, (deferral, retry), out),
         }
     }
 
@@ -316,27 +337,24 @@ impl Engine {
         // The read is not retried for a query, because the aggregator immediately runs the query without this agency.
         let is_retried = deferral.is_unreadable() && !offered.job.spec().is_query();
         let lacks_model = deferral.detail == Some(RefusalDetail::ModelMissing);
-        let next_retry = ReadRetry::after_failure(retry)
-            .filter(|_| is_retried)
-            .or(lacks_model.then(ReadRetry::polling));
-        let (deferral, cost) = match next_retry {
-            Some(_) if lacks_model => (deferral, None),
-            Some(_) => (Deferral::unreadable(deferral.local), None),
-            None if deferral.needs_steward => (deferral, job_cost(&offered.job).ok().flatten()),
+        let next_retry = if is_retried && deferral.is_temporary() {
+            Some(ReadRetry::after_failed_preparation(retry))
+        } else {
+            ReadRetry::after_failure(retry)
+                .filter(|_| is_retried)
+                .or(lacks_model.then(ReadRetry::polling))
+        };
+        let deferral = match next_retry {
+            Some(_) if lacks_model => deferral,
+            Some(_) => Deferral::unreadable(deferral.local),
+            None if deferral.needs_steward => deferral,
             None => return self.refuse(now, hash, &deferral, out),
         };
-        if retry.is_none() || deferral.needs_steward {
+        let replaces_notice = is_retried && self.setup.preparation_notice(&offered.job).is_some();
+        if retry.is_none() || deferral.needs_steward || replaces_notice {
             self.defer_offer(now, &offered.job, &deferral, out);
         }
-        let (epsilon, deferral) = (planned_epsilon(offered.job.plan()), Some(deferral));
-        self.waiting.push(PendingOffer {
-            hash,
-            offered,
-            epsilon,
-            cost,
-            deferral,
-            retry: next_retry,
-        });
+        self.waiting.push(PendingOffer::new(offered, Some(deferral), next_retry));
     }
 
     /// Persists the approval request so that a data steward is notified, and then sends the deferral.
@@ -503,28 +521,18 @@ impl Engine {
         Ok(ParsedOffer { precedence: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }
 
-    /// Loads an admitted job's data, reserves its privacy budget, and emits the state changes and the audit event of
+    /// Reserves a loaded job's privacy budget, and emits the state changes and the audit event of
     /// the acceptance.
     fn accept_job(
         &mut self,
         now: &Now,
-        ParsedOffer { job, origin, precedence }: ParsedOffer,
+        (mut active, offered): (ActiveJob, &ParsedOffer),
         (admitted, preempted): (Admission, &[[u8; 32]]),
         out: &mut Vec<Output>,
     ) -> Result<ActiveJob, Deferral> {
-        let hidden_columns = self.hidden_columns(job.spec())?;
         let is_unreviewed = admitted.grounds.is_unreviewed();
-        let trainer = self.take_trainer(&job);
-        let periods = self.period_filter(&job)?;
-        let mut active = ActiveJob::prepare(
-            &self.setup,
-            (job, periods),
-            admitted.placement,
-            trainer,
-            &hidden_columns,
-        )?;
-        active.expect_start(origin);
-        active.rank = precedence.map(|(rank, _)| rank);
+        active.expect_start(offered.origin.clone());
+        active.rank = offered.precedence.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()
             && version != active.dataset_version
         {

@@ -2,10 +2,10 @@
 //!
 //! The decision affects the reply to an offer, so it uses the declared counts and never the store's actual size.
 
-use tributary_job::plan::TableSize;
-use tributary_job::{Job, Placement};
+use tributary_job::plan::{TableSize, frozen_feature_bytes};
+use tributary_job::{Job, JobHash, Placement};
 
-use crate::engine::input::JobInput;
+use crate::engine::loading::JobInput;
 use crate::engine::{Engine, EngineSetup};
 use crate::policy::resources;
 
@@ -15,11 +15,25 @@ impl Engine {
         if let Some(accepted) = self.jobs.get(&job.hash().0) {
             return accepted.placement;
         }
-        let bound =
-            |job: &Job| job.plan().prepared_bytes(job.spec(), job.declared_by(&self.setup.agency));
-        let on_disk = self.jobs.training.iter().filter(|other| other.placement == Placement::Disk);
-        let reserved = on_disk.filter_map(|other| bound(&other.job)).fold(0, u64::saturating_add);
-        Placement::choose(bound(job), self.setup.policy.prepared_limit_mib, reserved)
+        let others = self.list_reservations(job, Placement::Memory).into_iter();
+        let reserved = others.map(|(_, bytes)| bytes).fold(0, u64::saturating_add);
+        Placement::choose(
+            self.setup.prepared_bytes(job),
+            self.setup.policy.prepared_limit_mib,
+            reserved,
+        )
+    }
+
+    /// Returns the bytes that each job reserves on disk, if `job` has this placement.
+    pub(in crate::engine) fn list_reservations(
+        &self,
+        job: &Job,
+        placement: Placement,
+    ) -> Vec<(JobHash, u64)> {
+        let others = self.jobs.training.iter().filter(|other| other.job.hash() != job.hash());
+        let all = others.map(|other| (&other.job, other.placement)).chain([(job, placement)]);
+        let on_disk = all.filter(|(_, placement)| *placement == Placement::Disk);
+        on_disk.filter_map(|(job, _)| Some((job.hash(), self.setup.prepared_bytes(job)?))).collect()
     }
 
     /// Places a job after a restart, which forgets the placements. If the job fits only on disk, it takes the room of the jobs
@@ -41,6 +55,20 @@ impl Engine {
 }
 
 impl EngineSetup {
+    fn prepared_bytes(&self, job: &Job) -> Option<u64> {
+        job.plan().prepared_bytes(job.spec(), job.declared_by(&self.agency))
+    }
+
+    /// Whether a training job's records fit into its share of the policy's memory, together with all their frozen features.
+    /// Admission counts only a cache of them.
+    pub(in crate::engine) fn fits_memory_with_features(&self, job: &Job) -> bool {
+        let features =
+            frozen_feature_bytes(job.spec()).saturating_mul(job.declared_by(&self.agency));
+        let needed = || self.memory_mib(job, Placement::Memory).saturating_add(features >> 20);
+        let share = self.policy.max_memory_mib / u64::from(self.policy.max_training_jobs.max(1));
+        !job.spec().is_query() && needed() <= share
+    }
+
     /// Estimates a job's memory at this node, from this agency's declared count.
     pub(super) fn memory_mib(&self, job: &Job, placement: Placement) -> u64 {
         let table = TableSize::upper_bound(job.declared_by(&self.agency));
@@ -55,7 +83,6 @@ mod tests {
     use tributary_wire::session::{JobDecision, RefusalCode};
 
     use super::*;
-    use crate::engine::TrainerHandle;
     use crate::fixtures::{Federation, JOB, policy};
     use crate::policy::Policy;
 
@@ -77,9 +104,8 @@ mod tests {
         engine.setup.policy.prepared_limit_mib = prepared_limit_mib;
         // No round runs, so any trainer will do.
         let linear = Federation::new(JOB).job.spec().model.clone();
-        engine.setup.trainers = Box::new(move |_, _| {
-            TrainerHandle::Ready(Ok(Box::new(BuiltInTrainer::new(&linear, 64, 1))))
-        });
+        engine.setup.trainers =
+            std::sync::Arc::new(move |_, _| Ok(Box::new(BuiltInTrainer::new(&linear, 64, 1))));
         let model_families = vec!["cnn".into()];
         engine.set_policy(Policy {
             model_families,

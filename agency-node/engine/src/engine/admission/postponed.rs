@@ -9,7 +9,7 @@ use crate::engine::Engine;
 impl Engine {
     /// Returns whether an attempt of a query is running.
     pub(crate) fn is_answering_query(&self) -> bool {
-        self.jobs.query.as_ref().is_some_and(|job| job.running.is_some())
+        self.jobs.query.as_ref().is_some_and(|job| job.is_in_attempt())
     }
 
     /// Runs `act`. If `job` is a postponed query, it is swapped into the query slot for the duration of the call.

@@ -11,6 +11,9 @@ const FIRST_RETRY_DELAY: Duration = Duration::seconds(5);
 /// waiting.
 const MAX_RETRY_DELAY: Duration = Duration::seconds(20);
 
+/// Maximum delay between two preparations, each of which reads the whole dataset.
+const MAX_PREPARATION_DELAY: Duration = Duration::minutes(10);
+
 /// The schedule for retrying to read an offer's dataset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadRetry {
@@ -30,6 +33,12 @@ impl ReadRetry {
     /// Returns a schedule that polls for a missing public file, such as a base model, for as long as the job waits.
     pub(crate) fn polling() -> Self {
         Self { delay: FIRST_RETRY_DELAY, retry_at: None }
+    }
+
+    /// Returns a schedule that repeats a failed preparation, as on a full disk, for as long as the job waits.
+    pub(crate) fn after_failed_preparation(previous: Option<Self>) -> Self {
+        let delay = previous.map_or(FIRST_RETRY_DELAY, |previous| previous.delay + previous.delay);
+        Self { delay: delay.min(MAX_PREPARATION_DELAY), retry_at: None }
     }
 
     /// Returns whether the next retry is due. It is always due if the current time is unknown (`now` is `None`).

@@ -38,7 +38,7 @@ mod tests {
     use tributary_secagg::NodeSet;
     use tributary_wire::session::ReportCode;
 
-    use crate::engine::input::JobInput;
+    use crate::engine::loading::JobInput;
     use crate::fixtures::wire::charges;
     use crate::fixtures::{Federation, job_without_noise};
 

@@ -35,7 +35,12 @@ impl ActiveJob {
 
     /// Returns whether a key agreement, an attempt or a state transfer is in progress.
     pub(in crate::engine) fn is_under_way(&self) -> bool {
-        self.keys.pending.is_some() || self.running.is_some() || self.transfer.is_some()
+        self.keys.pending.is_some() || self.is_in_attempt() || self.transfer.is_some()
+    }
+
+    /// Returns whether this node has joined an attempt, or is about to.
+    pub(in crate::engine) fn is_in_attempt(&self) -> bool {
+        self.running.is_some() || self.pending_start.is_some()
     }
 }
 

@@ -31,9 +31,9 @@ use self::source::SignedStatement;
 use self::start::InitialState;
 use self::transfer::Transfer;
 use self::unchanged_table::TableDigests;
-use super::input::JobInput;
-use super::input::with_tensors;
-use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, TrainerHandle, report};
+use super::loading::{JobInput, Load, with_tensors};
+use super::permission::PendingStart;
+use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, report};
 use crate::budget_ledger::{ContinuedJob, JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{BlockingConditions, Deferral};
 use crate::engine::error::{RestoreError, TransferError};
@@ -51,6 +51,7 @@ pub struct ActiveJob {
     /// The round certificate of `state`. `None` until this node has a certified state of this job.
     pub(super) certificate: Option<ResultQc>,
     pub(super) running: Option<RunningAttempt>,
+    pub(super) pending_start: Option<PendingStart>,
     /// A model state that is arriving in chunks.
     pub(super) transfer: Option<Transfer>,
     pub(super) input: JobInput,
@@ -89,23 +90,7 @@ pub(super) fn planned_epsilon(plan: &Plan) -> Option<f64> {
 }
 
 impl ActiveJob {
-    /// Loads the dataset for a job that the policy allows. `hidden_columns` lists the columns that no query may read. A
-    /// trainer is created if the job needs one and none is given.
-    pub(super) fn prepare(
-        setup: &EngineSetup,
-        (job, periods): (Job, Option<PeriodFilter>),
-        placement: Placement,
-        trainer: Option<TrainerHandle>,
-        hidden_columns: &[String],
-    ) -> Result<Self, Deferral> {
-        let job = with_tensors(setup, job)?;
-        let (_, source) = resolve_participation(setup, &job)?;
-        let loaded =
-            JobInput::read(setup, (source, periods.as_ref()), (&job, trainer), hidden_columns)?;
-        Self::new(setup, (job, periods), placement, loaded)
-    }
-
-    fn new(
+    pub(super) fn new(
         setup: &EngineSetup,
         (job, periods): (Job, Option<PeriodFilter>),
         placement: Placement,
@@ -124,6 +109,7 @@ impl ActiveJob {
             initial_state: InitialState::from_manifest(job.manifest()),
             certificate: None,
             running: None,
+            pending_start: None,
             transfer: None,
             job,
             own_index,
@@ -148,22 +134,28 @@ impl ActiveJob {
         Ok(active)
     }
 
-    /// Reloads the dataset after a change.
-    pub(super) fn reload_dataset(
-        &mut self,
-        setup: &EngineSetup,
-        hidden_columns: &[String],
-    ) -> Result<(), Deferral> {
-        // An attempt's charge names the table that its vector was computed from.
-        self.running = None;
-        let (_, source) = resolve_participation(setup, &self.job)?;
-        self.dataset_version =
-            self.input.reload(setup, (source, self.periods.as_ref()), &self.job, hidden_columns)?;
-        self.identify_table(setup)?;
-        Ok(())
+    /// Whether a round can use the job's input.
+    pub(super) fn has_records(&self) -> bool {
+        match &self.input {
+            JobInput::Records { data, .. } => data.check_storage().is_ok(),
+            JobInput::Sums(_) | JobInput::Rows(_) => true,
+            JobInput::Loading(..) | JobInput::Dropped(_) | JobInput::Unloaded => false,
+        }
     }
 
-    /// Restores a job from what the node's database holds about it. If its table cannot be loaded yet, the job waits for it.
+    pub(super) fn is_loading(&self) -> bool {
+        matches!(self.input, JobInput::Loading(..))
+    }
+
+    /// Waits for a load, and makes its result the job's input.
+    pub(super) fn adopt_load(&mut self, setup: &EngineSetup, load: Load) -> Result<(), Deferral> {
+        let version;
+        (self.input, version) = load.join();
+        self.dataset_version = version?;
+        self.identify_table(setup)
+    }
+
+    /// Restores a job from what the node's database holds about it. Its input is not loaded.
     pub(super) fn restore(
         setup: &EngineSetup,
         (job, periods): (Job, Option<PeriodFilter>),
@@ -203,14 +195,6 @@ impl ActiveJob {
             .as_ref()
             .map(|secret| NodeEpoch::from_secret_bytes(job.job.roster(), secret));
         job.keys = JobKeys::from_stored(keys.transpose()?, stored.answered);
-        // A query's columns were checked against the dataset card when it was accepted, and are checked again before
-        // each of its rounds.
-        if let Err(problem) = job.reload_dataset(setup, &[]) {
-            if job.job.spec().is_query() && !problem.is_unreadable() {
-                return Err(RestoreError::Unavailable(problem));
-            }
-            job.record_load_failure(None, problem);
-        }
         Ok(job)
     }
 
@@ -321,6 +305,7 @@ impl ActiveJob {
     /// Drops the running attempt; its secrets are erased with it.
     pub(super) fn abandon_round(&mut self) {
         self.running = None;
+        self.pending_start = None;
         self.transfer = None;
     }
 

@@ -19,7 +19,7 @@ use super::sample_seeds::SampleSeeds;
 use crate::audit::Event;
 use crate::budget_ledger::{BudgetError, BudgetLedger, ChargeEntry};
 use crate::contribution::{self, AttemptContext, MaskableVector};
-use crate::engine::input::JobInput;
+use crate::engine::loading::JobInput;
 use crate::engine::{EngineSetup, Now, Output, Secret, StateChange, constant_time, exact};
 
 /// The maximum number of a round's uploads if they cost no privacy budget. Each of them adds entries to the budget ledger.
@@ -69,6 +69,11 @@ fn training_failed(error: impl std::error::Error) -> AttemptFailure {
 }
 
 impl RunningAttempt {
+    /// Whether a start message is a duplicate of this attempt's.
+    pub(in crate::engine) fn began_with(&self, start: &RoundStart) -> bool {
+        self.protocol.ctx() == start.context
+    }
+
     pub(in crate::engine) fn phase(&self) -> String {
         format!("round {}, attempt {}: {}", self.round, self.attempt, self.protocol.phase())
     }
@@ -103,12 +108,7 @@ impl ActiveJob {
         start: RoundStart,
         out: &mut Vec<Output>,
     ) {
-        // Ignore a duplicate start message.
-        if self.running.as_ref().is_some_and(|running| running.protocol.ctx() == start.context) {
-            return;
-        }
         let round_and_attempt = (start.view.round, start.view.attempt);
-        self.running = None;
         if let Err(AttemptFailure(code, text)) = self.open_round(setup, ledger, start, out) {
             // Report the round and attempt numbers from the aggregator's start message, not this node's own, so that
             // the aggregator can identify the abandoned attempt.
@@ -427,7 +427,7 @@ impl ActiveJob {
         let operation = &running.operation;
         let noise = self.noise_pool.take(operation, &setup.randomness).map_err(training_failed)?;
         let vector = match &mut self.input {
-            JobInput::Unloaded => {
+            JobInput::Loading(..) | JobInput::Dropped(_) | JobInput::Unloaded => {
                 let text = "the job's records are not loaded".to_owned();
                 return Err(AttemptFailure(ReportCode::TrainingFailed, text));
             }
@@ -520,6 +520,7 @@ impl ActiveJob {
                         .map_err(training_failed)?;
                     }
                 }
+                data.check_storage().map_err(training_failed)?;
                 vector
             }
         };

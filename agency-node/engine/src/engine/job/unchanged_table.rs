@@ -16,7 +16,7 @@ use tributary_wire::session::RefusalCode;
 use super::{ActiveJob, resolve_participation};
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::admission::deferral::Deferral;
-use crate::engine::input::JobInput;
+use crate::engine::loading::JobInput;
 use crate::engine::{EngineSetup, exact};
 use crate::policy::Refusal;
 
@@ -101,7 +101,9 @@ impl ActiveJob {
     /// Refuses to continue a job that needs an unchanged table if an earlier round has read another. A job that is not
     /// loaded is checked once it is.
     pub(in crate::engine) fn check_table(&self, ledger: &BudgetLedger) -> Result<(), Deferral> {
-        if !(self.needs_unchanged_table() && self.is_loaded() && self.has_read_other_table(ledger))
+        if !(self.needs_unchanged_table()
+            && self.has_records()
+            && self.has_read_other_table(ledger))
         {
             return Ok(());
         }

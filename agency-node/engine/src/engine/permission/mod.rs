@@ -4,6 +4,7 @@
 
 mod reload;
 mod renewal;
+mod round_start;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +13,7 @@ use tributary_secagg::ServerMessage;
 use tributary_secagg::messages::Kind;
 use tributary_wire::session::{RefusalCode, RefusalDetail, ReportCode, ToNode};
 
+pub(super) use self::round_start::PendingStart;
 use super::job::ActiveJob;
 use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
 use crate::audit::{self, Event};
@@ -190,7 +192,7 @@ impl Engine {
                 Ok(_) => Deferral::with_detail(RefusalDetail::PolicyChanged, local),
             }
         })?;
-        let loaded_version = job.is_loaded().then_some(&*job.dataset_version);
+        let loaded_version = job.has_records().then_some(&*job.dataset_version);
         let cost = job.cost.as_ref();
         let check = ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version };
         let is_query = job.job.spec().query.is_some();
@@ -268,6 +270,7 @@ impl Engine {
             self.reassign_study(now, hash, &mut out);
             self.refresh_table(now, hash, false, &mut out);
             self.reconsider_job(now, hash, &mut out);
+            self.advance_round_start(now, hash, &mut out);
         }
         self.refresh_study_replies(now, &mut out);
         let postponed: Vec<_> = self.postponed_queries.iter().map(|job| job.hash()).collect();
@@ -308,9 +311,6 @@ impl Engine {
         is_round_start: bool,
         out: &mut Vec<Output>,
     ) -> bool {
-        if is_round_start {
-            self.refresh_table(now, hash, true, out);
-        }
         let Some(job) = self.jobs.get(hash) else { return false };
         let mut verdict = self.check_permission(now, job);
         if is_round_start {
@@ -335,6 +335,7 @@ impl Engine {
         self.outside_hours(now)
             .or_else(|| self.lacks_slot(job))
             .or_else(|| self.unreadable_table(job))
+            .or_else(|| job.is_loading().then(|| self.setup.preparation_notice(&job.job))?)
     }
 
     /// Pauses the job if the reason is temporary, and ends it at this node if the refusal is final.
@@ -379,7 +380,8 @@ impl Engine {
     /// Tells the aggregator that a job continues, with its source statement (the signed declaration of its dataset and
     /// approval). If the job was paused or the statement changed, an audit event is written before the reply is sent.
     fn continue_job(&mut self, hash: &[u8; 32], grounds: &ApprovalBasis, out: &mut Vec<Output>) {
-        let Some(job) = self.jobs.get(hash) else { return };
+        // The end of the load brings the reply, with the version that was read.
+        let Some(job) = self.jobs.get(hash).filter(|job| !job.is_loading()) else { return };
         let source = self.sign_source_statement(job, grounds, out);
         let Some(job) = self.jobs.get_mut(hash) else { return };
         let source = job.update_source(source);

@@ -5,13 +5,16 @@
 //! the rows: in particular, the rows of a database are never compared with earlier ones.
 //!
 //! A file may be replaced during the read, and a network drive or database may be temporarily unavailable. The job then
-//! pauses. A version that failed is retried with exponential backoff, because reading blocks the node.
+//! pauses. A version that failed is retried with exponential backoff, because a reading can be costly.
 
 use time::Duration;
+use tributary_job::Placement;
 
 use super::ApprovalCheck;
 use crate::audit::Event;
+use crate::budget_ledger::BudgetLedger;
 use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
+use crate::engine::loading::JobInput;
 use crate::engine::{ActiveJob, Engine, Now, Output};
 
 /// The delay after the first failure. Each further failure doubles the delay.
@@ -48,7 +51,7 @@ impl Engine {
         !spec.is_query() && version().as_ref() != Some(&job.dataset_version)
     }
 
-    /// Reloads a job's table if that is due, and tells the aggregator the job's status after the read.
+    /// Starts to reload a job's table if that is due, and adopts the result of a load that has ended.
     pub(super) fn refresh_table(
         &mut self,
         now: &Now,
@@ -56,25 +59,95 @@ impl Engine {
         is_round_start: bool,
         out: &mut Vec<Output>,
     ) {
-        let Some(version) = self.version_to_load(now, hash, is_round_start) else { return };
-        let Some(job) = self.jobs.get(hash).filter(|job| self.may_load(now, job, &version)) else {
+        if let Some(version) = self.version_to_load(now, hash, is_round_start) {
+            self.start_reload(now, hash, version, out);
+        }
+        self.finish_reload(now, hash, out);
+    }
+
+    /// Starts the load of a job after a restart. If a training job's table cannot be loaded yet, the job waits for it.
+    pub(in crate::engine) fn load_restored(&self, job: &mut ActiveJob) -> Result<(), Deferral> {
+        // A query's columns were checked against the dataset card when it was accepted, and are checked again before
+        // each of its rounds.
+        let planned =
+            self.plan_load((job.job.clone(), job.periods.clone()), job.placement, Vec::new())?;
+        let (load, is_query) =
+            (planned.start(&self.setup, JobInput::Unloaded), job.job.spec().is_query());
+        if !is_query && !load.has_ended() {
+            job.input = JobInput::Loading(load, None);
+        } else if let Err(problem) = job.adopt_load(&self.setup, load) {
+            if is_query && !problem.is_unreadable() {
+                return Err(problem);
+            }
+            job.record_load_failure(None, problem);
+        }
+        Ok(())
+    }
+
+    fn start_reload(&mut self, now: &Now, hash: &[u8; 32], version: String, out: &mut Vec<Output>) {
+        let Some(job) = self.jobs.get(hash) else { return };
+        if !self.may_load(now, job, &version) {
+            // Deleted records must not stay on disk while the job waits, perhaps for weeks.
+            if let Some(job) =
+                self.jobs.get_mut(hash).filter(|job| job.placement == Placement::Disk)
+            {
+                job.input.drop_records(job.placement);
+            }
             return;
-        };
-        let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
+        }
         let hidden_columns = self.hidden_columns(&job.manifest().spec).map_err(Deferral::from);
+        let planned = hidden_columns.and_then(|hidden| {
+            self.plan_load((job.job.clone(), job.periods.clone()), job.placement, hidden)
+        });
+        let planned = match planned {
+            Ok(planned) => planned,
+            Err(problem) => {
+                return self.pause_after_failed_load(now, hash, (Some(version), problem), out);
+            }
+        };
         if !job.is_loaded() {
-            let planned = job.job.clone();
-            self.make_room_for(&planned, out);
+            let job = job.job.clone();
+            self.make_room_for(&job, out);
         }
         let Some(job) = self.jobs.get_mut(hash) else { return };
-        if let Err(problem) =
-            hidden_columns.and_then(|hidden| job.reload_dataset(&self.setup, &hidden))
+        let previous = std::mem::replace(&mut job.input, JobInput::Unloaded);
+        job.input = JobInput::Loading(planned.start(&self.setup, previous), Some(version));
+        // The notice is sent even if the load has already ended.
+        if let Some(notice) = self.setup.preparation_notice(&job.job)
+            && job.obstacles.unreadable.is_none()
         {
-            let deferral = job.record_load_failure(Some(version), problem);
-            if job.obstacles.paused.is_some() {
-                out.push(Output::Note(deferral.local.clone()));
+            self.pause_or_end_job(now, hash, &notice, out);
+        }
+    }
+
+    fn pause_after_failed_load(
+        &mut self,
+        now: &Now,
+        hash: &[u8; 32],
+        (version, problem): (Option<String>, Deferral),
+        out: &mut Vec<Output>,
+    ) {
+        let Some(job) = self.jobs.get_mut(hash) else { return };
+        let deferral = job.record_load_failure(version, problem);
+        if job.obstacles.paused.is_some() {
+            out.push(Output::Note(deferral.local.clone()));
+        }
+        self.pause_or_end_job(now, hash, &deferral, out);
+    }
+
+    /// If a job's load has ended, adopts its result and tells the aggregator the job's status.
+    fn finish_reload(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
+        let Some(job) = self.jobs.get_mut(hash) else { return };
+        let (load, version) = match std::mem::replace(&mut job.input, JobInput::Unloaded) {
+            JobInput::Loading(load, version) if load.has_ended() => (load, version),
+            input => {
+                job.input = input;
+                return;
             }
-            return self.pause_or_end_job(now, hash, &deferral, out);
+        };
+        let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
+        if let Err(problem) = job.adopt_load(&self.setup, load) {
+            return self.pause_after_failed_load(now, hash, (version, problem), out);
         }
         (job.obstacles.unreadable, job.read_at) = (None, None);
         let is = job.dataset_version.clone();
@@ -93,19 +166,20 @@ impl Engine {
         hash: &[u8; 32],
         is_round_start: bool,
     ) -> Option<String> {
-        let (is_idle, is_in_hours) = (!self.in_attempt(), self.outside_hours(now).is_none());
-        let job = self.jobs.get_mut(hash)?;
+        let is_in_hours = self.outside_hours(now).is_none();
+        let job = self.jobs.get_mut(hash).filter(|job| !job.is_loading())?;
         // Intervals start at the first check after a read, because the read may take longer than the interval.
         let age = now.time().map(|time| time - *job.read_at.get_or_insert(time));
         let has_failed = job.obstacles.unreadable.is_some();
         let is_stopped = has_failed || job.obstacles.paused.is_some();
         let is_query = job.job.spec().is_query();
-        if !is_stopped && (is_query || !(is_round_start || is_idle)) {
+        // An attempt's charge names the table that its vector was computed from.
+        if job.running.is_some() || (is_query && !is_stopped && !is_round_start) {
             return None;
         }
         let source = self.setup.datasets.get(&job.job.spec().dataset)?;
         let version = (source.version)().ok()?;
-        let is_due = if job.is_loaded() {
+        let is_due = if job.has_records() {
             let is_scheduled = source.is_database && !is_query && !job.needs_unchanged_table();
             let is_old = age.is_some_and(|age| age >= self.setup.reread_interval);
             // A round without noise can be repeated only with the same vector.
@@ -113,7 +187,7 @@ impl Engine {
                 && self.ledger.is_round_charged(&job.hash_hex(), job.state.completed);
             version != job.dataset_version || (is_scheduled && is_old && is_in_hours && !may_repeat)
         } else {
-            has_failed || (is_round_start && is_in_hours)
+            has_failed || job.is_loaded() || (is_round_start && is_in_hours)
         };
         if !is_due {
             job.obstacles.unreadable = None;
@@ -134,18 +208,22 @@ impl Engine {
         let cost = job.cost.as_ref();
         let check =
             ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version: None };
-        let is_approved = self.check_approval(now, &check).is_ok_and(|basis| {
-            match basis.approved_version() {
+        let is_approved =
+            self.check_approval(now, &check).is_ok_and(|basis| match basis.approved_version() {
                 Some((_, approved)) => approved == version,
-                // A query keeps what it has read, unless its approval names another version.
-                None => !(job.job.spec().is_query() && job.is_loaded()),
-            }
-        });
+                None => job.follows_source(&self.ledger) || !job.has_records(),
+            });
         is_approved && job.obstacles.policy_violation.is_none() && self.lacks_slot(job).is_none()
     }
 }
 
 impl ActiveJob {
+    /// Whether the job reads a changed dataset again. A query that has been charged keeps what it has read, unless its approval
+    /// names another version.
+    pub(super) fn follows_source(&self, ledger: &BudgetLedger) -> bool {
+        !self.job.spec().is_query() || !ledger.is_round_charged(&self.hash_hex(), 0)
+    }
+
     /// Schedules the retry of a failed load, and returns the reason for pausing. The job was accepted before, so the
     /// failure is never a final refusal.
     pub(in crate::engine) fn record_load_failure(

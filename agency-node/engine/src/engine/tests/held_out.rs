@@ -141,7 +141,7 @@ fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     for (origin, is_accepted) in [("another secret", false), ("", true)] {
         let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
-        source.split_origin = Box::new(move || origin.to_owned());
+        source.split_origin = std::sync::Arc::new(move || origin.to_owned());
         assert_eq!(federation.answer(0) == JobDecision::Accepted, is_accepted);
     }
     confirm(&mut federation.engines[0], "second");
@@ -212,7 +212,7 @@ fn job_of_an_earlier_release_continues_only_on_its_pinned_table() {
         let unnamed = ChargeEntry { table: String::new(), ..charge };
         ledger.charge("d", unnamed, Some(curve), &federation.time.0, &identity(1)).unwrap();
     }
-    let data = (federation.setup(0).datasets["d"].load)(&federation.job.data_spec(), None).unwrap();
+    let data = crate::fixtures::groups::data(federation, 0);
     let pin = |version: &str| {
         let parts = [version.as_bytes(), &data.split_keys_hash()];
         Some(tributary_secagg::hash("tributary/held-out/v1", &parts).to_string())

@@ -1,44 +1,64 @@
-//! Tests that loading a large model does not block other work at the node.
+//! Tests that loading a large model or table does not block other work at the node.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use tributary_secagg::{NodeSet, ServerRound};
 use tributary_training::BuiltInTrainer;
 use tributary_wire::Text;
 use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, RefusalDetail, ToNode};
 
 use crate::budget_ledger::BudgetLedger;
-use crate::engine::{Engine, MakeTrainerError, Now, TrainerHandle, TrainerResult};
+use crate::engine::loading::JobInput;
+use crate::engine::{DatasetProblem, Engine, EngineSetup, MakeTrainerError, Now};
 use crate::fixtures::queries::replace_with_query;
-use crate::fixtures::{Federation, JOB, policy};
+use crate::fixtures::{Federation, JOB, TABLE, outgoing_messages, policy};
+
+/// Makes loads run on other threads. Returns a sender, and a function that a load calls to wait for one message from it. The
+/// engine continues as soon as the load has ended or is waiting.
+fn run_in_background(
+    setup: &mut EngineSetup,
+) -> (mpsc::Sender<()>, impl Fn() + Send + Sync + use<>) {
+    let ((finish_sender, finish), (waiting_sender, waiting)) = (mpsc::channel(), mpsc::channel());
+    setup.spawn = Box::new(move |work| {
+        let thread = thread::spawn(work);
+        while !thread.is_finished() && waiting.recv_timeout(Duration::from_millis(1)).is_err() {}
+    });
+    let finish = Mutex::new(finish);
+    (finish_sender, move || {
+        waiting_sender.send(()).unwrap();
+        _ = finish.lock().unwrap().recv();
+    })
+}
 
 /// Returns a federation, a sender and a counter. Agency 0 finishes loading one model for each message from the sender.
 /// The counter is the number of loads that it has started.
 pub(super) fn with_slow_loading() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
-    let mut federation = Federation::new(JOB);
-    let (finish_sender, finish_receiver) = mpsc::channel();
-    let (finish_receiver, started_loads) =
-        (Arc::new(Mutex::new(finish_receiver)), Arc::new(AtomicU32::new(0)));
-    let (mut setup, count) = (federation.setup(0), started_loads.clone());
-    setup.trainers = Box::new(move |job, _| {
-        let (model, data) = (&job.spec().model, &job.spec().data);
+    let (mut federation, started_loads) = (Federation::new(JOB), Arc::new(AtomicU32::new(0)));
+    let (setup, count) = (&mut federation.engines[0].setup, started_loads.clone());
+    let (finish_sender, wait) = run_in_background(setup);
+    let create = setup.trainers.clone();
+    setup.trainers = Arc::new(move |job, policy| {
         count.fetch_add(1, Ordering::Relaxed);
-        let (finish_receiver, trainer) =
-            (finish_receiver.clone(), BuiltInTrainer::from_spec(model, data));
-        TrainerHandle::Loading(thread::spawn(move || -> TrainerResult {
-            finish_receiver
-                .lock()
-                .unwrap()
-                .recv()
-                .map_err(|error| MakeTrainerError::Factory(error.to_string()))?;
-            Ok(Box::new(trainer))
-        }))
+        wait();
+        create(job, policy)
     });
-    federation.engines[0] =
-        Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     (federation, finish_sender, started_loads)
+}
+
+/// Makes agency 0 finish reading one table for each message from the returned sender.
+fn slow_down_reading(federation: &mut Federation) -> mpsc::Sender<()> {
+    let setup = &mut federation.engines[0].setup;
+    let (finish_sender, wait) = run_in_background(setup);
+    let source = setup.datasets.get_mut("d").unwrap();
+    let load = source.load.clone();
+    source.load = Arc::new(move |preparation| {
+        wait();
+        load(preparation)
+    });
+    finish_sender
 }
 
 fn offer(federation: &mut Federation) -> Vec<FromNode> {
@@ -49,7 +69,7 @@ fn offer(federation: &mut Federation) -> Vec<FromNode> {
 /// Waits for the thread that loads the model.
 pub(super) fn wait_for_trainer(federation: &Federation) {
     for _ in 0..1000 {
-        if !federation.engines[0].is_loading_trainer() {
+        if federation.engines[0].offer_loads.training().is_none_or(|load| load.has_ended()) {
             return;
         }
         thread::sleep(Duration::from_millis(10));
@@ -76,7 +96,10 @@ fn query_is_accepted_while_a_model_is_loading() {
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
     assert_eq!((reply.job, &reply.answer), (training_job.hash().0, &JobDecision::Accepted));
     assert_eq!(started_loads.load(Ordering::Relaxed), 1);
-    assert!(federation.engines[0].trainer.is_none(), "the trainer has moved into the accepted job");
+    assert!(
+        federation.engines[0].offer_loads.training().is_none(),
+        "the trainer has moved into the accepted job"
+    );
 }
 
 #[test]
@@ -113,7 +136,7 @@ fn a_loaded_model_is_dropped_if_its_job_is_deferred() {
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
     assert_ne!(reply.answer, JobDecision::Accepted);
     assert!(
-        federation.engines[0].trainer.is_none(),
+        federation.engines[0].offer_loads.training().is_none(),
         "an unused trainer must be dropped to free its memory"
     );
     federation.engines[0].set_policy(policy());
@@ -126,13 +149,13 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     let mut federation = Federation::new(JOB);
     let is_fetched = Arc::new(AtomicBool::new(false));
     let (mut setup, fetched) = (federation.setup(0), is_fetched.clone());
-    setup.trainers = Box::new(move |job, _| {
+    setup.trainers = Arc::new(move |job, _| {
         let (model, data) = (&job.spec().model, &job.spec().data);
-        TrainerHandle::Ready(if fetched.load(Ordering::Relaxed) {
+        if fetched.load(Ordering::Relaxed) {
             Ok(Box::new(BuiltInTrainer::from_spec(model, data)))
         } else {
             Err(MakeTrainerError::MissingFile("not in /secret/place".into()))
-        })
+        }
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
@@ -163,9 +186,7 @@ fn a_model_may_be_fetched_only_for_an_approved_job_and_if_the_policy_says_so() {
         let mut setup = federation.setup(0);
         setup.policy.fetch_bases = fetch_bases;
         setup.policy.approval.required = needs_approval;
-        setup.trainers = Box::new(|_, _| {
-            TrainerHandle::Ready(Err(MakeTrainerError::MissingFile("no such file".into())))
-        });
+        setup.trainers = Arc::new(|_, _| Err(MakeTrainerError::MissingFile("no such file".into())));
         federation.engines[0] =
             Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
         assert_ne!(federation.answer(0), JobDecision::Accepted);
@@ -173,4 +194,117 @@ fn a_model_may_be_fetched_only_for_an_approved_job_and_if_the_policy_says_so() {
         federation.engines[0].suspend("no policy at x");
         assert_eq!(federation.engines[0].jobs_to_fetch_for().count(), 0);
     }
+}
+
+fn end_reload(federation: &Federation, finish_sender: &mpsc::Sender<()>) {
+    finish_sender.send(()).unwrap();
+    let input = &federation.engines[0].job().unwrap().input;
+    let JobInput::Loading(load, _) = input else { panic!("no load has started") };
+    while !load.has_ended() {
+        thread::yield_now();
+    }
+}
+
+/// Returns the detail of each reply, which is `None` for an acceptance.
+fn details(sent: &[FromNode]) -> Vec<Option<RefusalDetail>> {
+    let detail = |frame: &FromNode| match frame {
+        FromNode::JobReply(reply) => match &reply.answer {
+            JobDecision::Accepted => None,
+            JobDecision::Refused { detail, .. } => Some(detail.unwrap()),
+        },
+        other => panic!("{other:?}"),
+    };
+    sent.iter().map(detail).collect()
+}
+
+fn with_large_tables() -> Federation {
+    let version = tributary_job::version::MANIFEST_VERSION;
+    let job = JOB.replace("delta = 1e-6", "delta = 1e-10");
+    Federation::with_declared_records(50_000_000, &job, vec![TABLE.into(); 5], version)
+}
+
+#[test]
+fn no_round_starts_on_an_outdated_snapshot() {
+    let mut federation = Federation::new(JOB).accepted();
+    let (facts, finish_sender) = (federation.agree_keys(1), slow_down_reading(&mut federation));
+    // Only an inspection brings the rewrite to light.
+    let on_disk = Arc::new(Mutex::new("v2"));
+    let (published, found) = (federation.versions[0].clone(), on_disk.clone());
+    federation.engines[0].setup.datasets.get_mut("d").unwrap().inspect =
+        Arc::new(move |_| *published.lock().unwrap() = Ok(found.lock().unwrap().to_string()));
+    let (_, out) =
+        ServerRound::open(&federation.server(), &facts, federation.view(0), NodeSet::full(5))
+            .unwrap();
+    assert!(federation.deliver_message(0, &outgoing_messages(out)[0].1).is_empty());
+    assert_eq!(federation.reconsider(0), []);
+    // The file is replaced again after it has been read, as during a long encoding.
+    end_reload(&federation, &finish_sender);
+    *on_disk.lock().unwrap() = "v3";
+    assert_eq!(details(&federation.reconsider(0)), [None]);
+    end_reload(&federation, &finish_sender);
+    let sent = federation.reconsider(0);
+    assert!(matches!(sent[..], [FromNode::JobReply(_), FromNode::Secagg(_)]), "{sent:?}");
+    assert_eq!(federation.engines[0].job().unwrap().dataset_version, "v3");
+}
+
+#[test]
+fn the_notice_of_a_refresh_does_not_depend_on_its_duration() {
+    for is_slow in [false, true] {
+        let mut federation = with_large_tables().accepted();
+        let finish_sender = is_slow.then(|| slow_down_reading(&mut federation));
+        *federation.versions[0].lock().unwrap() = Ok("v2".into());
+        let mut sent = federation.reconsider(0);
+        if let Some(finish_sender) = finish_sender {
+            end_reload(&federation, &finish_sender);
+            sent.extend(federation.reconsider(0));
+        }
+        assert_eq!(details(&sent), [Some(RefusalDetail::Preparing), None]);
+    }
+}
+
+#[test]
+fn a_long_preparation_is_announced_and_outlives_the_session() {
+    let mut federation = with_large_tables();
+    let finish_sender = slow_down_reading(&mut federation);
+    for _ in 0..2 {
+        federation.engines[0].hello("test");
+        assert_eq!(federation.reconsider(0), []);
+        assert_eq!(offer(&mut federation), []);
+        assert_eq!(details(&federation.reconsider(0)), [Some(RefusalDetail::Preparing)]);
+    }
+    finish_sender.send(()).unwrap();
+    wait_for_trainer(&federation);
+    assert_eq!(details(&federation.reconsider(0)), [None]);
+}
+
+#[test]
+fn an_offer_waits_for_a_full_disk_as_long_as_it_takes() {
+    let mut federation = Federation::new(JOB);
+    let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
+    let load = source.load.clone();
+    source.load = Arc::new(|_| Err(DatasetProblem::Unprepared("the disk is full".into())));
+    assert_eq!(details(&offer(&mut federation)), [Some(RefusalDetail::DatasetUnreadable)]);
+    let mut sent = Vec::new();
+    for hour in 0..24 {
+        if hour == 20 {
+            federation.engines[0].setup.datasets.get_mut("d").unwrap().load = load.clone();
+        }
+        federation.time = Now(format!("2026-01-01T{hour:02}:00:00Z"));
+        sent.extend(federation.reconsider(0));
+    }
+    assert_eq!(details(&sent), [None]);
+}
+
+#[test]
+fn a_query_that_has_not_begun_reads_a_rewritten_table_again() {
+    let mut federation = Federation::new(JOB);
+    federation.change(replace_with_query);
+    let mut federation = federation.accepted();
+    let facts = federation.agree_keys(1);
+    *federation.versions[0].lock().unwrap() = Ok("v2".into());
+    assert_eq!(
+        federation.attempt(0, &facts, NodeSet::full(5)).survivors(),
+        Some(&NodeSet::full(5))
+    );
+    assert_eq!(federation.engines[0].jobs.query.as_ref().unwrap().dataset_version, "v2");
 }

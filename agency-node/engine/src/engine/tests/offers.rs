@@ -3,7 +3,6 @@
 use std::sync::Mutex;
 
 use tributary_job::manifest::simulated_nonce;
-use tributary_job::spec::DataSpec;
 use tributary_wire::Text;
 use tributary_wire::session::{
     FromNode, JobDecision, JobEnd, JobOutcome, JobReply, RefusalCode, ToNode,
@@ -11,9 +10,7 @@ use tributary_wire::session::{
 
 use crate::audit::Event;
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
-use crate::engine::{
-    DatasetProblem, DatasetSource, Engine, Now, StateChange, StoredJob, TrainerHandle,
-};
+use crate::engine::{DatasetProblem, DatasetSource, Engine, Now, StateChange, StoredJob};
 use crate::fixtures::queries::QUERY_JOB;
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, now};
 
@@ -139,14 +136,14 @@ fn file_replaced_during_reading_is_not_a_schema_mismatch() {
         let source = setup.datasets.remove("d").unwrap();
         let (load, version, remaining_changes) =
             (source.load, federation.versions[0].clone(), Mutex::new(changes));
-        let load = Box::new(move |spec: &DataSpec, periods: Option<&_>| {
+        let load = std::sync::Arc::new(move |preparation: &crate::engine::Preparation| {
             let mut remaining_changes = remaining_changes.lock().unwrap();
             if *remaining_changes > 0 {
                 *remaining_changes -= 1;
                 *version.lock().unwrap() = Ok(format!("new {remaining_changes}"));
                 return Err(DatasetProblem::SchemaMismatch("the header has no column x".into()));
             }
-            load(spec, periods)
+            load(preparation)
         });
         setup.datasets.insert("d".into(), DatasetSource { load, ..source });
         let ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
@@ -189,10 +186,8 @@ fn person_column_cannot_be_a_feature() {
 fn trainer_error_text_is_not_sent_to_the_aggregator() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
-    setup.trainers = Box::new(|_, _| {
-        TrainerHandle::Ready(Err(crate::engine::MakeTrainerError::Factory(
-            "libtorch at /secret/place".into(),
-        )))
+    setup.trainers = std::sync::Arc::new(|_, _| {
+        Err(crate::engine::MakeTrainerError::Factory("libtorch at /secret/place".into()))
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
@@ -206,9 +201,9 @@ fn failed_trial_is_refused_with_a_remedy_before_the_dataset_is_opened() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
     let failure = crate::engine::MakeTrainerError::Trial("a secret GPU is full".into());
-    setup.trainers = Box::new(move |_, _| TrainerHandle::Ready(Err(failure.clone())));
+    setup.trainers = std::sync::Arc::new(move |_, _| Err(failure.clone()));
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_, _| panic!("the dataset was opened"));
+        source.load = std::sync::Arc::new(|_| panic!("the dataset was opened"));
     }
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
@@ -223,7 +218,7 @@ fn oversized_model_is_refused_before_the_dataset_is_opened() {
     let mut setup = federation.setup(0);
     setup.policy.max_parameters = 1;
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_, _| panic!("the dataset was opened"));
+        source.load = std::sync::Arc::new(|_| panic!("the dataset was opened"));
     }
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());

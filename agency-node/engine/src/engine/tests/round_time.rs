@@ -11,8 +11,8 @@ use tributary_training::{Batch, BuiltInTrainer, ClippedSum, Rows, Trainer, Train
 
 use super::stopping::CertifiedProgress;
 use crate::budget_ledger::BudgetLedger;
+use crate::engine::Engine;
 use crate::engine::constant_time::compute_padding;
-use crate::engine::{Engine, TrainerHandle};
 use crate::fixtures::{Federation, JOB};
 
 const TABLE_ROWS: usize = 992;
@@ -91,10 +91,10 @@ fn measure_job(job: &str, rows: &str, capacity: usize, restart: Option<u32>) -> 
     let mut federation = Federation::with_declared_records(1000, job, tables, MANIFEST_VERSION);
     let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
-    setup.trainers = Box::new(move |job, _| {
+    setup.trainers = Arc::new(move |job, _| {
         let (model, data) = (&job.spec().model, &job.spec().data);
         let (inner, shared) = (BuiltInTrainer::from_spec(model, data), trainer_cache.clone());
-        TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, allows_writes: true })))
+        Ok(Box::new(CachingTrainer { inner, shared, allows_writes: true }))
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());

@@ -90,7 +90,8 @@ pub(super) fn check_dataset(
             .periods
             .retain(|open| tributary_job::period::may_share_records(&spec.periods, &[*open]));
     }
-    let records = records.in_periods(filter.as_ref()).with_context(error_context)?;
+    // The check covers both sides of the split, so it needs no secret.
+    let records = records.for_job(filter.as_ref(), &[]).with_context(error_context)?;
     let person = spec.query.as_ref().and_then(|query| Some(query.person.as_ref()?.column.as_str()));
     super::identifiers::warn_of_person_variants(
         &row,

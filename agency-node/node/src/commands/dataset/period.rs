@@ -280,9 +280,13 @@ mod tests {
 
         open("..2019", Some("entered"), true).await.unwrap();
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
-        let (filter, sources) = (periods::open_filter(&ledger, "d"), dir.sources(&rows, &[7; 32]));
-        let spec = tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap();
-        assert_eq!((sources["d"].load)(&spec.data, filter.as_ref()).unwrap().len(), 1);
+        let (filter, sources) =
+            (periods::open_filter(&ledger, "d"), dir.sources().open(&rows, &[7; 32]));
+        let mut training = crate::fixtures::preparation(
+            crate::fixtures::Federation::new(crate::fixtures::JOB).job,
+        );
+        training.periods.clone_from(&filter);
+        assert_eq!((sources["d"].load)(&training).unwrap().len(), 1);
         let job = crate::fixtures::queries::job();
         let grid = job.plan().main().release().unwrap().grid().unwrap();
         let (query, mut rng) =

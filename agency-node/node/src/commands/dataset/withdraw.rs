@@ -14,6 +14,7 @@ use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::datasets::converted::Conversion;
+use crate::prepared::PreparedStore;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, Storage, WithdrawnRow};
 
@@ -50,6 +51,9 @@ pub(super) async fn withdraw(
     let event = Event::DatasetWithdrawn { dataset, reason: reason.clone(), by };
     let row = WithdrawnRow { withdrawal, reason };
     storage.record(&now.0, &event, Change::Withdraw(&row)).await?;
+    if let Some(store) = PreparedStore::new(dir.path(), &dir.config()?) {
+        store.delete_dataset(name);
+    }
     print_consequences(&storage, name).await
 }
 

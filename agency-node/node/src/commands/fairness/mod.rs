@@ -17,6 +17,7 @@ use tributary_job::{Job, ModelState};
 use self::categories::{Column, ColumnCategories};
 use self::report::{CategoryEffect, RecordEffect, Report};
 use super::{DataDirArg, lineage, model};
+use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::names::{JobArgument, or_job_name};
 use crate::data_dir::DataDir;
 use crate::datasets::version::VersionTracker;
@@ -77,7 +78,11 @@ async fn build_report(
     let registered = registered.with_context(|| {
         format!("dataset {}, which the job used, is no longer registered here", spec.dataset)
     })?;
-    let table = registered.records().map_err(anyhow::Error::msg)?;
+    let periods = BudgetLedger::replay(&storage.ledger_entries().await?)?.past_period_filter(&job);
+    let table = registered
+        .records()
+        .map_err(anyhow::Error::msg)?
+        .for_job(periods.as_ref(), &storage.salt().await?)?;
     let (mut columns, mut line_numbers) =
         (group_columns.iter().map(|name| Column::new(name)).collect::<Vec<_>>(), Vec::new());
     let loaded = table.load_with_extra_columns(&spec.data, group_columns, |row| {
@@ -85,7 +90,6 @@ async fn build_report(
         columns.iter_mut().enumerate().for_each(|(at, column)| column.push(row, at));
     });
     let (data, _) = loaded.with_context(|| registered.path.clone())?;
-    let data = data.with_split_secret(&storage.salt().await?);
     let agency = dir.config()?.agency;
     let gap_change = estimate.agencies.iter().find(|agency_effect| agency_effect.agency == agency);
     let gap_change = gap_change.and_then(|agency_effect| agency_effect.change);

@@ -63,7 +63,7 @@ pub struct Compare {
     dir: DataDirArg,
     #[command(flatten)]
     model: ModelArgument,
-    /// The records to train on, in the layout of the dataset, or `-` for standard input [default: the dataset itself].
+    /// The records to train on, in the layout of the dataset, or `-` for standard input [default: the job's periods of the dataset].
     #[arg(value_name = "DATA")]
     table: Option<PathBuf>,
     #[command(flatten)]
@@ -84,7 +84,7 @@ pub struct Adapt {
     dir: DataDirArg,
     #[command(flatten)]
     model: ModelArgument,
-    /// A table or folder of texts in the layout of the dataset, or `-` for standard input [default: the dataset itself].
+    /// A table or folder of texts in the layout of the dataset, or `-` for standard input [default: the job's periods of the dataset].
     #[arg(value_name = "DATA")]
     table: Option<PathBuf>,
     #[command(flatten)]
@@ -164,7 +164,8 @@ impl Compare {
             Test::HeldOut(&held_out)
         };
         audit(&context, "model compare", &model, dataset).await?;
-        let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
+        let host = NodeHost::new(&dir, &context, Some(dataset), self.device)
+            .with_records_of(model.job(), self.table.as_deref());
         let comparison = block_in_place(|| {
             compare::run(&host, model.file(), (table.path(), test), &show_status)
         });
@@ -197,7 +198,8 @@ impl Adapt {
         }
         let data = (table.path(), held_out.as_ref().and_then(|found| found.as_ref().ok()));
         audit(&context, "model adapt", &model, dataset).await?;
-        let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
+        let host = NodeHost::new(&dir, &context, Some(dataset), self.device)
+            .with_records_of(model.job(), self.table.as_deref());
         let card = block_in_place(|| adapt::run(&host, model.file(), data, request, &show_status));
         show_status("");
         let card = card?;

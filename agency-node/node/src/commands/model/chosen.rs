@@ -16,8 +16,9 @@ use crate::budget_ledger::BudgetEntry;
 use crate::commands::lineage;
 use crate::commands::support::context::CommandContext;
 use crate::consent::studies::read_card;
-use crate::data_dir::{DataDir, hash_split_origin};
+use crate::data_dir::DataDir;
 use crate::datasets::records::Kind;
+use crate::datasets::sources::hash_split_origin;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// The argument that names a model.
@@ -94,6 +95,10 @@ impl ChosenModel {
 
     pub(super) fn file(&self) -> &Path {
         self.personalised.as_ref().map_or(self.file.as_path(), NamedTempFile::path)
+    }
+
+    pub(super) fn job(&self) -> Option<&Job> {
+        self.job.as_ref()
     }
 
     pub(super) fn dataset(&self) -> Option<&str> {

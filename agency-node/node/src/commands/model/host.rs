@@ -8,6 +8,7 @@ use tributary_data::Assets;
 use tributary_data::records::{self, Records};
 use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
 use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_job::{Job, period};
 use tributary_messages::note;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::reading::ReadingRules;
@@ -25,6 +26,8 @@ pub(super) struct NodeHost<'a> {
     trainers: Trainers,
     /// The dataset as which every table is read.
     dataset: Option<&'a DatasetRow>,
+    /// The job to whose periods the dataset itself is restricted.
+    job: Option<&'a Job>,
     /// Names the device when the first trainer is created.
     announcement: Once,
 }
@@ -39,13 +42,35 @@ impl<'a> NodeHost<'a> {
         let trainers = dir
             .trainers(&context.config, context.config.trainer, &context.policy)
             .with_device(device);
-        Self { context, trainers, dataset, announcement: Once::new() }
+        Self { context, trainers, dataset, job: None, announcement: Once::new() }
+    }
+
+    /// Reads the dataset itself as `job` has read it, unless the user has named a `table`.
+    pub(super) fn with_records_of(self, job: Option<&'a Job>, table: Option<&Path>) -> Self {
+        let Some((job, dataset)) = job.zip(self.dataset).filter(|_| table.is_none()) else {
+            return self;
+        };
+        let filter = self.context.ledger.past_period_filter(job);
+        let Some(filter) = filter.filter(|_| job.spec().dataset == dataset.name) else {
+            return self;
+        };
+        let (periods, path) = (period::list(&filter.periods), &dataset.path);
+        note!(
+            "model_use",
+            "only the job's periods are read ({periods}); name {path} as DATA to read all records"
+        )
+        .emit();
+        Self { job: Some(job), ..self }
     }
 
     fn records(&self, dataset: &DatasetRow, path: &Path) -> Result<Records, InferenceError> {
         let source = &dataset.source;
         if path == Path::new(&dataset.path) {
-            return self.context.records(&dataset.name).map_err(InferenceError::Data);
+            let records = match self.job {
+                Some(job) => self.context.records_of(job),
+                None => self.context.records(&dataset.name),
+            };
+            return records.map_err(InferenceError::Data);
         }
         if Kind::parse(&source.kind) == Ok(Kind::Postgres) {
             // A database has no file format, so that of its extract is detected.

@@ -45,6 +45,7 @@ use super::support::context::{self, CommandContext};
 use super::support::io::read_secret;
 use super::support::terminal::Terminal;
 use crate::budget_ledger::BudgetLedger;
+use crate::config::PreparedConfig;
 use crate::data_dir::DataDir;
 
 // The options of `setup`.
@@ -126,6 +127,18 @@ impl Setup {
         }
         Ok(())
     }
+}
+
+/// Gives a newly enrolled node a store. An existing node gets none, because its agency has not agreed to copies on that disk.
+fn store_prepared_records(dir: &DataDir) -> anyhow::Result<()> {
+    let (prepared, file) = (PreparedConfig::default(), dir.config_file());
+    let text = tributary_files::read_text(&file)? + &prepared.to_lines();
+    tributary_files::save(&file, text.as_bytes(), dir.config()?.has_proxy_password())?;
+    say!(
+        "Jobs on texts or pictures keep prepared copies in {}. To change that, edit `prepared` in node.toml.",
+        dir.path().join(prepared.folder).display()
+    );
+    Ok(())
 }
 
 impl Steps {
@@ -213,6 +226,7 @@ impl Steps {
         })?;
         let dir = DataDir::open(path)?;
         codebook::save_received(&dir, &codebooks)?;
+        store_prepared_records(&dir)?;
         Ok(dir)
     }
 

@@ -167,11 +167,11 @@ impl CommandContext {
         table.or_insert_with(read).clone()
     }
 
-    /// Returns the records of the periods that a job reads.
+    /// Returns the records of the periods that a job reads, with its split.
     pub fn records_of(&self, job: &Job) -> Result<Records, String> {
         let filter = self.ledger.period_filter(job).map_err(|error| error.to_string())?;
         self.records(&job.spec().dataset)?
-            .in_periods(filter.as_ref())
+            .for_job(filter.as_ref(), &self.salt)
             .map_err(|error| error.to_string())
     }
 

@@ -293,5 +293,13 @@ fn text_features_depend_on_neither_other_texts_nor_the_cache_nor_the_process() {
             assert!(found.non_finite == 1 && found.sum == alone, "{invalid}");
         }
         assert_eq!(trainer.cache_status().unwrap().unwrap().entries, entries);
+
+        let encoder = trainer.frozen_encoder().unwrap();
+        let features =
+            encoder.encode(Rows::new([[3.0; 8], long].as_flattened(), 8).unwrap()).unwrap();
+        encoder.expect_features(true);
+        let batch = Batch::new(Rows::new(&features[1048..], 1048).unwrap(), &[1.0]).unwrap();
+        assert_eq!(trainer.clipped_gradient_sum(&[0.0; 1049], &batch, 0.5).unwrap().sum, alone);
+        assert_eq!(trainer.cache_status().unwrap(), None);
     }
 }

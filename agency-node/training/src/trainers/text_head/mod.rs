@@ -19,7 +19,7 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 use crate::batch::{Batch, Rows};
 use crate::built_in::BuiltInTrainer;
 use crate::cache::CacheStatus;
-use crate::trainer::{ClippedSum, Trainer, TrainerError, Trial, check_call};
+use crate::trainer::{ClippedSum, FrozenEncoder, Trainer, TrainerError, Trial, check_call};
 use reader::Reader;
 
 /// Who may use the features that a trainer has cached.
@@ -63,6 +63,7 @@ pub struct TextHead<E> {
     reader: Arc<Reader>,
     head: BuiltInTrainer,
     writes_cache: bool,
+    expects_features: bool,
 }
 
 impl<E: DerefMut<Target: Trainer>> TextHead<E> {
@@ -86,10 +87,14 @@ impl<E: DerefMut<Target: Trainer>> TextHead<E> {
     fn new(encoder: E, reader: Arc<Reader>) -> Self {
         let linear = ModelSpec::Mlp(Mlp { hidden: Vec::new() });
         let head = BuiltInTrainer::new(&linear, reader.head_inputs(), encoder.outputs());
-        Self { encoder, reader, head, writes_cache: true }
+        Self { encoder, reader, head, writes_cache: true, expects_features: false }
     }
 
     fn read(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        if self.expects_features {
+            check_call(self.head.dimension(), self.reader.head_inputs(), parameters, rows)?;
+            return Ok(rows.values().to_vec());
+        }
         check_call(self.head.dimension(), self.reader.context, parameters, rows)?;
         self.reader.read(&mut *self.encoder, rows, self.writes_cache)
     }
@@ -109,7 +114,11 @@ impl<E: DerefMut<Target: Trainer> + Send> Trainer for TextHead<E> {
     }
 
     fn cache_status(&mut self) -> Result<Option<CacheStatus>, TrainerError> {
-        Ok(Some(self.reader.cache.status()))
+        Ok((!self.expects_features).then(|| self.reader.cache.status()))
+    }
+
+    fn frozen_encoder(&mut self) -> Option<&mut dyn FrozenEncoder> {
+        Some(self)
     }
 
     fn allow_cache_writes(&mut self, allowed: bool) {
@@ -150,6 +159,25 @@ impl<E: DerefMut<Target: Trainer> + Send> Trainer for TextHead<E> {
         // As with the other trainers of texts, the bias alone predicts an invalid row.
         inputs.chunks_exact_mut(width).filter(|row| row[0].is_nan()).for_each(|row| row.fill(0.0));
         self.head.predict(parameters, Rows::new(&inputs, width)?)
+    }
+}
+
+impl<E: DerefMut<Target: Trainer>> FrozenEncoder for TextHead<E> {
+    fn identity(&self) -> &str {
+        &self.reader.identity
+    }
+
+    fn width(&self) -> usize {
+        self.reader.head_inputs()
+    }
+
+    fn encode(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        check_call(0, self.reader.context, &[], texts)?;
+        self.reader.read(&mut *self.encoder, texts, false)
+    }
+
+    fn expect_features(&mut self, expects: bool) {
+        self.expects_features = expects;
     }
 }
 

@@ -17,6 +17,8 @@ const TOKENS_PER_CALL: usize = 8192;
 
 /// The features of one job's texts.
 pub(super) struct Reader {
+    /// Equal for readers that compute the same features.
+    pub(super) identity: String,
     map: FeatureMap,
     pub(super) context: usize,
     vocabulary: usize,
@@ -56,16 +58,14 @@ impl Reader {
             names: Vec::new(),
         };
         let (context, vocabulary) = (text.context as usize, text.vocabulary() as usize);
-        let mut reader = Self { map, context, vocabulary, frame, cache: RecordCache::default() };
-        if let LabelValues::Classes(labels) = &data.label.values
-            && settings.name_focus > 0.0
-        {
-            let names = labels.iter().filter(|label| is_name(label));
-            for tokens in names.filter_map(|name| tokenizer.encode(&name.replace('_', " "))) {
-                for name in reader.encode(encoder, &[tokens]).map_err(|error| error.to_string())? {
-                    let mean = reader.map.pool(&name, |_| 1.0);
-                    reader.map.names.push(mean);
-                }
+        let identity = identify(encoder.name(), model, data);
+        let mut reader =
+            Self { identity, map, context, vocabulary, frame, cache: RecordCache::default() };
+        let names = focus_names(model, data).into_iter();
+        for tokens in names.filter_map(|name| tokenizer.encode(&name.replace('_', " "))) {
+            for name in reader.encode(encoder, &[tokens]).map_err(|error| error.to_string())? {
+                let mean = reader.map.pool(&name, |_| 1.0);
+                reader.map.names.push(mean);
             }
         }
         Ok(Arc::new(reader))
@@ -77,15 +77,14 @@ impl Reader {
         (model, data): (&ModelSpec, &DataSpec),
         assets: &Assets,
     ) -> Result<Arc<Self>, String> {
-        static LAST: Mutex<Option<(String, Arc<Reader>)>> = Mutex::new(None);
-        let text = data.text.as_ref().map(|text| (text.context, &text.tokenizer));
-        let key = format!("{} {model:?} {text:?} {:?}", encoder.name(), data.label.values);
+        static LAST: Mutex<Option<Arc<Reader>>> = Mutex::new(None);
+        let identity = identify(encoder.name(), model, data);
         let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, reader)) = last.as_ref().filter(|(known, _)| *known == key) {
+        if let Some(reader) = last.as_ref().filter(|reader| reader.identity == identity) {
             return Ok(reader.clone());
         }
         let reader = Self::open(encoder, (model, data), assets)?;
-        *last = Some((key, reader.clone()));
+        *last = Some(reader.clone());
         Ok(reader)
     }
 
@@ -164,4 +163,20 @@ impl Reader {
         let parts = body.chunks(self.map.window - before.len() - after.len());
         parts.flat_map(|part| [before, part, after].concat()).collect()
     }
+}
+
+/// Returns the names of the classes on which the features focus.
+fn focus_names<'a>(model: &ModelSpec, data: &'a DataSpec) -> Vec<&'a String> {
+    let has_focus = model.text_features().is_some_and(|settings| settings.name_focus > 0.0);
+    match &data.label.values {
+        LabelValues::Classes(labels) if has_focus => {
+            labels.iter().filter(|label| is_name(label)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn identify(trainer: &str, model: &ModelSpec, data: &DataSpec) -> String {
+    let text = data.text.as_ref().map(|text| (text.context, &text.tokenizer));
+    format!("{trainer} {model:?} {text:?} {:?}", focus_names(model, data))
 }

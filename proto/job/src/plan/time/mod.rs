@@ -165,7 +165,7 @@ impl<'a> JobTime<'a> {
 
     /// Returns the share of the rows whose frozen features the node keeps.
     fn kept_share(&self, table: &TableSize) -> f64 {
-        if self.placement == Placement::Disk && self.plan.prepared_bytes(self.spec, 0).is_some() {
+        if self.placement == Placement::Disk && self.spec.model.text_features().is_some() {
             return 1.0;
         }
         let bytes =

@@ -232,8 +232,9 @@ fn dataset_is_not_read_before_approval() {
     let mut setup = fixture.federation.setup(0);
     setup.policy.approval = Rules::default();
     for source in setup.datasets.values_mut() {
-        source.load = Box::new(|_, _| panic!("the dataset was opened before the approval"));
-        source.version = Box::new(|| panic!("the dataset was opened before the approval"));
+        source.load = std::sync::Arc::new(|_| panic!("the dataset was opened before the approval"));
+        source.version =
+            std::sync::Arc::new(|| panic!("the dataset was opened before the approval"));
     }
     let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
     fixture.federation.engines[0] = Engine::new(setup, ledger);

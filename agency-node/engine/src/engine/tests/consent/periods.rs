@@ -33,11 +33,11 @@ fn open(federation: &mut Federation, opened: &str, readings: &Readings) {
     let (load, compute_sums, loads, sums) =
         (source.load, source.compute_sums, readings.clone(), readings.clone());
     let source = DatasetSource {
-        load: Box::new(move |spec, filter| {
-            loads.lock().unwrap().push(list(&filter.unwrap().periods));
-            load(spec, filter)
+        load: Arc::new(move |preparation| {
+            loads.lock().unwrap().push(list(&preparation.periods.as_ref().unwrap().periods));
+            load(preparation)
         }),
-        compute_sums: Box::new(move |spec, hidden, grid, rng, filter| {
+        compute_sums: Arc::new(move |spec, hidden, grid, rng, filter| {
             sums.lock().unwrap().push(list(&filter.unwrap().periods));
             compute_sums(spec, hidden, grid, rng, filter)
         }),

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tributary_data::Dataset;
-use tributary_job::spec::DataSpec;
 use tributary_secagg::NodeSet;
 use tributary_wire::session::{FromNode, JobDecision, RefusalCode, RefusalDetail};
 
@@ -24,12 +23,12 @@ fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
     let source = setup.datasets.remove("d").unwrap();
     let (load, unavailable_flag, count) =
         (source.load, is_unavailable.clone(), load_attempts.clone());
-    let load = Box::new(move |spec: &DataSpec, periods: Option<&_>| {
+    let load = Arc::new(move |preparation: &crate::engine::Preparation| {
         count.fetch_add(1, Ordering::Relaxed);
         if unavailable_flag.load(Ordering::Relaxed) {
             return Err(DatasetProblem::Unreadable("/mnt/d.csv: no such device".into()));
         }
-        load(spec, periods)
+        load(preparation)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
     let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
@@ -86,9 +85,9 @@ fn dataset_replaced_during_loading_needs_a_new_approval() {
     setup.policy = fixture.policy();
     let source = setup.datasets.remove("d").unwrap();
     let (load, version) = (source.load, fixture.federation.versions[0].clone());
-    let load = Box::new(move |spec: &DataSpec, periods: Option<&_>| {
+    let load = Arc::new(move |preparation: &crate::engine::Preparation| {
         *version.lock().unwrap() = Ok("v2".into());
-        load(spec, periods)
+        load(preparation)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
     let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
@@ -120,10 +119,11 @@ fn restart_on_database(federation: &mut Federation, rows: Option<&'static str>) 
     let (mut setup, read, observed) = (federation.setup(0), database.clone(), database.clone());
     setup.reread_interval = std::time::Duration::from_secs(3600);
     setup.on_table_loaded =
-        Box::new(move |_, data| observed.loads.lock().unwrap().push(data.len()));
+        Arc::new(move |_, data| observed.loads.lock().unwrap().push(data.len()));
     let source = setup.datasets.get_mut("d").unwrap();
     source.is_database = true;
-    source.load = Box::new(move |spec, _| {
+    source.load = Arc::new(move |preparation| {
+        let spec = &preparation.job.data_spec();
         let rows = read.rows.lock().unwrap().ok_or(DatasetProblem::Unreadable("down".into()))?;
         Ok(Dataset::read_tolerant(rows.as_bytes(), spec)?.0)
     });

@@ -27,10 +27,11 @@ pub(super) async fn sections(
     };
     let salt = context.storage.salt().await.map_err(failure_page)?;
     let key = (job.hash().to_string(), context.cards.get(&row.name).cloned());
-    let background = reader.clone();
+    let (background, secret) = (reader.clone(), salt.clone());
     let filter = context.ledger.period_filter(job).map_err(|error| error.to_string());
     let pending = desk_request.desk.texts.request(row, &salt, key, move |records, _| {
-        background.read(&records.in_periods(filter?.as_ref()).map_err(|error| error.to_string())?)
+        background
+            .read(&records.for_job(filter?.as_ref(), &secret).map_err(|error| error.to_string())?)
     });
     let notice = match pending.recv_timeout(WAIT) {
         Ok(Ok(facts)) => {

@@ -1,0 +1,120 @@
+//! Turns registered datasets into the engine's sources, each with its watch and its share of the store of prepared records.
+
+mod reader;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use tributary_data::Assets;
+
+use self::reader::Reader;
+use super::records::{Kind, postgres};
+use crate::config::{Config, default_folder_check_seconds};
+use crate::consent::VersionError;
+use crate::engine::DatasetSource;
+use crate::prepared::{PreparedStore, Sweep, prepare_features};
+use crate::state::storage::DatasetRow;
+
+/// The time between two checks whether a dataset's prepared features are current.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The settings that all of a node's sources share.
+#[derive(Debug, Clone)]
+pub(crate) struct Sources {
+    data_dir: PathBuf,
+    assets: Assets,
+    pub(crate) store: Option<PreparedStore>,
+    folder_interval: Duration,
+    reread_interval: Duration,
+}
+
+impl Sources {
+    pub(crate) fn new(data_dir: &Path, assets: Assets) -> Self {
+        Self {
+            data_dir: data_dir.to_owned(),
+            assets,
+            store: None,
+            folder_interval: Duration::from_secs(default_folder_check_seconds()),
+            reread_interval: Duration::MAX,
+        }
+    }
+
+    /// Adds the store and the intervals of `node.toml`. Only the daemon writes to the store.
+    pub(crate) fn for_daemon(self, config: &Config) -> Self {
+        Self {
+            store: PreparedStore::new(&self.data_dir, config),
+            folder_interval: Duration::from_secs(config.folder_check_seconds),
+            reread_interval: Duration::from_secs(config.database_reread_seconds),
+            ..self
+        }
+    }
+
+    /// Returns the sources of these datasets. `salt` keys their versions and the held-out split.
+    pub(crate) fn open(
+        &self,
+        datasets: &[DatasetRow],
+        salt: &[u8],
+    ) -> BTreeMap<String, DatasetSource> {
+        datasets.iter().map(|row| (row.name.clone(), self.open_one(row, salt))).collect()
+    }
+
+    fn open_one(&self, row: &DatasetRow, salt: &[u8]) -> DatasetSource {
+        let reader = Arc::new(Reader::new(self.clone(), row, salt));
+        if let Some(store) = &self.store {
+            start_sweeping(Sweep::new(store.clone(), &row.name), &reader);
+        }
+        let [loads, sums, analyses, versions, inspections] =
+            std::array::from_fn(|_| reader.clone());
+        let (store, registration, secret) = (self.store.clone(), row.clone(), salt.to_owned());
+        DatasetSource {
+            declared_records: row.declared_records,
+            is_database: is_database(row),
+            load: Arc::new(move |preparation| loads.load(preparation)),
+            prepare_features: Some(Arc::new(move |preparation, request| {
+                prepare_features(store.as_ref(), preparation, request)
+            })),
+            compute_sums: Arc::new(move |spec, hidden, grid, rng, periods| {
+                sums.compute_sums(spec, hidden, grid, rng, periods)
+            }),
+            read_analysis: Arc::new(move |spec, hidden, rng, periods| {
+                analyses.read_analysis(spec, hidden, rng, periods)
+            }),
+            version: Arc::new(move || versions.watch.version().map_err(VersionError::Unreadable)),
+            inspect: Arc::new(move |recency| inspections.watch.inspect(recency)),
+            split_origin: Arc::new(move || hash_split_origin(&registration, &secret)),
+        }
+    }
+}
+
+/// Computes [`DatasetSource::split_origin`].
+pub(crate) fn hash_split_origin(row: &DatasetRow, salt: &[u8]) -> String {
+    let config =
+        is_database(row).then(|| postgres::Config::load(Path::new(&row.path)).ok()).flatten();
+    let statement = config.map(|config| config.query).unwrap_or_default();
+    tributary_secagg::hash("tributary/split-origin/v1", &[salt, statement.as_bytes()]).to_string()
+}
+
+fn is_database(row: &DatasetRow) -> bool {
+    Kind::parse(&row.source.kind) == Ok(Kind::Postgres)
+}
+
+/// Sweeps for as long as the reader exists. A job's load goes first, because it does the same work.
+fn start_sweeping(mut sweep: Sweep, reader: &Arc<Reader>) {
+    let reader = Arc::downgrade(reader);
+    let work = move || loop {
+        std::thread::sleep(SWEEP_INTERVAL);
+        let Some(reader) = reader.upgrade() else { return };
+        if !reader.is_loading() {
+            sweep.run(&*reader, SystemTime::now());
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().name("sweep-prepared".into()).spawn(work) {
+        tracing::error!(
+            "the features of deleted records are not removed until the node is restarted: {error}"
+        );
+    }
+}

@@ -1,0 +1,203 @@
+//! Reads one registered dataset for jobs. What it notices about the rows goes only to the local log.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tributary_data::dataset::StoreFactory;
+use tributary_data::periods::PeriodFilter;
+use tributary_data::query::QuerySums;
+use tributary_data::query::pushdown::QueryOutcome;
+use tributary_data::{DataError, Dataset, Skipped};
+use tributary_dp::SecretRng;
+use tributary_job::analyses::Table;
+use tributary_job::query::{Grid, QuerySpec};
+
+use super::{Sources, is_database};
+use crate::datasets::converted;
+use crate::datasets::declared::RowCountWatch;
+use crate::datasets::format_changes::FormatWatch;
+use crate::datasets::records::Records;
+use crate::datasets::version::VersionTracker;
+use crate::datasets::watch::SourceWatch;
+use crate::engine::{DatasetProblem, Preparation};
+use crate::prepared::{self, SweptSource};
+use crate::state::storage::DatasetRow;
+
+/// The reader of a dataset.
+pub(super) struct Reader {
+    pub(super) watch: SourceWatch,
+    settings: Sources,
+    records: Result<Records, String>,
+    is_database: bool,
+    salt: Vec<u8>,
+    row_count_watch: RowCountWatch,
+    format_watch: FormatWatch,
+    /// The flags that tell the end of each load.
+    loads: Mutex<Vec<Arc<AtomicBool>>>,
+}
+
+impl Reader {
+    pub(super) fn new(settings: Sources, row: &DatasetRow, salt: &[u8]) -> Self {
+        Self {
+            watch: SourceWatch::new(
+                VersionTracker::for_dataset(row, salt),
+                settings.folder_interval,
+            ),
+            records: row.records(),
+            is_database: is_database(row),
+            salt: salt.to_owned(),
+            row_count_watch: RowCountWatch::new(&settings.data_dir, row),
+            format_watch: FormatWatch::new(&row.name),
+            loads: Mutex::default(),
+            settings,
+        }
+    }
+
+    pub(super) fn load(&self, preparation: &Preparation) -> Result<Dataset, DatasetProblem> {
+        self.running_loads().push(preparation.is_cancelled.clone());
+        // A job with features makes room once it has opened those that it can reuse.
+        let has_features = preparation.job.spec().model.text_features().is_some();
+        if let Some(store) = self.settings.store.as_ref().filter(|_| !has_features) {
+            store.make_room(&preparation.reservations);
+        }
+        let (read, path) = (self.read_records(preparation), self.records()?.path());
+        converted::log_changes(path);
+        let (data, skipped) = read?;
+        if skipped.any() {
+            tracing::warn!(
+                path = %path.display(), %skipped, records = data.len(),
+                "unusable rows or cells were skipped; `tributary node dataset check` locates them"
+            );
+        }
+        Ok(data)
+    }
+
+    pub(super) fn is_loading(&self) -> bool {
+        !self.running_loads().is_empty()
+    }
+
+    pub(super) fn compute_sums(
+        &self,
+        spec: &QuerySpec,
+        hidden: &[String],
+        grid: Grid,
+        rng: &mut SecretRng,
+        periods: Option<&PeriodFilter>,
+    ) -> Result<Vec<i64>, DatasetProblem> {
+        let QueryOutcome { sums, covers_all_rows, received } = self
+            .read_for_job(periods, |records| {
+                records.compute_sums_at_source(spec, hidden, grid, rng)
+            })?;
+        let records = self.records()?;
+        if let Some(rows) = received {
+            tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
+        }
+        if covers_all_rows {
+            self.row_count_watch.record_read(sums.rows, periods.is_some());
+        }
+        log_unusable(records, &sums);
+        Ok(sums.sums)
+    }
+
+    pub(super) fn read_analysis(
+        &self,
+        spec: &QuerySpec,
+        hidden: &[String],
+        rng: &mut SecretRng,
+        periods: Option<&PeriodFilter>,
+    ) -> Result<Table, DatasetProblem> {
+        let (table, sums) =
+            self.read_for_job(periods, |records| records.read_analysis(spec, hidden, rng))?;
+        self.row_count_watch.record_read(sums.rows, periods.is_some());
+        log_unusable(self.records()?, &sums);
+        Ok(table)
+    }
+
+    fn read_records(
+        &self,
+        preparation: &Preparation,
+    ) -> Result<(Dataset, Skipped), DatasetProblem> {
+        let Preparation { job, periods, is_cancelled, .. } = preparation;
+        prepared::place(self.settings.store.as_ref(), preparation, |store| {
+            let create = store.map(|store| || store.create_rows());
+            let stores = create.as_ref().map(|create| create as StoreFactory<'_>);
+            self.read_for_job(periods.as_ref(), |records| {
+                records.load_into(&job.data_spec(), &self.settings.assets, stores, is_cancelled)
+            })
+        })
+    }
+
+    fn read_for_job<T>(
+        &self,
+        periods: Option<&PeriodFilter>,
+        read: impl FnOnce(Records) -> Result<T, DataError>,
+    ) -> Result<T, DatasetProblem> {
+        let records = self.records()?;
+        let result = records.for_job(periods, &self.salt).and_then(read);
+        self.format_watch.check(records);
+        result.map_err(|error| dataset_problem(records.path(), error))
+    }
+
+    fn records(&self) -> Result<&Records, String> {
+        self.records.as_ref().map_err(Clone::clone)
+    }
+
+    fn running_loads(&self) -> MutexGuard<'_, Vec<Arc<AtomicBool>>> {
+        let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
+        loads.retain(|has_ended| !has_ended.load(Ordering::Relaxed));
+        loads
+    }
+}
+
+impl SweptSource for Reader {
+    fn version(&self) -> Option<String> {
+        self.watch.version().ok()
+    }
+
+    fn reread_interval(&self) -> Option<Duration> {
+        self.is_database.then_some(self.settings.reread_interval)
+    }
+
+    fn read(&self, preparation: &Preparation) -> Result<Dataset, DatasetProblem> {
+        let (data, _) = self.read_records(preparation)?;
+        self.watch.inspect(crate::engine::Recency::Now);
+        Ok(data)
+    }
+}
+
+/// Converts a read error to a dataset problem whose message names the file.
+fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
+    // An I/O error already names the file.
+    let includes_path = matches!(error, DataError::Io { .. });
+    let with_path = |text| if includes_path { text } else { format!("{}: {text}", path.display()) };
+    match DatasetProblem::from(error) {
+        DatasetProblem::SchemaMismatch(text) => DatasetProblem::SchemaMismatch(with_path(text)),
+        DatasetProblem::Unreadable(text) => DatasetProblem::Unreadable(with_path(text)),
+        problem @ DatasetProblem::Unprepared(_) => problem,
+    }
+}
+
+/// Logs the numbers of rows and cells that a query or analysis could not use as they are.
+fn log_unusable(records: &Records, query_sums: &QuerySums) {
+    if query_sums.skipped_rows > 0 {
+        // The count depends on the records, so it goes only to the local log.
+        tracing::warn!(
+            path = %records.path().display(), rows = query_sums.skipped_rows,
+            "rows that cannot be read, or have no person identifier, are left out of answers"
+        );
+    }
+    if query_sums.bad_numbers > 0 {
+        tracing::warn!(
+            path = %records.path().display(), cells = query_sums.bad_numbers,
+            "cells that are not numbers count as missing in answers; `tributary node study show` names the columns"
+        );
+    }
+    for (column, share) in &query_sums.clamped_columns {
+        tracing::warn!(
+            path = %records.path().display(), column,
+            "{share} % of the numbers are outside the query's bounds and are clamped: check the unit of measurement"
+        );
+    }
+}
