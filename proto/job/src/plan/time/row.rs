@@ -17,10 +17,11 @@ const STEPS_PER_ACTIVATION: f64 = 4.0;
 const OPERATION: f64 = 1e-5;
 
 /// Seconds per attention score, logit or activation of a transformer. They dominate in narrow models.
-const ELEMENT: f64 = 2e-9;
+const ELEMENT: f64 = 5e-9;
 
-/// Seconds of overhead per row and block in a forward pass of the libtorch or transformers trainer.
-const BLOCK: f64 = 5e-4;
+/// Seconds of overhead per row and block in a forward pass of the libtorch or transformers trainer. It was measured
+/// with libtorch, on a GPT-2 of width 16.
+const BLOCK: f64 = 1.2e-3;
 
 /// Seconds per weight of a block, which is read from main memory for every row.
 const WEIGHT: f64 = 2e-10;
@@ -33,7 +34,7 @@ const TREE_STEP: f64 = 3e-9;
 
 /// Seconds to parse, hash and store a text or picture apart from its contents, and to fetch it for a round.
 const STORING: f64 = 2e-5;
-const FETCHING: f64 = 3e-6;
+const FETCHING: f64 = 6e-6;
 
 /// Seconds to produce a token, to decode a value of a picture or array, and to parse a cell of a table.
 const TOKEN: f64 = 1e-6;
