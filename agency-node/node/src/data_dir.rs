@@ -19,7 +19,7 @@ use tributary_transport::NodeCredentials;
 use crate::config::{Config, OwnTls};
 use crate::datasets::sources::Sources;
 use crate::datasets::usable;
-use crate::engine::EngineSetup;
+use crate::engine::{EngineSetup, Recency};
 use crate::policy::Policy;
 use crate::policy_file;
 use crate::state::ledger_copy::{LedgerCopy, LedgerCopyConfig};
@@ -293,12 +293,20 @@ impl DataDir {
         let (threads, assets) = (policy.threads(config.threads()), self.assets());
         let data_dir = self.0.clone();
         let tensor_folder = assets.clone();
+        let mut datasets = self.sources().open(datasets, salt);
+        for source in datasets.values_mut() {
+            let (inspect, version) = (source.inspect.clone(), source.version.clone());
+            source.version = Arc::new(move || {
+                inspect(Recency::Round);
+                version()
+            });
+        }
         Ok(EngineSetup {
             agency: config.agency.clone(),
             identity: Arc::new(self.identity()?),
             aggregator: VerifyingKey::from_hex(&config.aggregator_key)?,
             policy,
-            datasets: self.sources().open(datasets, salt),
+            datasets,
             spawn: Box::new(|work| work()),
             reread_interval: Duration::from_secs(config.database_reread_seconds),
             on_table_loaded: Arc::new(move |job, data| usable::observe(&data_dir, job, data)),

@@ -121,6 +121,9 @@ pub enum VersionError {
     /// The engine's caller (the daemon or a simulation) cannot read the dataset. Contains the caller's error message.
     #[error("{0}")]
     Unreadable(String),
+    /// The dataset is new or has been rewritten, and its version is still being computed.
+    #[error("the node is still inspecting the new contents")]
+    Pending,
 }
 
 /// Serialises the error as its message, which is the form used in the JSON of a job summary for data stewards.

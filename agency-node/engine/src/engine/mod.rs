@@ -55,8 +55,8 @@ pub use error::{AgencyModelError, MakeTrainerError};
 pub use job::checkpoints::StoredCheckpoint;
 pub use job::{ActiveJob, job_cost};
 pub use loading::{
-    AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, Preparation, QuerySumComputer,
-    Recency, Spawner,
+    AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, LoadFlags, Preparation,
+    QuerySumComputer, Recency, Spawner,
 };
 pub use model::{AgencyModel, personalise_release};
 pub use restored::survives_restore;

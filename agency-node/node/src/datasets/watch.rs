@@ -5,13 +5,14 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::version::VersionTracker;
+use crate::consent::VersionError;
 use crate::engine::Recency;
 
 /// The most files of a source that is inspected whenever its version is needed.
 const MAX_FILES_ON_DEMAND: usize = 256;
 
-/// How long a request for the version waits for such an inspection, before it gets the result of the previous one.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// How long a request for the version waits for such an inspection.
+const PATIENCE: Duration = Duration::from_millis(300);
 
 /// The ratio of the interval between two inspections to their duration, which keeps the load at half a percent of a core.
 const IDLE_RATIO: u32 = 200;
@@ -54,18 +55,19 @@ impl SourceWatch {
         Self { shared: Arc::new(shared), start: Once::new() }
     }
 
-    /// Returns the latest version. Only the first call may have to wait for long.
-    pub(crate) fn version(&self) -> Result<String, String> {
+    /// Returns the latest version promptly.
+    pub(crate) fn version(&self) -> Result<String, VersionError> {
         let mut state = self.lock();
-        if state.version.is_none() {
-            state = self.shared.wait_for(state, 1, Duration::MAX);
-        } else if !state.is_large && !state.has_run_for(PATIENCE) {
+        if !state.is_large && !state.has_run_for(PATIENCE) {
             state = self.shared.request(state, PATIENCE);
         }
-        state
-            .version
-            .clone()
-            .unwrap_or_else(|| Err("no thread can be started to inspect the dataset".to_owned()))
+        match state.version.clone().filter(|_| !state.is_rewritten) {
+            Some(version) => version.map_err(VersionError::Unreadable),
+            None if state.is_stopped => {
+                Err(VersionError::Unreadable("no thread can be started to inspect it".to_owned()))
+            }
+            None => Err(VersionError::Pending),
+        }
     }
 
     /// Waits until the version is as recent as required.
@@ -194,6 +196,7 @@ mod tests {
         (0..=MAX_FILES_ON_DEMAND).for_each(|file| write(file, "one"));
         let tracker = || VersionTracker::new(folder.path(), b"salt");
         let watch = SourceWatch::new(tracker(), MIN_INTERVAL);
+        watch.inspect(Recency::Now);
         let first = watch.version();
         for _ in 0..1000 {
             watch.inspect(Recency::Round);
@@ -205,6 +208,6 @@ mod tests {
         assert_ne!(tracker().stamp(), stamp);
         let later = watch.lock().completed + 2;
         drop(watch.shared.wait_for(watch.lock(), later, Duration::MAX));
-        assert!(watch.version() != first && watch.version() == tracker().current());
+        assert!(watch.version() != first && watch.version() == Ok(tracker().current().unwrap()));
     }
 }

@@ -30,6 +30,14 @@ pub(crate) fn prepare_features(
             }
             let mut rows = MemoryRows::default();
             write(preparation, &mut request, &earlier, &mut rows)?;
+            if let Some(store) = store {
+                // An incomplete set may have filled the disk.
+                let prefix = store.encoder_prefix(preparation, &request);
+                let is_incomplete = |set: &FeatureSet| {
+                    set.description().is_none_or(|found| found.version.is_none())
+                };
+                store.open_sets(&prefix).filter(is_incomplete).for_each(FeatureSet::delete);
+            }
             Ok(Some(Arc::new(rows) as _))
         }
         None => {
@@ -89,7 +97,11 @@ fn write(
 ) -> Result<(), DatasetProblem> {
     let (texts, mut done, mut logged_at) = (data.len(), 0, Instant::now());
     let mut encode = |tokens: &[f32]| {
-        if preparation.is_cancelled.load(Ordering::Relaxed) {
+        let is_cancelled = || preparation.flags.is_cancelled.load(Ordering::Relaxed);
+        while preparation.flags.is_suspended.load(Ordering::Relaxed) && !is_cancelled() {
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        if is_cancelled() {
             return Err(DatasetProblem::Unreadable("the preparation was cancelled".to_owned()));
         }
         if logged_at.elapsed() >= PROGRESS_INTERVAL {

@@ -24,6 +24,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(600);
 /// How long a set is kept after a job has last prepared it.
 const MAX_UNUSED: Duration = Duration::from_secs(30 * 24 * 3600);
 
+/// The same for a database, which every sweep has to query in full.
+const MAX_UNUSED_FOR_DATABASE: Duration = Duration::from_secs(24 * 3600);
+
 /// What a sweep needs of a dataset.
 pub(crate) trait SweptSource {
     /// Returns the current version, if the dataset is readable.
@@ -58,10 +61,13 @@ impl Sweep {
     /// Does what is due. It should be called every few seconds.
     pub(crate) fn run(&mut self, source: &impl SweptSource, now: SystemTime) {
         let age = |time| now.duration_since(time).unwrap_or_else(|early| early.duration());
+        let max_unused = source
+            .reread_interval()
+            .map_or(MAX_UNUSED, |interval| MAX_UNUSED_FOR_DATABASE.saturating_add(interval));
         let mut earlier = std::mem::take(&mut self.outdated);
         for set in self.store.open_sets(&self.prefix) {
             let Some(description) =
-                set.description().filter(|found| age(found.used_at) < MAX_UNUSED)
+                set.description().filter(|found| age(found.used_at) < max_unused)
             else {
                 set.delete();
                 continue;
@@ -114,7 +120,7 @@ fn rewrite(
         placement: Placement::Disk,
         reservations: Vec::new(),
         fits_memory: false,
-        is_cancelled: Default::default(),
+        flags: Default::default(),
     })?;
     if source.version() != description.version {
         return Err(DatasetProblem::Unreadable(

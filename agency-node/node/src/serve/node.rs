@@ -12,7 +12,7 @@ use crate::budget_ledger::BudgetLedger;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates;
-use crate::engine::{Engine, EngineSetup, Now, Output};
+use crate::engine::{Engine, EngineSetup, Now, Output, Recency};
 use crate::monitoring::metrics::Metrics;
 use crate::policy_file::{PolicyError, PolicyWatcher};
 use crate::session::OperatorState;
@@ -188,6 +188,8 @@ async fn restore_engine(
         spawn: operator.spawner(),
         ..dir.setup(config, trainer, &[], &salt)?
     };
+    // The audit log names the versions with which the node starts.
+    setup.datasets.values().for_each(|source| (source.inspect)(Recency::Now));
     let trainers = dir.trainers(config, trainer, &setup.policy);
     match trainers.probe_devices_at_start(&setup.policy) {
         Ok(probe) => {

@@ -64,6 +64,13 @@ impl PendingOffer {
         self.offered.job.spec().is_query()
     }
 
+    /// Returns whether a load of this offer is still wanted. A preparation may need the permitted hours of several days.
+    pub(crate) fn keeps_load(&self) -> bool {
+        let awaits_hours =
+            |deferral: &Deferral| deferral.code == RefusalCode::OutsideHours && !self.is_query();
+        self.deferral.as_ref().is_none_or(awaits_hours)
+    }
+
     /// Returns whether the offer waits only for its input to be loaded.
     pub(crate) fn awaits_load(&self) -> bool {
         self.deferral.is_none()

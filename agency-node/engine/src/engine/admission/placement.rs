@@ -36,6 +36,25 @@ impl Engine {
         on_disk.filter_map(|(job, _)| Some((job.hash(), self.setup.prepared_bytes(job)?))).collect()
     }
 
+    /// Whether a training job's records fit into its share of the policy's memory, together with all their frozen features.
+    /// Admission counts only a cache of them.
+    pub(in crate::engine) fn fits_memory_with_features(&self, job: &Job) -> bool {
+        let features =
+            frozen_feature_bytes(job.spec()).saturating_mul(job.declared_by(&self.setup.agency));
+        let needed =
+            || self.setup.memory_mib(job, Placement::Memory).saturating_add(features >> 20);
+        let share = self.setup.policy.max_memory_mib
+            / u64::from(self.setup.policy.max_training_jobs.max(1));
+        let others = self
+            .jobs
+            .training
+            .iter()
+            .filter(|other| other.is_loaded() && other.job.hash() != job.hash());
+        let taken = || others.map(|other| self.setup.memory_mib(&other.job, other.placement)).sum();
+        !job.spec().is_query()
+            && needed() <= share.min(self.setup.policy.max_memory_mib.saturating_sub(taken()))
+    }
+
     /// Places a job after a restart, which forgets the placements. If the job fits only on disk, it takes the room of the jobs
     /// that were restored before it and also fit into memory.
     pub(crate) fn place_stored_job(&mut self, job: &Job) -> Placement {
@@ -57,16 +76,6 @@ impl Engine {
 impl EngineSetup {
     fn prepared_bytes(&self, job: &Job) -> Option<u64> {
         job.plan().prepared_bytes(job.spec(), job.declared_by(&self.agency))
-    }
-
-    /// Whether a training job's records fit into its share of the policy's memory, together with all their frozen features.
-    /// Admission counts only a cache of them.
-    pub(in crate::engine) fn fits_memory_with_features(&self, job: &Job) -> bool {
-        let features =
-            frozen_feature_bytes(job.spec()).saturating_mul(job.declared_by(&self.agency));
-        let needed = || self.memory_mib(job, Placement::Memory).saturating_add(features >> 20);
-        let share = self.policy.max_memory_mib / u64::from(self.policy.max_training_jobs.max(1));
-        !job.spec().is_query() && needed() <= share
     }
 
     /// Estimates a job's memory at this node, from this agency's declared count.

@@ -25,15 +25,15 @@ use zeroize::Zeroizing;
 pub(super) use self::offers::OfferLoads;
 use self::read::Reader;
 pub use self::source::{
-    AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, Preparation, QuerySumComputer,
-    Recency,
+    AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, LoadFlags, Preparation,
+    QuerySumComputer, Recency,
 };
 pub use self::task::Spawner;
 pub(super) use self::task::Task;
 use super::admission::deferral::Deferral;
 use super::cache_fill::CacheFill;
 use super::job::resolve_participation;
-use super::{Engine, EngineSetup};
+use super::{Engine, EngineSetup, Now};
 use crate::policy::Refusal;
 
 /// The estimated seconds of preparation from which a node says that it is preparing. For less, the other parties just wait.
@@ -99,11 +99,25 @@ struct CancelOnDrop(Arc<Reader>);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        self.0.preparation.is_cancelled.store(true, Ordering::Relaxed);
+        self.0.preparation.flags.is_cancelled.store(true, Ordering::Relaxed);
     }
 }
 
 impl Engine {
+    /// Lets the loads encode texts only during the policy's hours.
+    pub(super) fn apply_hours_to_loads(&self, now: &Now) {
+        let reloads = self.jobs.iter().filter_map(|job| match &job.input {
+            JobInput::Loading(load, _) => Some(load),
+            _ => None,
+        });
+        for load in reloads.chain(self.offer_loads.training()) {
+            load.preparation()
+                .flags
+                .is_suspended
+                .store(self.outside_hours(now).is_some(), Ordering::Relaxed);
+        }
+    }
+
     /// Collects what is needed to load a job's records in these periods. No query may read the `hidden_columns`.
     pub(super) fn plan_load(
         &self,
@@ -116,11 +130,11 @@ impl Engine {
             source: resolve_participation(setup, &job)?.1.clone(),
             preparation: Preparation {
                 reservations: self.list_reservations(&job, placement),
-                fits_memory: setup.fits_memory_with_features(&job),
+                fits_memory: self.fits_memory_with_features(&job),
                 job,
                 periods,
                 placement,
-                is_cancelled: Arc::default(),
+                flags: Arc::default(),
             },
             hidden_columns,
             agency: setup.agency.clone(),
@@ -163,6 +177,7 @@ impl PlannedLoad {
                 (Some(query), Ok(rng)) => reader.read_query(query, rng),
                 (None, _) => reader.read_records(&mut reusable),
             };
+            reader.preparation.flags.has_ended.store(true, Ordering::Relaxed);
             match result {
                 Ok((input, version)) => (input, Ok(version)),
                 Err(problem) => {

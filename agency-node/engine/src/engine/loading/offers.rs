@@ -50,7 +50,6 @@ impl OfferLoads {
         if job.spec().is_query() { &mut self.query } else { &mut self.training }
     }
 
-    #[cfg(test)]
     pub(in crate::engine) fn training(&self) -> Option<&Load> {
         self.training.as_ref()
     }
@@ -62,7 +61,7 @@ impl Load {
     }
 
     fn is_cancelled(&self) -> bool {
-        self.preparation().is_cancelled.load(Ordering::Relaxed)
+        self.preparation().flags.is_cancelled.load(Ordering::Relaxed)
     }
 }
 
@@ -104,16 +103,16 @@ impl Engine {
         ActiveJob::new(&self.setup, (job, periods), placement, (input, version?)).map(Some)
     }
 
-    /// Cancels the load of a job that has ended, or that now waits for something else, which may take days.
+    /// Cancels the load of a job that has ended, or that now waits for a person, which may take days.
     pub(in crate::engine) fn cancel_unwanted_loads(&mut self) {
-        let waiting = || self.waiting.iter().filter(|offer| offer.awaits_load());
+        let waiting = || self.waiting.iter().filter(|offer| offer.keeps_load());
         let OfferLoads { training, query, carried_over } = &mut self.offer_loads;
         let spared = carried_over.filter(|_| waiting().all(|offer| offer.is_query()));
         for slot in [training, query] {
             let Some(load) = slot else { continue };
             let job = load.job_hash();
             if spared != Some(job) && waiting().all(|offer| offer.hash != job) {
-                load.preparation().is_cancelled.store(true, Ordering::Relaxed);
+                load.preparation().flags.is_cancelled.store(true, Ordering::Relaxed);
                 // A load holds its memory until it has ended.
                 slot.take_if(|load| load.has_ended());
             }

@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 use super::{
     DatasetProblem, DatasetSource, FeatureRequest, JobInput, Preparation, Recency, Reusable,
 };
+use crate::consent::VersionError;
 use crate::engine::admission::deferral::Deferral;
 use crate::engine::cache_fill::CacheFill;
 use crate::engine::error::MakeTrainerError;
@@ -173,9 +174,12 @@ fn read_consistently<T>(
     mut read: impl FnMut() -> Result<T, DatasetProblem>,
 ) -> Result<(T, String), DatasetProblem> {
     // Compare the version before and after, in case the file is replaced during the read.
-    let version = || {
+    let version = || loop {
         (source.inspect)(Recency::Now);
-        (source.version)().map_err(|error| DatasetProblem::Unreadable(error.to_string()))
+        match (source.version)() {
+            Err(VersionError::Pending) => {}
+            known => return known.map_err(|error| DatasetProblem::Unreadable(error.to_string())),
+        }
     };
     let mut version_before = version()?;
     for _ in 0..MAX_READ_ATTEMPTS {

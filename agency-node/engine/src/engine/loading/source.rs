@@ -103,8 +103,19 @@ pub struct Preparation {
     pub reservations: Vec<(JobHash, u64)>,
     /// Whether the policy leaves enough memory for the job's records, together with all their frozen features.
     pub fits_memory: bool,
-    /// Is set when the engine no longer waits for the result.
-    pub is_cancelled: Arc<AtomicBool>,
+    /// The signals between the engine and the load.
+    pub flags: Arc<LoadFlags>,
+}
+
+/// The state of a load, which several threads share.
+#[derive(Debug, Default)]
+pub struct LoadFlags {
+    /// The engine no longer waits for the result.
+    pub is_cancelled: AtomicBool,
+    /// The policy's hours have ended, so the encoding must wait.
+    pub is_suspended: AtomicBool,
+    /// The load has done its work.
+    pub has_ended: AtomicBool,
 }
 
 /// The texts whose frozen features are needed.

@@ -272,6 +272,7 @@ impl Engine {
             self.reconsider_job(now, hash, &mut out);
             self.advance_round_start(now, hash, &mut out);
         }
+        self.apply_hours_to_loads(now);
         self.refresh_study_replies(now, &mut out);
         let postponed: Vec<_> = self.postponed_queries.iter().map(|job| job.hash()).collect();
         for job in postponed {

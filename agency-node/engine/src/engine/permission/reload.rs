@@ -13,6 +13,7 @@ use tributary_job::Placement;
 use super::ApprovalCheck;
 use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
+use crate::consent::VersionError;
 use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
 use crate::engine::loading::JobInput;
 use crate::engine::{ActiveJob, Engine, Now, Output};
@@ -34,21 +35,24 @@ impl Engine {
         self.jobs.iter().chain(postponed).filter_map(describe).collect()
     }
 
-    /// Returns a deferral if the job needs a table that cannot be read. A query keeps what it has read.
+    /// Returns a deferral if the job needs a table that cannot be read.
     pub(super) fn unreadable_table(&self, job: &ActiveJob) -> Option<Deferral> {
         if let Some(unreadable) = &job.obstacles.unreadable {
             return Some(unreadable.deferral.clone());
         }
-        let dataset = &Some(job.job.spec()).filter(|spec| !spec.is_query())?.dataset;
-        let problem = self.dataset_version(dataset)?.err()?;
+        let dataset = &Some(job.job.spec()).filter(|_| job.follows_source(&self.ledger))?.dataset;
+        let problem = self
+            .dataset_version(dataset)?
+            .err()
+            .filter(|problem| *problem != VersionError::Pending)?;
         Some(Deferral::unreadable(format!("the dataset {dataset} cannot be read now: {problem}")))
     }
 
-    /// Returns whether the dataset of a training job has been replaced or removed since it was loaded.
+    /// Returns whether the dataset that a job follows has been replaced or removed since it was loaded.
     pub(super) fn is_table_outdated(&self, job: &ActiveJob) -> bool {
         let spec = job.job.spec();
         let version = || self.dataset_version(&spec.dataset).and_then(Result::ok);
-        !spec.is_query() && version().as_ref() != Some(&job.dataset_version)
+        job.follows_source(&self.ledger) && version().as_ref() != Some(&job.dataset_version)
     }
 
     /// Starts to reload a job's table if that is due, and adopts the result of a load that has ended.
@@ -87,12 +91,7 @@ impl Engine {
     fn start_reload(&mut self, now: &Now, hash: &[u8; 32], version: String, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
         if !self.may_load(now, job, &version) {
-            // Deleted records must not stay on disk while the job waits, perhaps for weeks.
-            if let Some(job) =
-                self.jobs.get_mut(hash).filter(|job| job.placement == Placement::Disk)
-            {
-                job.input.drop_records(job.placement);
-            }
+            self.jobs.get_mut(hash).into_iter().for_each(ActiveJob::drop_stored_records);
             return;
         }
         let hidden_columns = self.hidden_columns(&job.manifest().spec).map_err(Deferral::from);
@@ -178,7 +177,11 @@ impl Engine {
             return None;
         }
         let source = self.setup.datasets.get(&job.job.spec().dataset)?;
-        let version = (source.version)().ok()?;
+        let version = (source.version)();
+        if matches!(version, Err(VersionError::Unreadable(_))) {
+            job.drop_stored_records();
+        }
+        let version = version.ok()?;
         let is_due = if job.has_records() {
             let is_scheduled = source.is_database && !is_query && !job.needs_unchanged_table();
             let is_old = age.is_some_and(|age| age >= self.setup.reread_interval);
@@ -218,6 +221,13 @@ impl Engine {
 }
 
 impl ActiveJob {
+    /// Drops an outdated snapshot on disk, where deleted records must not stay while the job waits, perhaps for weeks.
+    fn drop_stored_records(&mut self) {
+        if self.placement == Placement::Disk && !self.must_stay_loaded() {
+            self.input.drop_records(self.placement);
+        }
+    }
+
     /// Whether the job reads a changed dataset again. A query that has been charged keeps what it has read, unless its approval
     /// names another version.
     pub(super) fn follows_source(&self, ledger: &BudgetLedger) -> bool {

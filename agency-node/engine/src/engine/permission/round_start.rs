@@ -4,7 +4,7 @@ use tributary_secagg::RoundStart;
 use tributary_wire::session::ReportCode;
 
 use crate::engine::loading::Task;
-use crate::engine::{Engine, Now, Output, Recency};
+use crate::engine::{ActiveJob, Engine, Now, Output, Recency};
 
 /// An attempt that the aggregator has announced, and that this node has not joined yet.
 pub(in crate::engine) struct PendingStart {
@@ -41,14 +41,16 @@ impl Engine {
             return;
         }
         self.refresh_table(now, hash, true, out);
-        let job = self.jobs.get_mut(hash).filter(|job| !job.is_loading());
-        let Some(PendingStart { start, .. }) = job.and_then(|job| job.pending_start.take()) else {
+        let is_ready = |job: &ActiveJob| job.pending_start.is_some() && !job.is_loading();
+        if !self.jobs.get(hash).is_some_and(is_ready) || !self.may_proceed(now, hash, true, out) {
             return;
-        };
-        if !self.may_proceed(now, hash, true, out) {
+        }
+        // The source may have been rewritten since the inspection.
+        if self.jobs.get(hash).is_none_or(|job| self.is_table_outdated(job)) {
             return;
         }
         let Some(job) = self.jobs.get_mut(hash) else { return };
+        let Some(PendingStart { start, .. }) = job.pending_start.take() else { return };
         if job.lacks_initial_state() {
             let text = "this node does not have the job's initial model";
             job.report_attempt_failure(

@@ -308,3 +308,21 @@ fn a_query_that_has_not_begun_reads_a_rewritten_table_again() {
     );
     assert_eq!(federation.engines[0].jobs.query.as_ref().unwrap().dataset_version, "v2");
 }
+
+#[test]
+fn a_round_waits_silently_while_the_version_of_a_rewritten_file_is_unknown() {
+    let mut federation = Federation::new(JOB).accepted();
+    let facts = federation.agree_keys(1);
+    let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
+    let known = std::mem::replace(
+        &mut source.version,
+        Arc::new(|| Err(crate::consent::VersionError::Pending)),
+    );
+    let (_, out) =
+        ServerRound::open(&federation.server(), &facts, federation.view(0), NodeSet::full(5))
+            .unwrap();
+    assert!(federation.deliver_message(0, &outgoing_messages(out)[0].1).is_empty());
+    assert_eq!(federation.reconsider(0), []);
+    federation.engines[0].setup.datasets.get_mut("d").unwrap().version = known;
+    assert!(matches!(federation.reconsider(0)[..], [FromNode::Secagg(_)]));
+}

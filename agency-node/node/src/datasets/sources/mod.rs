@@ -14,7 +14,6 @@ use tributary_data::Assets;
 use self::reader::Reader;
 use super::records::{Kind, postgres};
 use crate::config::{Config, default_folder_check_seconds};
-use crate::consent::VersionError;
 use crate::engine::DatasetSource;
 use crate::prepared::{PreparedStore, Sweep, prepare_features};
 use crate::state::storage::DatasetRow;
@@ -83,7 +82,7 @@ impl Sources {
             read_analysis: Arc::new(move |spec, hidden, rng, periods| {
                 analyses.read_analysis(spec, hidden, rng, periods)
             }),
-            version: Arc::new(move || versions.watch.version().map_err(VersionError::Unreadable)),
+            version: Arc::new(move || versions.watch.version()),
             inspect: Arc::new(move |recency| inspections.watch.inspect(recency)),
             split_origin: Arc::new(move || hash_split_origin(&registration, &secret)),
         }

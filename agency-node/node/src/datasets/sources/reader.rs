@@ -1,7 +1,7 @@
 //! Reads one registered dataset for jobs. What it notices about the rows goes only to the local log.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::datasets::format_changes::FormatWatch;
 use crate::datasets::records::Records;
 use crate::datasets::version::VersionTracker;
 use crate::datasets::watch::SourceWatch;
-use crate::engine::{DatasetProblem, Preparation};
+use crate::engine::{DatasetProblem, LoadFlags, Preparation, Recency};
 use crate::prepared::{self, SweptSource};
 use crate::state::storage::DatasetRow;
 
@@ -35,7 +35,7 @@ pub(super) struct Reader {
     row_count_watch: RowCountWatch,
     format_watch: FormatWatch,
     /// The flags that tell the end of each load.
-    loads: Mutex<Vec<Arc<AtomicBool>>>,
+    loads: Mutex<Vec<Arc<LoadFlags>>>,
 }
 
 impl Reader {
@@ -56,7 +56,7 @@ impl Reader {
     }
 
     pub(super) fn load(&self, preparation: &Preparation) -> Result<Dataset, DatasetProblem> {
-        self.running_loads().push(preparation.is_cancelled.clone());
+        self.running_loads().push(preparation.flags.clone());
         // A job with features makes room once it has opened those that it can reuse.
         let has_features = preparation.job.spec().model.text_features().is_some();
         if let Some(store) = self.settings.store.as_ref().filter(|_| !has_features) {
@@ -119,12 +119,17 @@ impl Reader {
         &self,
         preparation: &Preparation,
     ) -> Result<(Dataset, Skipped), DatasetProblem> {
-        let Preparation { job, periods, is_cancelled, .. } = preparation;
+        let Preparation { job, periods, flags, .. } = preparation;
         prepared::place(self.settings.store.as_ref(), preparation, |store| {
             let create = store.map(|store| || store.create_rows());
             let stores = create.as_ref().map(|create| create as StoreFactory<'_>);
             self.read_for_job(periods.as_ref(), |records| {
-                records.load_into(&job.data_spec(), &self.settings.assets, stores, is_cancelled)
+                records.load_into(
+                    &job.data_spec(),
+                    &self.settings.assets,
+                    stores,
+                    &flags.is_cancelled,
+                )
             })
         })
     }
@@ -144,9 +149,11 @@ impl Reader {
         self.records.as_ref().map_err(Clone::clone)
     }
 
-    fn running_loads(&self) -> MutexGuard<'_, Vec<Arc<AtomicBool>>> {
+    fn running_loads(&self) -> MutexGuard<'_, Vec<Arc<LoadFlags>>> {
         let mut loads = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
-        loads.retain(|has_ended| !has_ended.load(Ordering::Relaxed));
+        loads.retain(|load| {
+            !load.has_ended.load(Ordering::Relaxed) && !load.is_cancelled.load(Ordering::Relaxed)
+        });
         loads
     }
 }
@@ -162,7 +169,7 @@ impl SweptSource for Reader {
 
     fn read(&self, preparation: &Preparation) -> Result<Dataset, DatasetProblem> {
         let (data, _) = self.read_records(preparation)?;
-        self.watch.inspect(crate::engine::Recency::Now);
+        self.watch.inspect(Recency::Now);
         Ok(data)
     }
 }

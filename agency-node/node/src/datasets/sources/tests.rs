@@ -21,6 +21,7 @@ fn malformed_cells_do_not_prevent_reading_a_dataset() {
     let job = preparation(Federation::new(JOB).job);
     // The row with `NaN` is kept. The rows with an unknown label and with too few cells are skipped.
     assert_eq!((source.load)(&job).unwrap().len(), 2);
+    (source.inspect)(crate::engine::Recency::Now);
     (source.version)().unwrap();
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     let mut run_query = |hidden: &[String]| {
