@@ -40,8 +40,8 @@ const ACCOUNTANT_VERSIONS: [u32; 2] = [10, 11];
 /// composes them in parallel.
 const COMPOSITION_VERSIONS: [u32; 2] = [11, 12];
 
-/// The newest versions of releases 0.4.0 to 0.7.0.
-const RELEASE_VERSIONS: [u32; 4] = [13, 14, 15, 16];
+/// The newest versions of releases 0.4.0 to 0.8.0.
+const RELEASE_VERSIONS: [u32; 5] = [13, 14, 15, 16, 17];
 
 /// Declared records of the first agency, and the increment for each further agency.
 const RECORDS: u64 = 1000;

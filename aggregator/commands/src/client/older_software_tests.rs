@@ -89,7 +89,7 @@ async fn defaults_follow_the_lowest_manifest_version_that_an_agency_has_reported
         (job_with_defaults(TREES, NOT_PRIVATE), "model.method = \"random\""),
         (job_with_defaults(NETWORK, PRIVATE), "so the job does not recalibrate"),
     ];
-    for version in [None, Some(12), Some(13), Some(14), Some(15), Some(16)] {
+    for version in [None, Some(12), Some(13), Some(14), Some(15), Some(16), Some(17)] {
         if let Some(version) = version {
             aggregator.store.put_manifest_version("north", version).await.unwrap();
         }

@@ -21,6 +21,7 @@
 //! - 14: the features in `spec/version/fourteen.rs`. Some are defaults if all agencies support the version.
 //! - 15: the features in `spec/version/fifteen.rs`, which are defaults in the same way.
 //! - 16: the features in `spec/version/sixteen.rs`. The tables of such a job may change while it runs.
+//! - 17: the features in `spec/version/seventeen.rs`. Model cards state the share of the weight that took part.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].
@@ -29,7 +30,7 @@ pub(crate) mod legacy;
 mod predicates;
 
 /// The newest supported manifest version.
-pub const MANIFEST_VERSION: u32 = 16;
+pub const MANIFEST_VERSION: u32 = 17;
 
 /// The version number that [`Version::FRESH`] has in manifests.
 pub const FRESH_VERSION: u32 = 3;
@@ -99,6 +100,9 @@ impl Version {
     /// The newest version of release 0.6.0.
     pub const OF_RELEASE_0_6: Self = Self(15);
 
+    /// The newest version of release 0.7.0.
+    pub const OF_RELEASE_0_7: Self = Self(16);
+
     /// The version for jobs that use a feature in `spec/version/twelve.rs`.
     pub const TWELVE: Self = Self(12);
 
@@ -113,6 +117,9 @@ impl Version {
 
     /// The version for jobs that use a feature in `spec/version/sixteen.rs`.
     pub const SIXTEEN: Self = Self(16);
+
+    /// The version for jobs that use a feature in `spec/version/seventeen.rs`.
+    pub const SEVENTEEN: Self = Self(17);
 
     /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
     pub const LACKS_CONTINUATION: &'static str =

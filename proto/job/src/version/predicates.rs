@@ -5,6 +5,18 @@ use tributary_dp::Accountant;
 use super::Version;
 
 impl Version {
+    /// Whether software whose newest version is this one is older than release 0.8.0.
+    #[must_use]
+    pub fn predates_release_0_8(self) -> bool {
+        self < Self::SEVENTEEN
+    }
+
+    /// Whether the model card states the mean share of the job's weight that took part.
+    #[must_use]
+    pub fn states_weight_share(self) -> bool {
+        self >= Self::SEVENTEEN
+    }
+
     /// Whether software whose newest version is this one is older than release 0.7.0.
     #[must_use]
     pub fn predates_release_0_7(self) -> bool {

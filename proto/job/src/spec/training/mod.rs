@@ -94,6 +94,11 @@ pub struct TrainingSpec {
     /// sets a default for documents, which a value above every declared count turns off. Needs manifest version 16.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_agency_weight: Option<u64>,
+    /// The share of the agencies' total weight that a round needs, from 0 to 1. The aggregator holds the job while less is
+    /// available. An agency's weight is its declared records, up to `max_agency_weight`, or equal for all if model updates are
+    /// averaged equally. The default is two thirds with `defaults = 3`, and otherwise 0. Stating it needs manifest version 17.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_weight_share: Option<f64>,
     /// Personalised tensors, which each agency trains locally and never sends. Select them by name, by layer
     /// (`"layers.1"`) or with the wildcard `*` (`"*norm*"`). Typical choices are the last layer (FedPer, Arivazhagan et
     /// al. 2019, "Federated learning with personalization layers") and the normalisation layers (FedBN, Li et al. 2021,

@@ -3,7 +3,7 @@
 //! This module does not know how a party's version is found out.
 
 use super::feature::Feature;
-use super::{fifteen, fourteen, sixteen, thirteen, twelve};
+use super::{fifteen, fourteen, seventeen, sixteen, thirteen, twelve};
 use crate::spec::{JobSpec, PLACEHOLDER_RECORDS};
 use crate::version::Version;
 
@@ -34,7 +34,7 @@ pub(super) struct Generation {
 }
 
 /// Oldest first.
-pub(super) static GENERATIONS: [Generation; 5] = [
+pub(super) static GENERATIONS: [Generation; 6] = [
     Generation {
         version: Version::TWELVE,
         features: &twelve::ALL,
@@ -87,6 +87,14 @@ pub(super) static GENERATIONS: [Generation; 5] = [
         },
         is_warning: true,
         cause: "is older than release 0.7.0",
+        is_assumed: true,
+    },
+    Generation {
+        version: Version::SEVENTEEN,
+        features: seventeen::ALL,
+        fall_back: |_, _| Vec::new(),
+        is_warning: false,
+        cause: "is older than release 0.8.0",
         is_assumed: true,
     },
 ];

@@ -5,6 +5,7 @@ mod downgrade;
 mod feature;
 mod fifteen;
 mod fourteen;
+mod seventeen;
 mod sixteen;
 mod thirteen;
 mod twelve;
