@@ -101,6 +101,21 @@ impl JobLog {
         self.rounds.len() + self.recoveries.iter().map(|lost| lost.rounds().len()).sum::<usize>()
     }
 
+    /// Returns, for each agency, the number of certified rounds whose sums include it. A lost round counts for all that it
+    /// may include.
+    #[must_use]
+    pub fn rounds_by_agency(&self) -> BTreeMap<&str, usize> {
+        let logged = self.rounds.iter().map(|round| (&round.entry.survivors, 1));
+        let lost = self.recoveries.iter().map(|lost| (&lost.agencies, lost.rounds().len()));
+        let mut counts = BTreeMap::new();
+        for (agencies, rounds) in logged.chain(lost) {
+            for agency in agencies {
+                *counts.entry(agency.as_str()).or_default() += rounds;
+            }
+        }
+        counts
+    }
+
     /// Returns the certificate of the last certified round, in hex.
     #[must_use]
     pub fn last_certificate(&self) -> Option<&str> {

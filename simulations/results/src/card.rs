@@ -40,7 +40,11 @@ fn build_with(replayed: &Replay, sources: &[SignedSource]) -> Result<ModelCard, 
     if replayed.job_log.unmasked && replayed.job.plan().privacy.is_none() {
         card.silos.min_survivors = 0;
     }
-    Ok(card)
+    let (rounds, by_agency) =
+        (replayed.job_log.certified_rounds(), replayed.job_log.rounds_by_agency());
+    let rounds_with = |agency: &str| by_agency.get(agency).copied().unwrap_or(0);
+    let share = card::mean_weight_share(replayed.job.manifest(), rounds, rounds_with);
+    Ok(card.with_weight_share(&replayed.job, share))
 }
 
 /// Verifies a stored card against the run. If the card's Markdown page is present, verifies that it matches the card.

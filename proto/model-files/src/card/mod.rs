@@ -12,6 +12,7 @@ mod details;
 mod difference;
 pub mod fairness;
 mod metrics;
+mod participation;
 mod per_record;
 mod regression;
 mod stages;
@@ -41,6 +42,7 @@ pub use details::Details;
 pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use metrics::{Figure, Quality};
+pub use participation::{describe_weight_share, mean_weight_share};
 pub use per_record::BaseFigure;
 pub use stages::Stages;
 
@@ -228,6 +230,9 @@ pub struct Silos {
     /// Minimum number of agencies in an unmasked sum; 0 for a simulation without masking or noise, whose evidence does
     /// not record the minimum.
     pub min_survivors: u16,
+    /// See [`mean_weight_share`]; absent before manifest version 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mean_weight_share: Option<f64>,
 }
 
 /// Restrictions that a model inherits from its datasets. No agency is named here; see [`Silos::named`].
@@ -334,6 +339,7 @@ impl ModelCard {
                 periods: spec.periods.clone(),
                 named: if author.name_agencies { named.collect() } else { Vec::new() },
                 min_survivors: plan.thresholds.u_min,
+                mean_weight_share: None,
             },
             row_note: row_account.as_ref().and(job.row_account_note()).map(str::to_owned),
             row_account,

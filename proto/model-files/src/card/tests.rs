@@ -362,3 +362,22 @@ fn unlisted_labels_lower_the_stated_accuracy_unless_noise_explains_them() {
     account.left_out[0].rows.sd = 50.0;
     assert_eq!(describe_unlisted_labels(&quality, &account), None);
 }
+
+#[test]
+fn cards_from_version_17_on_weight_participation_by_declared_records() {
+    let card_of = |version| {
+        let mut manifest = Manifest { version, ..manifest(JOB) };
+        // The first agency has three quarters of the records, and takes part in 2 of 10 rounds.
+        manifest.roster[0].declared_records = 3000 * (manifest.roster.len() as u64 - 1);
+        let job = Job::new(manifest).unwrap();
+        let share = mean_weight_share(job.manifest(), 10, |name| {
+            if name == job.spec().agencies[0] { 2 } else { 10 }
+        });
+        ModelCard::from_state(&job, &job.initial_state(), [])
+            .unwrap()
+            .with_weight_share(&job, share)
+    };
+    assert_eq!(card_of(17).silos.mean_weight_share, Some(0.4));
+    assert!(card_of(17).to_string().contains("agencies with 40.0 %"));
+    assert!(!card_of(16).to_json().unwrap().contains("mean_weight_share"));
+}

@@ -256,7 +256,12 @@ async fn build_card(
 ) -> anyhow::Result<ModelCard> {
     let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
     let sources = lineage::sources::load_statements(store, &job.id).await?;
-    let card = ModelCard::with_sources(planned_job, state, sums, &sources)?;
+    let mut card = ModelCard::with_sources(planned_job, state, sums, &sources)?;
+    // The cards of older jobs do not need the job log.
+    if planned_job.version().states_weight_share() {
+        let share = lineage::mean_weight_share(store, &job.id, planned_job.manifest()).await?;
+        card = card.with_weight_share(planned_job, share);
+    }
     // A model card includes the lineage only if one of the model's datasets has been withdrawn, so that all other cards
     // stay readable by older software.
     Ok(match lineage::load_if_withdrawn(store, job).await? {

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tributary_job::Manifest;
+use tributary_model_files::card;
 use tributary_store::{Store, StoreError};
 
 use super::rounds::parse_round_entry;
@@ -40,6 +42,20 @@ pub struct RoundParticipation {
     lines: u64,
     /// The last line read. It contains the hash of the earlier ones, and so identifies the log.
     last_line: String,
+}
+
+/// Loads the mean share of a job's weight that took part in its certified rounds, if it has any.
+///
+/// # Errors
+/// From the store, or if a log line is malformed.
+pub async fn mean_weight_share(
+    store: &Store,
+    id: &str,
+    manifest: &Manifest,
+) -> Result<Option<f64>, StoreError> {
+    let participation = RoundParticipation::load(store, id, ReadMode::Incremental).await?;
+    let rounds_with = |agency: &str| participation.by_agency.get(agency).map_or(0, Vec::len);
+    Ok(card::mean_weight_share(manifest, participation.rounds.len(), rounds_with))
 }
 
 impl RoundParticipation {
