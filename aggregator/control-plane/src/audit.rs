@@ -154,6 +154,13 @@ pub enum AuditEvent {
         /// The action taken. `released` means resumed after a hold.
         how: &'static str,
     },
+    /// A job was told to go on without agencies whose weight it lacked.
+    AgenciesExcused {
+        /// The job's identifier.
+        job: String,
+        /// The agencies' names.
+        agencies: Vec<String>,
+    },
     /// Agencies were asked for access to a dataset.
     AccessRequested {
         /// The study's hash.

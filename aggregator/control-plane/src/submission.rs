@@ -104,6 +104,14 @@ pub(crate) async fn submit_with_tensors(
     if let Some(project) = &spec.project {
         store.put_in_project(&id, project).await?;
     }
+    // With older agencies, the plan that a job completes does not state its share.
+    let inherited_share = match from_job.filter(|_| spec.continuation.is_some()) {
+        Some(interrupted) => store.min_weight_share(interrupted).await?,
+        None => None,
+    };
+    if let Some(share) = spec.training.min_weight_share.or(inherited_share) {
+        store.put_min_weight_share(&id, share).await?;
+    }
     store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
     tracing::info!(job = %id, %submitter, "job submitted");
     let epsilon = plan.epsilon().map_err(invalid)?.map(|planned_epsilon| planned_epsilon.epsilon);

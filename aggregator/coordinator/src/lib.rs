@@ -24,6 +24,6 @@ pub use coordinator::{Coordinator, CoordinatorError, TurnReadiness};
 pub use event::{Capacity, DurableUpdate, Effect, Event, Now, Refusal, Resume, Setup, Timeouts};
 pub use gathering::Gathering;
 pub use pace::Pace;
-pub use progress::{JobPhase, Progress};
+pub use progress::{JobPhase, MissingWeight, Progress};
 pub use record::RoundEntry;
 pub use snapshot::Snapshot;

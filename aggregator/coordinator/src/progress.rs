@@ -1,6 +1,7 @@
 //! A job's progress, as `status` shows it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tributary_wire::reasons::{AgencyRefusal, PauseReason, ignore_unknown};
@@ -48,6 +49,9 @@ pub struct Progress {
     pub waiting_for: Vec<String>,
     /// Agencies whose nodes are not connected.
     pub missing: Vec<String>,
+    /// The agencies whose weight the job lacks, if it could go on without them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_weight: Option<MissingWeight>,
     /// Agencies that were sent the job offer and have not answered.
     #[serde(default)]
     pub asked: Vec<String>,
@@ -68,6 +72,29 @@ pub struct Progress {
     pub slowest: Option<String>,
 }
 
+/// The agencies without which a job has too little of its weight.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct MissingWeight {
+    /// Their names.
+    pub agencies: Vec<String>,
+    /// The share of the weight that the other agencies have, from 0 to 1.
+    pub available_share: f64,
+    /// The share that a round needs.
+    pub required_share: f64,
+}
+
+impl fmt::Display for MissingWeight {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "without {}, the agencies have {:.1} % of the job's weight, and a round needs {:.1} %",
+            self.agencies.join(", "),
+            100.0 * self.available_share,
+            100.0 * self.required_share
+        )
+    }
+}
+
 impl Progress {
     /// Whether the job is held: a user has asked for it, or a time limit has passed and the job still waits for agencies.
     pub fn is_held(&self) -> bool {
@@ -81,6 +108,7 @@ pub(crate) fn is_held(pause: Option<&PauseReason>, held_since: Option<i64>) -> b
         Some(
             PauseReason::Held
             | PauseReason::EmptyRounds
+            | PauseReason::Dropouts
             | PauseReason::RecordCount
             | PauseReason::CutAnswers,
         ) => true,

@@ -58,6 +58,9 @@ pub struct Snapshot {
     /// The cause and description of a hold that the job has raised itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_hold: Option<(HoldCause, String)>,
+    /// Roster indices of the agencies that the latest attempt lost, if that left too little weight.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub weight_dropouts: Vec<u16>,
     /// The noisy count of usable records with which a user has let the job go on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_records: Option<AcceptedCount>,

@@ -16,3 +16,4 @@ mod short_rounds;
 mod stalling;
 mod stopping;
 mod turns;
+mod weight;

@@ -210,6 +210,10 @@ fn router(portal: Arc<Portal>) -> Router {
         .route("/jobs/{job}/hold", get(pages::jobs::job::page).post(pages::jobs::hold::hold))
         .route("/jobs/{job}/resume", get(pages::jobs::job::page).post(pages::jobs::hold::resume))
         .route(
+            "/jobs/{job}/accept-fewer-records",
+            get(pages::jobs::job::page).post(pages::jobs::hold::accept_fewer_records),
+        )
+        .route(
             pages::notifications::PATH,
             get(pages::notifications::page).post(pages::notifications::change),
         )

@@ -118,6 +118,8 @@ causes! {
     AgencyRevoked = "agency-revoked", Some(AggregatorOperator), "an operator, because the membership of {} is revoked";
     SubmitterLeft = "submitter-left", Some(AggregatorOperator), "a decision, because its submitter has lost access";
     EmptyRounds = "empty-rounds", Some(Submitter), "a user to resume it, because too many rounds have stayed empty";
+    Dropouts = "dropouts", Some(Submitter), "a user to resume it, because uploads that it needs keep failing";
+    Weight = "weight", Some(Submitter), "the records of {}, without which it has too little of its weight";
     RecordCount = "record-count", Some(Submitter), "a user to resume it, because the count of usable records has collapsed";
     CutAnswers = "cut-answers", Some(Submitter), "a user to cancel or resume it, because it would cut most answers";
     Held = "held", Some(Submitter), "a user to resume it, because it is on hold";
@@ -164,6 +166,9 @@ impl Cause {
             Self::RecordCount => {
                 "ask each agency's data steward to check its export with `tributary node status`, and after the repair run \
                  `tributary job resume`; add --accept-fewer-records if the loss is intended"
+            }
+            Self::Weight => {
+                "wait, or go on without these records with `tributary job resume --accept-fewer-records`"
             }
             Self::SubmitterLeft => "`tributary job resume` or `tributary job cancel`",
             _ => return None,

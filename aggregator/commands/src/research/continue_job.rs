@@ -78,7 +78,7 @@ fn remainder(status: &JobStatus) -> anyhow::Result<Remainder> {
     match (status.state, &status.recovery) {
         (JobState::Waiting | JobState::Training, _) => bail!(
             "job {id} has not ended. A held job continues by itself, or after `tributary job resume`; to go on without an \
-             agency that will not return, cancel the job first"
+             agency that will not return, add --accept-fewer-records to that command, or cancel the job first"
         ),
         (JobState::Done, _) => {
             bail!(

@@ -106,8 +106,8 @@ pub enum JobCommand {
         /// The job.
         #[command(flatten)]
         job_arg: JobArg,
-        /// Go on although the count of usable records has collapsed. Without this option, such a job is held again unless the
-        /// records are back.
+        /// Go on without the missing agencies that `job status` names, or although the count of usable records has collapsed.
+        /// Without this option, such a job needs those records back.
         #[arg(long)]
         accept_fewer_records: bool,
     },

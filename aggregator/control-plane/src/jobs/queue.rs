@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use tributary_coordinator::MissingWeight;
 use tributary_messages::{Diagnostic, note};
 use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
 use tributary_transport::Member;
@@ -214,23 +215,25 @@ pub async fn arrange_job(
             format!("job {id} is a query or an analysis, which cannot be held once it has started");
         return Err(OperationError::Refused(problem));
     }
+    let status = JobStatus::from_job(&job);
     if arrangement == JobAction::Release
         && job.state == JobState::Training
         && !store.queue().await?.iter().any(|queued| queued.id == id && queued.held)
     {
-        let problem = format!(
-            "no user has put job {id} on hold, so there is nothing to resume: `tributary job status {id}` shows what it waits for"
-        );
+        let problem = match &status.missing_weight {
+            Some(missing) => format!(
+                "job {id} is waiting: {missing}. Add --accept-fewer-records to go on regardless"
+            ),
+            None => format!(
+                "no user has put job {id} on hold, so there is nothing to resume: `tributary job status {id}` shows what it waits for"
+            ),
+        };
         return Err(OperationError::Refused(problem));
     }
     let is_applied = match arrangement {
         JobAction::Hold => store.hold(id, true).await?,
         JobAction::Release => store.hold(id, false).await?,
-        JobAction::AcceptFewerRecords => {
-            let status = JobStatus::from_job(&job);
-            status.pause_reason == Some(PauseReason::RecordCount)
-                && store.accept_loss(id, status.round).await?
-        }
+        JobAction::AcceptFewerRecords => accept_fewer_records(store, status, actor).await?,
         JobAction::First => store.put_first(id).await?,
         JobAction::Retire => store.retire(id, unix_now()).await?,
     };
@@ -243,7 +246,7 @@ pub async fn arrange_job(
                 "only a waiting or running job can be held or resumed"
             }
             JobAction::AcceptFewerRecords => {
-                "it is not held for a loss of records, so omit --accept-fewer-records"
+                "it is not held for a loss of records, nor for agencies that it could do without, so omit --accept-fewer-records"
             }
             JobAction::First => "only a waiting job has a place in the queue",
         };
@@ -269,6 +272,24 @@ pub fn describe_arrangement(arrangement: JobAction) -> &'static str {
         JobAction::First => "first in the queue",
         JobAction::Retire => "retired",
     }
+}
+
+/// Resumes a job without the records that it lacks: those that a collapse has lost, or else those of its missing agencies.
+/// Returns false if it lacks neither.
+async fn accept_fewer_records(
+    store: &Store,
+    status: JobStatus,
+    actor: &Actor,
+) -> Result<bool, OperationError> {
+    if status.pause_reason == Some(PauseReason::RecordCount) {
+        return Ok(store.accept_loss(&status.id, status.round).await?);
+    }
+    let Some(MissingWeight { agencies, .. }) = status.missing_weight else { return Ok(false) };
+    let is_resumed = store.excuse_agencies(&status.id, &agencies).await?;
+    if is_resumed {
+        actor.log_event(store, AuditEvent::AgenciesExcused { job: status.id, agencies }).await?;
+    }
+    Ok(is_resumed)
 }
 
 #[cfg(test)]

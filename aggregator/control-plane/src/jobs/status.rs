@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_coordinator::Progress;
+use tributary_coordinator::{MissingWeight, Progress};
 use tributary_job::account::RowAccount;
-use tributary_model_files::card::Fairness;
+use tributary_model_files::card::{Fairness, describe_weight_share};
 use tributary_render::Section;
 use tributary_store::{Job, JobState, Topic};
 use tributary_value::calendar::format_utc;
@@ -85,6 +85,9 @@ pub struct JobStatus {
     pub waiting_for: Vec<String>,
     /// Agencies that are not connected.
     pub missing: Vec<String>,
+    /// The agencies whose weight the job lacks, if a user could let it go on without them.
+    #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
+    pub missing_weight: Option<MissingWeight>,
     /// Those of the awaited agencies whose membership is revoked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<String>,
@@ -144,6 +147,10 @@ pub struct JobStatus {
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
+    /// The mean share of the job's weight that took part in a round. Present only for a finished training job, and never when
+    /// the status is part of a job list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mean_weight_share: Option<f64>,
     /// A hash that is equal for completed jobs that have read the same versions of the same agencies' tables. It is never
     /// present when the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -203,6 +210,7 @@ impl JobStatus {
             stalled,
             waiting_for: progress.waiting_for,
             missing: progress.missing,
+            missing_weight: progress.missing_weight.filter(|_| job.state == JobState::Training),
             revoked: Vec::new(),
             sits_out: progress.sits_out,
             survivors_last: progress.survivors_last,
@@ -224,6 +232,7 @@ impl JobStatus {
             row_account: None,
             row_note: None,
             row_warnings: Vec::new(),
+            mean_weight_share: None,
             tables_hash: None,
             specification: None,
             split: None,
@@ -316,6 +325,7 @@ impl JobStatus {
         self.pause_reason = Some(PauseReason::StoreUnavailable);
         self.stalled = true;
         self.deferrals.clear();
+        self.missing_weight = None;
         for agency_list in [&mut self.waiting_for, &mut self.missing, &mut self.asked] {
             agency_list.clear();
         }
@@ -436,10 +446,14 @@ impl JobStatus {
                 step += &format!("; no reply yet from {}", self.waiting_for.join(", "));
             }
             facts.extend([("step", step), ("not connected", self.missing.join(", "))]);
+            facts.extend(
+                self.missing_weight.as_ref().map(|missing| ("weight", missing.to_string())),
+            );
         }
         let sits_out = self.sits_out.iter();
         facts.extend(sits_out.map(|(agency, why)| ("inactive", format!("{agency}: {why}"))));
         facts.push(("survivors", self.survivors_last.join(", ")));
+        facts.extend(self.mean_weight_share.map(|share| ("weight", describe_weight_share(share))));
         let rows = self.row_account.as_ref().map(RowAccount::summary);
         facts.extend(rows.into_iter().chain(self.row_note.clone()).map(|line| ("data", line)));
         let warnings = self.row_warnings.iter();

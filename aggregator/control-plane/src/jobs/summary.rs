@@ -15,7 +15,7 @@ use super::status::JobStatus;
 impl JobStatus {
     /// Returns the job's summary.
     pub fn summary(&self) -> JobSummary {
-        let waits = match self.state {
+        let mut waits = match self.state {
             JobState::Done | JobState::Failed => Vec::new(),
             _ if self.held => self.waits_on_hold(),
             JobState::Waiting if !self.revoked.is_empty() => {
@@ -36,6 +36,12 @@ impl JobStatus {
             None => false,
         });
         let stands_still = needs_action && waits.iter().all(|wait| wait.cause != Cause::Held);
+        // The missing agencies' own causes decide whether anybody has to act.
+        if let Some(missing) =
+            self.missing_weight.as_ref().filter(|_| is_overdue && !waits.is_empty())
+        {
+            waits.push(wait(Cause::Weight, &missing.agencies));
+        }
         let is_advancing = self.state == JobState::Training
             && waits.iter().all(|wait| matches!(wait.cause, Cause::Turn | Cause::NextAttempt));
         let rounds_left = u64::from(self.rounds.saturating_sub(self.round));
@@ -69,6 +75,7 @@ impl JobStatus {
         let cause = match self.pause_reason {
             _ if is_detached(&self.submitter) => Cause::SubmitterLeft,
             Some(PauseReason::EmptyRounds) => Cause::EmptyRounds,
+            Some(PauseReason::Dropouts) => Cause::Dropouts,
             Some(PauseReason::RecordCount) => Cause::RecordCount,
             Some(PauseReason::CutAnswers) => Cause::CutAnswers,
             _ => Cause::Held,
@@ -109,6 +116,7 @@ impl JobStatus {
             Some(
                 PauseReason::Held
                 | PauseReason::EmptyRounds
+                | PauseReason::Dropouts
                 | PauseReason::RecordCount
                 | PauseReason::CutAnswers,
             ) => {

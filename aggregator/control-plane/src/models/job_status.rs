@@ -61,6 +61,11 @@ pub async fn status(
         // The status must remain readable if the job's records are archived.
         let withheld = lineage::sources::withheld_warnings(store, &job).await;
         status.row_warnings.extend(withheld.unwrap_or_default());
+        let manifest = job.manifest.as_deref().filter(|_| !job.is_known_query());
+        if let Some(Ok(manifest)) = manifest.map(tributary_job::Manifest::from_canonical) {
+            let share = lineage::mean_weight_share(store, &job.id, &manifest).await;
+            status.mean_weight_share = share.ok().flatten();
+        }
     }
     if status.state == JobState::Done {
         let versions = TableVersions::load(store, &job.id).await;

@@ -220,6 +220,7 @@ fn wait_event(
                 | PauseReason::NextAttempt
                 | PauseReason::Handover
                 | PauseReason::EmptyRounds
+                | PauseReason::Dropouts
                 | PauseReason::RecordCount
                 | PauseReason::CutAnswers
                 | PauseReason::Held,
@@ -231,6 +232,7 @@ fn wait_event(
         }
     };
     let mut reason = vec![why.to_owned()];
+    reason.extend(progress.missing_weight.map(|missing| missing.to_string()));
     for (label, names) in [("not connected", progress.missing), ("not answered", progress.asked)] {
         reason.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::plan::{JobTime, TableSize};
 use tributary_job::{JobSpec, Plan};
-use tributary_secagg::{NodeIndex, NodeSet, ServerPhase};
+use tributary_secagg::{NodeIndex, NodeSet, ServerPhase, ServerRound};
 
 use super::{Attempt, Coordinator, Stage};
 use crate::event::{Effect, Now, Timeouts};
@@ -160,20 +160,18 @@ impl Coordinator {
         self.expire_pauses(now, effects);
         let step = self.timeouts.step;
         let Stage::Running(attempt) = &mut self.stage else { return };
-        let outputs = if now.millis >= attempt.deadline {
+        if now.millis >= attempt.deadline {
             attempt.deadline = now.millis.saturating_add(step);
             // A node that never had an upload turn is not late.
             attempt.late = attempt.late.union(&attempt.round.blocking_nodes());
-            attempt.round.deadline()
+            self.go_on_without_dropouts(now, ServerRound::deadline, effects);
         } else if attempt.phase == ServerPhase::Uploading {
             let turns = attempt.round.blocking_nodes();
             // An upload counts as stalled after a quarter of the step timeout without progress.
             let extra_turns = attempt.turns.mark_stalled(now.millis, &turns, step / 4);
-            (0..extra_turns).flat_map(|_| attempt.round.widen_uploads()).collect()
-        } else {
-            return;
-        };
-        self.apply_round_outputs(now, outputs, effects);
+            let outputs = (0..extra_turns).flat_map(|_| attempt.round.widen_uploads()).collect();
+            self.apply_round_outputs(now, outputs, effects);
+        }
     }
 }
 

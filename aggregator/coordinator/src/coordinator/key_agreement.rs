@@ -43,15 +43,22 @@ impl Coordinator {
         let has_returned_without_keys = |node: NodeIndex| {
             !self.holds_keys(node) && self.member(node).is_some_and(|member| !member.was_invited)
         };
-        let is_useful =
-            self.epoch < MAX_OPTIONAL_EPOCHS && present.iter().any(has_returned_without_keys);
+        let has_newcomer = present.iter().any(has_returned_without_keys);
+        let holders = present.iter().filter(|node| self.holds_keys(*node));
+        let holders_lack_weight =
+            !self.weight.is_met_by(&NodeSet::from_nodes(present.roster_size(), holders));
+        let is_useful = if self.epoch < MAX_OPTIONAL_EPOCHS {
+            has_newcomer || holders_lack_weight
+        } else {
+            has_newcomer && holders_lack_weight
+        };
         self.can_renew_keys()
-            && present.len() >= usize::from(self.job.plan().thresholds.u_min)
+            && self.are_enough(&present)
             && (is_useful || self.lacks_usable_keys())
     }
 
     /// Returns the agencies that could take part in an attempt if they had keys.
-    fn present(&self) -> NodeSet {
+    pub(super) fn present(&self) -> NodeSet {
         let is_present = |m: &Member| {
             m.accepted
                 && m.excluded.is_none()

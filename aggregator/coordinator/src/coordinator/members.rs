@@ -114,8 +114,7 @@ impl Coordinator {
         if attempt.upload_granted {
             attempt.left_after_grant.insert(node);
         }
-        let outputs = attempt.round.drop_node(node);
-        self.apply_round_outputs(now, outputs, effects);
+        self.go_on_without_dropouts(now, |round| round.drop_node(node), effects);
     }
 
     pub(super) fn on_accepted(&mut self, now: Now, node: NodeIndex, effects: &mut Vec<Effect>) {
@@ -493,7 +492,7 @@ impl Coordinator {
     }
 
     /// Returns the connected, eligible nodes whose masks can be removed: each has at least `shamir_t` holders of its
-    /// secret shares in the returned set. Suspended nodes are included only if the cohort would otherwise be too small.
+    /// secret shares in the returned set. Suspended nodes are included only if the cohort would otherwise not be enough.
     pub(super) fn cohort(&self) -> NodeSet {
         let roster = self.job.roster();
         let choose = |include_suspended: bool| {
@@ -509,13 +508,12 @@ impl Coordinator {
             self.epoch_facts.as_ref().map_or(set.clone(), |facts| facts.openable(roster, &set))
         };
         let cohort = choose(false);
-        if cohort.len() >= usize::from(roster.thresholds.u_min) { cohort } else { choose(true) }
+        if self.are_enough(&cohort) { cohort } else { choose(true) }
     }
 
     /// Whether enough agencies are present for an attempt, or for the key agreement that must precede it.
     pub(super) fn has_enough_agencies(&self) -> bool {
-        self.cohort().len() >= usize::from(self.job.plan().thresholds.u_min)
-            || self.needs_new_keys()
+        self.are_enough(&self.cohort()) || self.needs_new_keys()
     }
 
     /// Checks that a node can be in a cohort, and returns the reason if not.

@@ -33,6 +33,7 @@ mod rounds;
 mod status;
 mod time_limits;
 mod turns;
+mod weight;
 
 use deadlines::UploadTurns;
 use hold::Hold;
@@ -40,6 +41,7 @@ use members::Member;
 use recovery::Recovery;
 use retries::Retries;
 use time_limits::Absence;
+use weight::WeightRule;
 
 pub use turns::TurnReadiness;
 
@@ -81,6 +83,7 @@ pub struct Coordinator {
     /// Set while the scheduler runs another job instead of this one, so that no attempt or key agreement begins.
     lacks_turn: bool,
     hold: Hold,
+    weight: WeightRule,
     recovery: Recovery,
     /// Duration in milliseconds of the latest attempt without a dropout.
     last_attempt_millis: u64,
@@ -125,6 +128,8 @@ struct Attempt {
     first_report: Option<String>,
     /// Whether a node gave up for a reason that waiting does not remove.
     has_lasting_failure: bool,
+    /// Whether the attempt was cancelled because too little of the job's weight remained.
+    is_underweight: bool,
     /// Nodes that left, gave up or were evicted. They receive no more messages of this attempt.
     dropped: NodeSet,
     /// Nodes that left or gave up after the upload grant.
@@ -189,6 +194,7 @@ impl Coordinator {
             stage: Stage::Offering { deadline: now.millis + timeouts.gather },
             absence: Absence::default(),
             hold: Hold::for_job(&job),
+            weight: WeightRule::for_job(&job),
             recovery: Recovery::default(),
             // Each inherited round counts as one attempt.
             total_attempts: job.plan().first_round,
@@ -272,6 +278,9 @@ impl Coordinator {
         coordinator.hold.since = snapshot.held_since;
         coordinator.hold.accepted_records = snapshot.accepted_records;
         coordinator.hold.own.clone_from(&snapshot.own_hold);
+        for node in &snapshot.weight_dropouts {
+            coordinator.weight.dropouts.insert(NodeIndex(*node));
+        }
         coordinator.recovery.has_lost_rounds = snapshot.has_lost_rounds;
         coordinator.total_attempts = snapshot.spent;
         coordinator.attempt_policy = snapshot.attempt_policy;
@@ -496,6 +505,7 @@ impl Coordinator {
             held_since: self.hold.since,
             accepted_records: self.hold.accepted_records,
             own_hold: self.hold.own.clone(),
+            weight_dropouts: self.weight.dropouts.iter().map(|node| node.0).collect(),
             has_lost_rounds: self.recovery.has_lost_rounds,
         };
         self.describe_unpaid_attempt(&mut snapshot);

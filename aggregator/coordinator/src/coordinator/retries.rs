@@ -174,7 +174,15 @@ impl Coordinator {
         self.retries.has_lasting_failure |= attempt.has_lasting_failure;
         self.attempt_policy.record_abort(attempt.kind, attempt.upload_granted);
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
-        let entry = self.abort_entry(&attempt, abort.to_string());
+        let abort = if attempt.is_underweight {
+            format!(
+                "too little weight remained without {}",
+                self.names(&self.weight.dropouts).join(", ")
+            )
+        } else {
+            abort.to_string()
+        };
+        let entry = self.abort_entry(&attempt, abort.clone());
         effects.push(Effect::Note(format!(
             "round {}, attempt {}: {abort}",
             entry.round, entry.attempt
@@ -241,7 +249,8 @@ impl Coordinator {
         }
     }
 
-    fn has_extra_attempts(&self) -> bool {
+    /// Whether an attempt that costs no privacy budget can be repeated without limit.
+    pub(super) fn has_extra_attempts(&self) -> bool {
         self.hold.is_patient && self.job.plan().allows_extra_attempts(self.job.spec())
     }
 

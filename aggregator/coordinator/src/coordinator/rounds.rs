@@ -63,7 +63,7 @@ impl Coordinator {
             return self.end(now, EndReason::Other, text, effects);
         }
         let (cohort, needs_new_keys) = (self.cohort(), self.needs_new_keys());
-        if cohort.len() < usize::from(self.job.plan().thresholds.u_min) && !needs_new_keys {
+        if !self.are_enough(&cohort) && !needs_new_keys {
             return self.wait_for_agencies(now, effects);
         }
         if self.lacks_turn || self.hold.awaits_user() {
@@ -159,6 +159,7 @@ impl Coordinator {
             is_stored_as_unpaid: false,
             first_report: None,
             has_lasting_failure: false,
+            is_underweight: false,
             dropped: NodeSet::new(roster_size),
             left_after_grant: NodeSet::new(roster_size),
             late: NodeSet::new(roster_size),
@@ -372,6 +373,7 @@ impl Coordinator {
         self.state = next;
         self.certificate = Some(round_certificate);
         (self.next_attempt, self.retries, self.hold.since) = (0, Retries::default(), None);
+        self.hold_if_weight_drops_out(now, (attempt.kind, &attempt.cohort), &survivors, effects);
         self.hold_if_records_are_lost(now, effects);
         self.hold_if_answers_are_cut(now, effects);
         self.recovery.is_current = true;

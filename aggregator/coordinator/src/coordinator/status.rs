@@ -62,6 +62,7 @@ impl Coordinator {
             attempt,
             waiting_for,
             missing: self.missing(),
+            missing_weight: self.missing_weight(),
             asked: self.unanswered(),
             sits_out: self.non_participants(),
             deferrals: Some(if waits_for_agencies { self.deferrals() } else { Vec::new() }),
@@ -109,6 +110,8 @@ impl Coordinator {
                 } else if all_await_reply && !agencies.is_empty() {
                     PauseReason::NotAccepted { agencies }
                 } else {
+                    let agencies =
+                        self.missing_weight().map_or(agencies, |missing| missing.agencies);
                     PauseReason::TooFewAgencies { agencies }
                 }
             }
@@ -153,7 +156,10 @@ impl Coordinator {
                 self.with_needed_upgrades(self.with_deferrals("too few agencies are available"))
             }
             PauseReason::Held => "on hold until `tributary job resume`".to_owned(),
-            PauseReason::EmptyRounds | PauseReason::RecordCount | PauseReason::CutAnswers => {
+            PauseReason::EmptyRounds
+            | PauseReason::Dropouts
+            | PauseReason::RecordCount
+            | PauseReason::CutAnswers => {
                 self.hold.own.as_ref().map(|(_, why)| why.clone()).unwrap_or_default()
             }
             PauseReason::NextAttempt if self.is_backing_off() => {

@@ -67,6 +67,8 @@ impl Coordinator {
         if self.hold.is_patient && self.lacks_consent() {
             self.begin_hold(now, &self.with_deferrals("it needs a new approval"), effects);
         }
+        self.hold_if_weight_is_missing(now, effects);
+        self.begin_without_excused(now, effects);
         self.check_absent_nodes(now, effects);
         match self.stage {
             Stage::Offering { deadline } if now.millis >= deadline && !self.all_accepted() => {
@@ -117,8 +119,11 @@ impl Coordinator {
         let waiting_suffix =
             if absent.is_empty() { absent } else { format!("; waiting for {absent}") };
         let (round, u_min) = (self.state.completed, self.job.plan().thresholds.u_min);
-        effects
-            .push(Effect::Note(format!("round {round}: needs {u_min} agencies{waiting_suffix}")));
+        let need = match self.missing_weight() {
+            Some(missing) => missing.to_string(),
+            None => format!("needs {u_min} agencies{waiting_suffix}"),
+        };
+        effects.push(Effect::Note(format!("round {round}: {need}")));
         effects.push(self.persist(DurableUpdate::default()));
     }
 
@@ -154,7 +159,7 @@ impl Coordinator {
             return;
         }
         let waited = now.millis.saturating_sub(*self.absence.since.get_or_insert(now.millis));
-        let can_begin = self.can_exclude(absent.len());
+        let can_begin = self.can_exclude(absent.len()) && self.weight.is_met_by(&self.present());
         let (deferring, is_query) = (&self.absence.deferring, self.job.spec().is_query());
         let awaits_steward = absent.iter().any(|node| deferring.contains(node));
         let loses_approvals = !can_begin && (self.absence.has_approvals || !deferring.is_empty());
@@ -175,9 +180,23 @@ impl Coordinator {
             let text = describe_unaccepted(&agencies);
             return self.on_time_limit(now, EndReason::NotAccepted { agencies }, text, effects);
         }
+        self.begin_without_absent(now, absent, ABSENCE_REASON, effects);
+    }
+
+    /// Excludes the nodes for which the offer waits, and starts the first key agreement.
+    pub(super) fn begin_without_absent(
+        &mut self,
+        now: Now,
+        absent: impl IntoIterator<Item = NodeIndex>,
+        reason: &str,
+        effects: &mut Vec<Effect>,
+    ) {
         for node in absent {
-            self.exclude(node, ABSENCE_REASON.to_owned());
-            self.log_incident(now, node, "left", (ABSENCE_REASON, None), effects);
+            if let Some(member) = self.member_mut(node) {
+                member.deferral = None;
+            }
+            self.exclude(node, reason.to_owned());
+            self.log_incident(now, node, "left", (reason, None), effects);
         }
         self.start_epoch(now, effects);
     }

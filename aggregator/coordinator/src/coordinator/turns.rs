@@ -60,6 +60,7 @@ impl Coordinator {
             _ if self.is_backing_off() => TurnReadiness::Blocked,
             Stage::Offering { .. } if self.all_accepted() => TurnReadiness::Ready,
             Stage::Waiting { .. } if self.has_enough_agencies() => TurnReadiness::Ready,
+            Stage::Waiting { .. } if self.missing_weight().is_some() => TurnReadiness::Blocked,
             _ if self.members.iter().any(is_disconnected_or_deferring) => TurnReadiness::Blocked,
             _ => TurnReadiness::AwaitingReplies,
         }

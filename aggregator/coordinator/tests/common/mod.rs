@@ -213,14 +213,32 @@ impl Federation {
     }
 
     fn create(job: &str, version: u32, from: Option<&Self>) -> Self {
+        Self::create_with_records(job, version, from, [100; 5])
+    }
+
+    /// Creates a private job with 12 training rounds and an evaluation, whose agencies declare these counts.
+    pub fn with_records(declared: [u64; 5]) -> Self {
+        let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
+        let job = job.replace("rounds = 3", "rounds = 12") + "[evaluation]\n";
+        Self::create_with_records(&job, MANIFEST_VERSION, None, declared)
+    }
+
+    fn create_with_records(
+        job: &str,
+        version: u32,
+        from: Option<&Self>,
+        declared: [u64; 5],
+    ) -> Self {
         let identity = Arc::new(Identity::generate().unwrap());
         let keys: Vec<_> = (0..5).map(|_| Arc::new(Identity::generate().unwrap())).collect();
         let spec = JobSpec::from_toml(job).unwrap();
-        let roster = spec.agencies.iter().zip(&keys).map(|(agency, key)| RosterEntry {
-            agency: agency.clone(),
-            signing_key: key.verifying_key().to_string(),
-            declared_records: 100,
-        });
+        let roster = spec.agencies.iter().zip(&keys).zip(declared).map(
+            |((agency, key), declared_records)| RosterEntry {
+                agency: agency.clone(),
+                signing_key: key.verifying_key().to_string(),
+                declared_records,
+            },
+        );
         let certified = from.map(|old| {
             let coordinator = &old.coordinator;
             (

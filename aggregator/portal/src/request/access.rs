@@ -111,6 +111,7 @@ pub const PAGES: &[Rule] = &[
     unlisted("/jobs/{job}/cancel", Audience::CallersOf(CANCEL)),
     unlisted("/jobs/{job}/hold", Audience::CallersOf(ARRANGE)),
     unlisted("/jobs/{job}/resume", Audience::CallersOf(ARRANGE)),
+    unlisted("/jobs/{job}/accept-fewer-records", Audience::CallersOf(ARRANGE)),
     unlisted("/models", Audience::CallersOf(RELEASES)),
     // The model page shows the model card, whose content is available to any user who may see jobs. Downloading the
     // signed release or the model's files needs a separate permission.

@@ -108,6 +108,29 @@ async fn submitter_can_hold_and_resume_a_running_job() {
 }
 
 #[tokio::test]
+async fn only_the_submitter_can_go_on_without_a_missing_agency() {
+    let site = Site::start("").await;
+    let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
+    let path = "/jobs/runs/accept-fewer-records";
+    assert_eq!(status(&site.post(path, &ada, "").await), 409, "no agency is missing yet");
+    let progress = serde_json::json!({"phase": "waiting", "step": "", "round": 1, "rounds": 9, "attempt": 0,
+        "waiting_for": ["va"], "missing": ["va"], "survivors_last": [],
+        "pause": {"code": "too-few-agencies", "agencies": ["va"]},
+        "missing_weight": {"agencies": ["va"], "available_share": 0.25, "required_share": 0.5}});
+    let commit =
+        tributary_store::Commit { progress: Some(progress.to_string()), ..Default::default() };
+    site.store.commit("runs", &commit).await.unwrap();
+    let page = site.get("/jobs/runs", &ada).await;
+    for part in ["the records of va", "have 25.0 %", "Go on without va</button>"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    assert_ne!(status(&site.post(path, &bob, "").await), 303);
+    assert!(site.store.excused_agencies("runs").await.unwrap().is_empty());
+    assert_eq!(status(&site.post(path, &ada, "").await), 303);
+    assert_eq!(site.store.excused_agencies("runs").await.unwrap(), ["va"]);
+}
+
+#[tokio::test]
 async fn a_recalled_model_shows_its_reason_and_has_no_download() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;

@@ -48,6 +48,7 @@ pub(super) async fn create_runner(
         ResourceEstimate::from_plan(job.plan(), &job.spec().training, context.capacity.uploads);
     view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(estimate.memory)));
     let mut runner = Runner::new(id, context, (coordinator, bridge));
+    runner.load_required_weight().await?;
     if is_new {
         runner.store_start(effects).await?
     } else {

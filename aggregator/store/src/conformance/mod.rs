@@ -39,6 +39,7 @@ pub(crate) async fn suite(store: &Store) {
     studies_keep_the_newest_decision_of_each_agency(store).await;
     lineage_is_ordered_and_sign_in_links_are_single_use(store).await;
     only_the_first_waiver_of_a_job_is_stored(store).await;
+    required_weight_is_exact_and_excused_agencies_add_up(store).await;
     revoked_members::reused_name_inherits_no_jobs_or_studies(store).await;
 }
 
@@ -509,4 +510,14 @@ async fn only_the_first_waiver_of_a_job_is_stored(store: &Store) {
     assert_eq!(store.waiver("a").await.unwrap(), Some(waiver("a", "a pilot")));
     assert_eq!(store.waiver("b").await.unwrap(), None);
     assert!(store.put_waiver(&waiver("unknown", "a pilot")).await.is_err());
+}
+
+async fn required_weight_is_exact_and_excused_agencies_add_up(store: &Store) {
+    store.put_min_weight_share("weighted", 2.0 / 3.0).await.unwrap();
+    assert_eq!(store.min_weight_share("weighted").await.unwrap(), Some(2.0 / 3.0));
+    assert_eq!(store.min_weight_share("unknown").await.unwrap(), None);
+    for agency in ["va", "nih", "va"] {
+        store.excuse_agencies("weighted", &[agency.to_owned()]).await.unwrap();
+    }
+    assert_eq!(store.excused_agencies("weighted").await.unwrap(), ["nih", "va"]);
 }

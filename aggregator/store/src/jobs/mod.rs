@@ -12,6 +12,7 @@ pub mod queue;
 mod release_list;
 pub mod topics;
 mod waiting;
+mod weight;
 
 use crate::Store;
 use crate::model::{Job, JobState, StoreError};

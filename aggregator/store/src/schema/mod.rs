@@ -48,6 +48,7 @@ pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (261, "accepted loss", include_str!("../../migrations/0261_accepted_loss.sql")),
     (270, "tensor file", include_str!("../../migrations/0270_tensor_file.sql")),
     (280, "release list", include_str!("../../migrations/0280_release_list.sql")),
+    (290, "required weight", include_str!("../../migrations/0290_required_weight.sql")),
 ];
 
 pub(crate) fn sqlite_migrator() -> Migrator {

@@ -173,7 +173,7 @@ pub enum JobAction {
     First,
     /// Hide a finished job from listings.
     Retire,
-    /// Resume a job that a collapse of its usable records holds, and accept the lower count.
+    /// Resume a job without the records that it lacks, because their count has collapsed or their agencies are missing.
     AcceptFewerRecords,
 }
 

@@ -1384,7 +1384,7 @@ pub enum JobArrangement {
     First = 3,
     /// Hides an ended job from job lists.
     Retire = 4,
-    /// Releases the hold on a job whose count of usable records has collapsed, and accepts the lower count.
+    /// Resumes a job without the records that it lacks, because their count has collapsed or their agencies are missing.
     AcceptFewerRecords = 5,
 }
 impl JobArrangement {

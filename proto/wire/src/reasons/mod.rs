@@ -67,6 +67,8 @@ pub enum PauseReason {
     Held,
     /// Too many rounds have stayed empty, and the job is held until a user resumes it.
     EmptyRounds,
+    /// Several paid rounds have lost too much weight to failed uploads, and the job is held until a user resumes it.
+    Dropouts,
     /// The noisy count of usable records has collapsed, and the job is held until a user resumes it.
     RecordCount,
     /// The noisy count shows that most answers exceed the context, and the job is held until a user resumes it.
@@ -93,6 +95,7 @@ impl PauseReason {
             Self::TooFewAgencies { .. } => "too-few-agencies",
             Self::Held => "held",
             Self::EmptyRounds => "empty-rounds",
+            Self::Dropouts => "dropouts",
             Self::RecordCount => "record-count",
             Self::CutAnswers => "cut-answers",
             Self::NextAttempt => "next-attempt",
@@ -110,6 +113,8 @@ impl PauseReason {
 pub enum HoldCause {
     /// See [`PauseReason::EmptyRounds`].
     EmptyRounds,
+    /// See [`PauseReason::Dropouts`].
+    Dropouts,
     /// See [`PauseReason::RecordCount`].
     RecordCount,
     /// See [`PauseReason::CutAnswers`].
@@ -120,6 +125,7 @@ impl From<HoldCause> for PauseReason {
     fn from(cause: HoldCause) -> Self {
         match cause {
             HoldCause::EmptyRounds => Self::EmptyRounds,
+            HoldCause::Dropouts => Self::Dropouts,
             HoldCause::RecordCount => Self::RecordCount,
             HoldCause::CutAnswers => Self::CutAnswers,
         }

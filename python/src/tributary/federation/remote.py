@@ -246,9 +246,14 @@ class RemoteJob(Job):
         """Pauses the job after its running attempt, until :meth:`resume`. The job keeps its approvals."""
         self._federation._run("job hold", {}, [self.id])
 
-    def resume(self) -> None:
-        """Undoes :meth:`hold`."""
-        self._federation._run("job resume", {}, [self.id])
+    def resume(self, *, accept_fewer_records: bool = False) -> None:
+        """Lets a held job go on, such as after :meth:`hold`.
+
+        Args:
+            accept_fewer_records: Go on without the agencies in ``status()["missing_weight"]``, or although the count of
+                usable records has collapsed.
+        """
+        self._federation._run("job resume", {"accept_fewer_records": accept_fewer_records}, [self.id])
 
     def continue_(self, *, without: str | Sequence[str] = (), study: str | None = None) -> RemoteJob:
         """Submits the rest of a training job that has failed or was cancelled, and returns the new job.

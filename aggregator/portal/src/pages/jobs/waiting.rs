@@ -26,6 +26,7 @@ pub fn section(job: &JobStatus, actions: &Markup) -> Markup {
                     }
                 }
             }
+            @if let Some(missing) = &job.missing_weight { p { "Records are missing: " (missing) "." } }
             @if let Some(hold) = summary.describe_hold() { p { "Held " (hold) "." } }
             (actions)
         }
