@@ -208,6 +208,13 @@ fn synthetic_tables_are_scored() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn default_passes_are_compared_with_more_passes() {
+    let line = "scale_passes.py PROGRAMS --records 5000 --cases binary classes";
+    Scripts::new("python3".into()).run(line, "passes lose");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn queries_and_large_models_are_timed_at_real_daemons() {
     let scripts = Scripts::for_statistics();
     let line = "questions.py PROGRAMS --rows 5000 --agencies 3 --format parquet --also-duckdb --out q.json";
