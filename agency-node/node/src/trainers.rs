@@ -437,7 +437,7 @@ mod tests {
         let open_trainer = |model: &str| {
             let spec = JobSpec { model: serde_json::from_str(model).unwrap(), ..spec.clone() };
             factory(
-                &crate::fixtures::Federation::new(&spec.to_toml().unwrap()).job,
+                &crate::fixtures::Federation::new(&spec.to_full_toml().unwrap()).job,
                 &crate::fixtures::policy(),
             )
         };

@@ -10,7 +10,7 @@ use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::plan::Needs;
 use tributary_job::spec::stage::Stage;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_store::Store;
 use tributary_value::calendar::format_utc_date;
@@ -72,7 +72,7 @@ pub struct Preview {
 /// As [`preview`], and [`OperationError::Refused`] with a line for each foreseeable refusal.
 pub async fn submit(
     store: &Store,
-    spec: &JobSpec,
+    spec: &WrittenJob,
     from_job: Option<&str>,
     submitter: &str,
     actor: &Actor,
@@ -83,7 +83,7 @@ pub async fn submit(
 /// As [`submit`], with the tensor file that was uploaded with the job.
 pub(crate) async fn submit_with_tensors(
     store: &Store,
-    (spec, uploaded): (&JobSpec, Option<Vec<u8>>),
+    (spec, uploaded): (&WrittenJob, Option<Vec<u8>>),
     from_job: Option<&str>,
     submitter: &str,
     actor: &Actor,
@@ -128,12 +128,12 @@ pub(crate) async fn submit_with_tensors(
 /// submitter does not see.
 pub async fn preview(
     store: &Store,
-    spec: &JobSpec,
+    spec: &WrittenJob,
     from_job: Option<&str>,
     submitter: &str,
 ) -> Result<Preview, OperationError> {
     let view = &View::for_submitter(store, submitter);
-    let (mut resolved_spec, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
+    let (mut written, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
     if spec.from_job.is_some() && from_job.is_none() {
         let problem = "from_job: submit a job that builds on a release with `tributary job submit`";
@@ -151,35 +151,35 @@ pub async fn preview(
     if let Some(parent) = &parent
         && parent.spec().model.tunes_language_model()
     {
-        resolved_spec.data.inherit_first_separator(&parent.spec().data);
-        if parent.spec().data.text != resolved_spec.data.text {
+        written.data.inherit_first_separator(&parent.spec().data);
+        if parent.spec().data.text != written.data.text {
             // Agencies accept other text settings only from a job that names its base in this way.
-            resolved_spec.from_job.get_or_insert_with(|| parent.hash().to_string());
+            written.from_job.get_or_insert_with(|| parent.hash().to_string());
         }
     }
     if let Some(parent) = &parent {
         // The model still derives from the earlier job's tensors, so it keeps their origin.
-        resolved_spec.model.set_tensor_file(parent.spec().model.tensor_file().cloned());
+        written.model.set_tensor_file(parent.spec().model.tensor_file().cloned());
     }
     // The base's project is checked first, because older software removes the stages.
-    let base_job = base::resolve_stages(store, &mut resolved_spec).await?;
-    releases::check_not_recalled(store, parent.as_ref(), Some(&resolved_spec)).await?;
-    resolved_spec.from_round = match from_job {
+    let base_job = base::resolve_stages(store, &mut written).await?;
+    releases::check_not_recalled(store, parent.as_ref(), Some(&written.outline())).await?;
+    written.from_round = match from_job {
         Some(id) => store.summed_rounds(id).await?.last().map(|round| round + 1),
         None => None,
     };
     if let Some(parent) = parent.as_ref().map(|parent| parent.spec()) {
-        notes.extend(older_software::inherit_pooling(&mut resolved_spec, parent));
-        resolved_spec.inherit_split_from(parent.evaluation.map(|_| &parent.data));
+        notes.extend(older_software::inherit_pooling(&mut written, parent));
+        written.inherit_split_from(parent.evaluation.map(|_| &parent.data));
     }
-    if let Some(parent) = parent.as_ref().filter(|_| spec.open.any()) {
-        default_notes.extend(older_software::inherit(&mut resolved_spec, parent.spec()));
+    if let Some(parent) = parent.as_ref().filter(|_| spec.has_omissions()) {
+        default_notes.extend(older_software::inherit(&mut written, parent.spec()));
     }
-    default_notes.extend(older_software::downgrade(&mut resolved_spec, &versions));
+    default_notes.extend(older_software::downgrade(&mut written, &versions));
     // The job could not keep the earlier job's split without settings that the client does not know.
     let follows_version_16 =
         parent.as_ref().is_some_and(|parent| parent.version().allows_changing_tables());
-    if (resolved_spec.data.secret_split && !spec.allows_version_15())
+    if (written.data.secret_split && !spec.allows_version_15())
         || (follows_version_16 && !spec.allows_version_16())
     {
         let problem =
@@ -187,14 +187,12 @@ pub async fn preview(
         return Err(OperationError::Refused(problem.to_owned()));
     }
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
-    notes.extend(catalogue::periods::apply_default(&mut resolved_spec, &entries));
-    let key_note = catalogue::job_cards::apply_cards(&mut resolved_spec, &entries);
-    // `open` lists the settings that the job file omits, for which defaults are chosen here.
-    if spec.open.any() {
-        let offered = view.offered_datasets().await?.into_iter();
-        let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
-        default_notes.extend(omitted_settings::choose_defaults(&mut resolved_spec, offered));
-    }
+    notes.extend(catalogue::periods::apply_default(&mut written, &entries));
+    let key_note = catalogue::job_cards::apply_cards(&mut written, &entries);
+    let offered = if written.has_omissions() { view.offered_datasets().await? } else { Vec::new() };
+    let offered = offered.into_iter().map(|offer| (offer.agency, offer.dataset, offer.records));
+    let (mut resolved_spec, chosen) = omitted_settings::choose_defaults(&written, offered);
+    default_notes.extend(chosen);
     default_notes.extend(key_note);
     if let Some(parent) = &parent {
         resolved_spec.make_room_for_trees_of(parent.spec());
@@ -526,7 +524,10 @@ mod tests {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         spec.privacy.mode = PrivacyMode::Person;
         spec.data.person_column = Some("X1".to_owned());
-        let error = submit(&store, &spec, None, LOCAL, &actor).await.unwrap_err().to_string();
+        let error = submit(&store, &spec.clone().into(), None, LOCAL, &actor)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("X1 identifies persons, and x1 is read"), "{error}");
     }
 
@@ -537,10 +538,11 @@ mod tests {
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         spec.name = "query-0123456789ab".to_owned();
-        let error = submit(&store, &spec, None, "researcher/eve", &actor).await.unwrap_err();
+        let error =
+            submit(&store, &spec.clone().into(), None, "researcher/eve", &actor).await.unwrap_err();
         assert!(error.to_string().contains("choose another name"), "{error}");
         spec.name = "query-of-mine".to_owned();
-        submit(&store, &spec, None, "researcher/eve", &actor).await.unwrap();
+        submit(&store, &spec.clone().into(), None, "researcher/eve", &actor).await.unwrap();
 
         for i in 1..MAX_QUEUED_JOBS_PER_USER {
             check_queue_quota(&store, "researcher/eve").await.unwrap();

@@ -49,7 +49,7 @@ pub use plan::slot::{MAX_WAITING_QUERIES, Slot};
 pub use plan::{Measurement, Operation, OperationPlan, Placement, Plan, PlanError};
 pub use round_kinds::{DeclaredCounts, EvaluationPoint, ModelSelection};
 pub use spec::schedule::Schedule;
-pub use spec::{JobSpec, card};
+pub use spec::{JobSpec, WrittenJob, card};
 pub use tributary_analysis_rounds as analyses;
 pub use tributary_analysis_rounds::account;
 pub use tributary_dp::{Wording, sum};

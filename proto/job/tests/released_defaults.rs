@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use toml::{Table, Value};
 use tributary_job::spec::{Party, SpecError};
-use tributary_job::{JobSpec, Version, json};
+use tributary_job::{JobSpec, Version, WrittenJob, json};
 
 const TABLE: &str = include_str!("../../../simulations/scenarios/toy-job.toml");
 const GROUPS: &str = include_str!("../../../simulations/scenarios/states-job.toml");
@@ -92,16 +92,16 @@ fn submit(
     file: &Table,
     (rounds, version): (Option<u32>, Option<u32>),
 ) -> Result<[JobSpec; 4], SpecError> {
-    let mut local = JobSpec::from_toml(&file.to_string())?;
+    let mut local = WrittenJob::from_toml(&file.to_string())?;
     if let Some(rounds) = rounds {
         local.choose_rounds(rounds);
     }
-    let mut received = JobSpec::from_toml(&local.to_toml().unwrap())?;
+    let mut received = WrittenJob::from_toml(&local.to_toml().unwrap())?;
     if let Some(version) = version {
         let version = Some(Version::shared_with(version));
         received.downgrade(&[Party { name: "a", version, can_be_awaited: true }], |n| n.concat());
     }
-    Ok(SIZES.map(|declared| received.with_resolved_defaults(&declared)))
+    Ok(SIZES.map(|declared| received.resolve(&declared)))
 }
 
 fn hash_submissions((variant, file): (usize, &Table)) -> String {

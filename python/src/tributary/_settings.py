@@ -15,6 +15,7 @@ SHORTCUTS = {
     "hidden": "model.hidden",
     "intervals": "model.intervals",
     "trees_per_round": "model.trees_per_round",
+    "passes": "passes",
     "learning_rate": "training.learning_rate",
     "weight_decay": "training.weight_decay",
     "clip_norm": "privacy.clip_norm",
@@ -39,7 +40,7 @@ def split(arguments: Mapping[str, Any], settings: Mapping[str, Any] | None) -> t
 
 
 def for_tuning(rank: int | None, passes: float | str | None) -> dict[str, Any]:
-    """The settings for the arguments that only ``tune`` has."""
+    """The settings for the arguments that ``tune`` names in its signature."""
     return _given({"model.lora.rank": rank, "passes": passes})
 
 

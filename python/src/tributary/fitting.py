@@ -174,7 +174,7 @@ def fit(
             are unaffected. The default is a temporary folder. The subfolder ``from-python`` contains the job file.
         progress: Whether to show progress and notes. Decisions and warnings are always shown.
         more: The settings ``depth``, ``learning_rate``, ``weight_decay``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
-            ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``tributary run``,
+            ``passes``, ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``tributary run``,
             such as ``rounds=200``. Other libraries' names for these work too, such as ``max_depth``, ``n_estimators``,
             ``num_boost_round`` or ``max_iter`` (rounds), ``eta``, ``hidden_layer_sizes`` and ``test_size``.
 

@@ -25,7 +25,7 @@ pub mod setting;
 pub mod statistics;
 
 use tributary_dp::PrivacyStatement;
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, WrittenJob};
 
 pub use files::{FilePipeline, add_planted, add_planted_analyses};
 pub use mechanism::{Mechanism, NodePipeline};
@@ -111,9 +111,9 @@ impl Effort {
 /// # Errors
 /// Only if the embedded job file is invalid, which a test rules out.
 pub fn built_in_job() -> Result<(JobSpec, Vec<u64>), SimulationError> {
-    let job = JobSpec::from_toml(include_str!("job.toml")).map_err(SimulationError::settings)?;
+    let job = WrittenJob::from_toml(include_str!("job.toml")).map_err(SimulationError::settings)?;
     let declared = vec![1000; job.agencies.len()];
-    Ok((job, declared))
+    Ok((job.resolve(&declared), declared))
 }
 
 /// Runs every check. `progress` receives the name of the audit's current stage, and the completed and total amounts of

@@ -15,7 +15,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::calibration::Statistic;
 use tributary_job::manifest::{MANIFEST_VERSION, Manifest, RosterEntry};
 use tributary_job::spec::{LabelSpec, ModelSpec, PrivacyMode};
-use tributary_job::{Job, JobSpec, Measurement, ModelState, OperationPlan, family};
+use tributary_job::{Job, JobSpec, Measurement, ModelState, OperationPlan, WrittenJob, family};
 
 use super::mechanism::Seed;
 use super::records::{Record, norm, read_records};
@@ -103,10 +103,10 @@ pub fn add_calibration(report: &mut Report, subject: &Subject) -> Result<(), Sim
     shifts.retain(|name, _| name.starts_with(CALIBRATION));
     add_checks(report, shifts, Some(MIN_CALIBRATION_SHIFT));
     let rates =
-        JobSpec::from_toml(include_str!("rates.toml")).map_err(SimulationError::settings)?;
+        WrittenJob::from_toml(include_str!("rates.toml")).map_err(SimulationError::settings)?;
     let rates = JobSpec { agencies: subject.job().agencies.clone(), ..rates };
     let mut shifts = Shifts::new();
-    measure(rates.with_resolved_defaults(subject.declared()), subject, report.seed, &mut shifts)?;
+    measure(rates.resolve(subject.declared()), subject, report.seed, &mut shifts)?;
     let shifts = shifts.into_iter().map(|(name, shift)| (format!("rates.{name}"), shift));
     add_checks(report, shifts.collect(), None);
     Ok(())

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use tributary_data::Dataset;
 use tributary_federation::error::SimulationError;
 use tributary_job::evaluation::ScoredModels;
-use tributary_job::{JobSpec, OperationPlan};
+use tributary_job::{OperationPlan, WrittenJob};
 use tributary_training::trainer::{ClippedSum, TokenLosses};
 use tributary_training::{Batch, Rows, Trainer, TrainerError};
 
@@ -67,8 +67,8 @@ pub fn add_scored_texts(report: &mut Report) -> Result<(), SimulationError> {
 
 /// Returns the largest shift that a planted unit causes, as a fraction of the sensitivity.
 fn largest_shift(job: &str, seed: u64) -> Result<f64, SimulationError> {
-    let spec = JobSpec::from_toml(job).map_err(SimulationError::settings)?;
-    let job = job_with_roster(spec.with_resolved_defaults(&DECLARED), &DECLARED)?;
+    let spec = WrittenJob::from_toml(job).map_err(SimulationError::settings)?;
+    let job = job_with_roster(spec.resolve(&DECLARED), &DECLARED)?;
     let planned =
         OperationPlan { per_record: Some(ScoredModels::ModelAndBase), ..job.plan().main().clone() };
     let sensitivity = planned.release().map_or(0.0, |release| release.sensitivity);

@@ -76,7 +76,7 @@ impl Subject {
             let text = "privacy.mode: the audit covers the modes \"record\" and \"person\" only";
             return Err(SimulationError::Settings(text.into()));
         }
-        let job = job.with_resolved_defaults(declared);
+        let job = job.clone();
         let plan = Plan::expected(&job, declared, false).map_err(SimulationError::settings)?;
         let release = plan.main().release().cloned();
         let release = release

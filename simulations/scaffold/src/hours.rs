@@ -13,8 +13,7 @@ pub(super) fn fit_job(
     stated: &[Setting],
     hours: f64,
 ) -> Result<Decision, SimulationError> {
-    let mut job = scenario.job.clone();
-    job.resolve_reading_defaults();
+    let job = scenario.written.outline_for_reading();
     let folder = tempfile::tempdir().map_err(|error| {
         problem(format!("cannot create a temporary folder for the agencies' tables: {error}"))
     })?;
@@ -23,7 +22,7 @@ pub(super) fn fit_job(
         .load(&job.agencies, &job.data)
         .map_err(|error| scenario.explain_error(error, &job.data))?;
     let timed = TimedDraft {
-        job: &scenario.job.to_toml().map_err(problem)?,
+        job: &scenario.written.to_toml().map_err(problem)?,
         stated,
         declared: &tables.declared_records(job.privacy.mode),
         tables: &tables.sizes(&job),

@@ -23,9 +23,9 @@ use tributary_federation::tables::synthetic::Synthetic;
 use tributary_federation::tables::synthetic_income::SyntheticIncome;
 use tributary_federation::tables::synthetic_text::SyntheticText;
 use tributary_federation::tables::user_tables::{TableFormat, UserTables};
-use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
-use tributary_messages::note;
+use tributary_job::{JobSpec, WrittenJob};
+use tributary_messages::{note, warning};
 use tributary_process::shell::quoted;
 
 use crate::keys::{find_sweep_key, misplaced_job_key_advice};
@@ -34,7 +34,9 @@ use crate::pretrained::{self, ResolvedJob};
 /// A checked scenario.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Scenario {
-    /// The job, with the scenario's overrides applied.
+    /// The job file, with the scenario's overrides applied.
+    pub written: WrittenJob,
+    /// The job to run. Until [`Self::choose_hyperparameters`], it is the [outline](WrittenJob::outline) of `written`.
     pub job: JobSpec,
     /// Where the job was read from.
     pub job_path: PathBuf,
@@ -69,7 +71,7 @@ pub enum DataSource {
 
 impl DataSource {
     /// Gives a job the key that it would get from agencies which have confirmed the identifier of these tables.
-    pub fn choose_key(&self, job: &mut JobSpec) {
+    pub fn choose_key(&self, job: &mut WrittenJob) {
         let identifiers = match self {
             Self::Folder(tables) => {
                 let identifier = |table: &PathBuf| {
@@ -201,11 +203,12 @@ impl Scenario {
         }
         let mut format = file.tables.unwrap_or_default();
         if file.data.is_some() || file.partition.is_some() {
-            format = format.in_periods_of(&job).map_err(refuse)?;
+            format = format.in_periods_of(&job.outline()).map_err(refuse)?;
         }
         format.check().map_err(refuse)?;
-        let resolve =
-            |section: PartitionSection| section.resolve(&job, folder, format.clone(), file.seed);
+        let resolve = |section: PartitionSection| {
+            section.resolve(&job.outline(), folder, format.clone(), file.seed)
+        };
         let partition = file.partition.map(resolve);
         let sources = [
             file.data.map(|data| {
@@ -237,6 +240,7 @@ impl Scenario {
         if let Some(assets) = &assets {
             pretrained::release::list_stages_of_assets(&mut job, assets).map_err(refuse)?;
         }
+        let (job, written) = (job.outline(), job);
         check_faults(&job, &file.faults).map_err(refuse)?;
         let attacks = file.attacks.iter().map(|attack| attack.resolve(&job, file.seed));
         let check_canaries = |canaries: &Canaries| canaries.check(&job);
@@ -250,6 +254,7 @@ impl Scenario {
             start,
         };
         Ok(Self {
+            written,
             job,
             job_path,
             source,
@@ -263,7 +268,12 @@ impl Scenario {
 
     /// Chooses the job's unset hyperparameters from the declared record counts, and describes the choices.
     pub fn choose_hyperparameters(&mut self, declared: &[u64]) -> Option<String> {
-        self.conditions.choose_hyperparameters(&mut self.job, declared)
+        self.job = self.conditions.resolve_job(&self.written, declared);
+        let submitted = self.written.resolve(declared);
+        if let Some(text) = self.written.describe_ignored_settings(&submitted) {
+            warning!("setting_ignored", "{text}").emit();
+        }
+        self.written.describe_defaults(&submitted)
     }
 
     /// Describes the partition, participation, attacks and defence. Faults (simulated crashes of agencies) are omitted
@@ -395,16 +405,16 @@ impl Scenario {
 ///
 /// # Errors
 /// If the file is unreadable or invalid. The message names the file, the setting and its valid values.
-pub fn load_job(path: &Path) -> Result<JobSpec, SimulationError> {
+pub fn load_job(path: &Path) -> Result<WrittenJob, SimulationError> {
     job_with_base(path).map(|(job, _)| job)
 }
 
 /// Like [`load_job`], but also returns the job's base model, if it has one.
-fn job_with_base(path: &Path) -> Result<(JobSpec, Option<ResolvedJob>), SimulationError> {
+fn job_with_base(path: &Path) -> Result<(WrittenJob, Option<ResolvedJob>), SimulationError> {
     let found = pretrained::find(path, &mut |text| note!("base_model", "{text}").emit())?;
     let text = found.as_ref().map_or_else(|| read_text(path), |found| Ok(found.text.clone()))?;
-    let mut job = JobSpec::from_toml(&text)
-        .and_then(|job| job.check_person_column(column_key).map(|()| job))
+    let mut job = WrittenJob::from_toml(&text)
+        .and_then(|job| job.outline().check_person_column(column_key).map(|()| job))
         .map_err(|e| SimulationError::Job { path: path.to_owned(), problem: e.to_string() })?;
     if let Some(ResolvedJob { release: Some(release), .. }) = &found {
         job.inherit_split_from(Some(&release.description.data));
@@ -419,7 +429,7 @@ fn job_with_base(path: &Path) -> Result<(JobSpec, Option<ResolvedJob>), Simulati
 
 /// Applies the scenario's `rounds` and `agencies` settings to the job, and validates the result.
 fn override_job(
-    job: &mut JobSpec,
+    job: &mut WrittenJob,
     rounds: Option<u32>,
     agencies: Option<usize>,
 ) -> Result<(), String> {

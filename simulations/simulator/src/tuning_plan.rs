@@ -10,11 +10,17 @@ use tributary_training::compute::Precision;
 /// Number of passes over the data below which a warning is given.
 const MIN_PASSES: f64 = 0.5;
 
+/// A job that reads this many texts gets no such warning, however many it leaves unread.
+const AMPLE_READS: f64 = 100_000.0;
+
 /// Estimates for a job with a pretrained base.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct TuningPlan {
     /// The expected number of times that a record is sampled, over all training rounds.
     pub passes: f64,
+    /// The expected number of sampled records, over all training rounds.
+    #[serde(skip)]
+    reads: f64,
     /// Memory in bytes that a node with the libtorch trainer compares with its policy's limit; `None` if the
     /// libtorch trainer cannot train the model.
     pub memory_bytes: Option<u64>,
@@ -65,6 +71,7 @@ impl TuningPlan {
         let memory = plan.memory_bytes(spec, &long, &memory, needs.placement);
         Some(Self {
             passes: sampling_rate * f64::from(rounds),
+            reads: sampling_rate * f64::from(rounds) * spec.training.weighted_records(declared),
             memory_bytes: tributary_training::trainers::needs_libtorch_trainer(&spec.model)
                 .then_some(memory),
             transformers_memory_bytes: footprints.map(|footprint| footprint.total_bytes()),
@@ -85,7 +92,7 @@ impl TuningPlan {
 
     /// Returns warnings if the noise is too large or too little of the data is read.
     pub fn warnings(&self) -> Vec<String> {
-        let coverage_warning = (self.passes < MIN_PASSES).then(|| {
+        let coverage_warning = (self.passes < MIN_PASSES && self.reads < AMPLE_READS).then(|| {
             format!(
                 "only about {:.1} % of the texts are read. Raise training.rounds or privacy.sampling_rate to read more",
                 100.0 * self.passes

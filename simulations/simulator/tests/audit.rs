@@ -15,6 +15,7 @@ use tributary_audit::{
     run_releases,
 };
 use tributary_federation::trainers::TrainerKind;
+use tributary_job::WrittenJob;
 
 fn subject() -> Subject {
     let (job, declared) = built_in_job().unwrap();
@@ -289,7 +290,7 @@ fn round_shifts(report: &Report) -> Vec<(&str, f64)> {
 
 #[test]
 fn a_job_with_held_out_persons_passes_and_each_kind_of_its_rounds_is_examined() {
-    let job = tributary_job::JobSpec::from_toml(
+    let job = WrittenJob::from_toml(
         r#"
         name = "visits"
         description = "Predicts the number of visits."
@@ -305,7 +306,9 @@ fn a_job_with_held_out_persons_passes_and_each_kind_of_its_rounds_is_examined() 
         features = [{ kind = "numeric", column = "age", min = 0, max = 110 }]
         "#,
     );
-    let subject = Subject::new(&job.unwrap(), &[1000; 5], TrainerKind::Reference).unwrap();
+    let subject =
+        Subject::new(&job.unwrap().resolve(&[1000; 5]), &[1000; 5], TrainerKind::Reference)
+            .unwrap();
     let mut report = run_releases(&subject, &mut NodePipeline, SMALL_EFFORT, 1).unwrap();
     add_own_rounds(&mut report, &subject).unwrap();
     assert!(report.passed, "{report}");

@@ -12,7 +12,7 @@ use tributary_audit::{
 use tributary_data::Assets;
 use tributary_dp::sum::{Accumulator, Bound};
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_job::{JobSpec, Operation, Plan};
+use tributary_job::{JobSpec, Operation, Plan, WrittenJob};
 use tributary_training::{Batch, Rows, SelectedUnits};
 
 const DECLARED: [u64; 5] = [1000; 5];
@@ -84,7 +84,7 @@ fn job(mode: &str, settings: [&str; 2]) -> JobSpec {
          privacy = {{ mode = \"{mode}\", noise_multiplier = 1.0, delta = 1e-6 }}\nevaluation.holdout = 0.5\n{person}\n{}",
         settings.concat()
     );
-    JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&DECLARED)
+    WrittenJob::from_toml(&text).unwrap().resolve(&DECLARED)
 }
 
 /// Returns the checks that cover an operation. A new operation does not compile until it is listed.

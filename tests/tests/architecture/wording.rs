@@ -45,6 +45,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("unknown field `", "an error of released aggregators, which have no code for it"),
     ("unknown field `passes`", "an error of released aggregators, which have no code for it"),
     ("unknown field `defaults`", "an error of released aggregators, which have no code for it"),
+    ("defaults: must be 1 or 2", "an error of released aggregators, which have no code for it"),
+    ("passes: applies only to", "an error of released aggregators, which have no code for it"),
     ("FIPS mode", "the output of `--version`; packaging fails if it is missing"),
     ("Index Cond:", "PostgreSQL's query plans"),
     ("(returns ", "PostgreSQL's query plans"),

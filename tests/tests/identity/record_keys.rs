@@ -1,7 +1,7 @@
 //! Tests the way of a key from the codebook, through each agency's confirmation, to a job's `data.key_column`.
 
 use tributary_job::spec::DataSpec;
-use tributary_job::{JobSpec, Version};
+use tributary_job::{JobSpec, Version, WrittenJob};
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_tests::call::expect_words;
 use tributary_tests::{SHORT_TIMEOUT, eventually};
@@ -40,8 +40,8 @@ fn fixture_with(key: &str) -> SetupFixture {
 
 #[test]
 fn a_job_gets_only_a_key_that_all_agencies_share_and_that_keeps_its_split() {
-    let choose = |keys: [&str; 3], change: &dyn Fn(&mut JobSpec)| {
-        let mut job = JobSpec::from_toml(JOB).unwrap();
+    let choose = |keys: [&str; 3], change: &dyn Fn(&mut WrittenJob)| {
+        let mut job = WrittenJob::from_toml(JOB).unwrap();
         change(&mut job);
         let lacking =
             job.choose_key(|agency| Some(keys["abc".find(agency)?]).filter(|key| !key.is_empty()));
@@ -51,11 +51,11 @@ fn a_job_gets_only_a_key_that_all_agencies_share_and_that_keeps_its_split() {
     assert_eq!(choose(["id", "", "id"], &|_| ()), "/b");
     assert_eq!(choose(["other", "id", "id"], &|_| ()), "/a");
     assert_eq!(choose(["X"; 3], &|_| ()), "/", "a feature is no key");
-    assert_eq!(choose(["id"; 3], &|job| job.evaluation = None), "/");
     assert_eq!(
-        choose(["id"; 3], &|job| job.limit_defaults_to(Version::OF_RELEASE_0_6.number())),
+        choose(["id"; 3], &|job| *job = JobSpec { evaluation: None, ..job.outline() }.into()),
         "/"
     );
+    assert_eq!(choose(["id"; 3], &|job| job.limit_version(Version::OF_RELEASE_0_6)), "/");
     assert_eq!(choose(["id"; 3], &|job| job.data.key_column = Some("own".into())), "own/abc");
     for (person, expected) in [("id", "id/"), ("who", "/abc")] {
         assert_eq!(

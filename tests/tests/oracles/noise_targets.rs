@@ -5,7 +5,7 @@
 
 use tributary_dp::account::AccountTerms;
 use tributary_dp::{Identification, JobPrivacy, PrivacyStatement, Release, Unit};
-use tributary_job::{AttemptKind, JobSpec, Plan};
+use tributary_job::{AttemptKind, Plan, WrittenJob};
 
 use crate::oracles::recompute_statement::recompute;
 
@@ -37,9 +37,7 @@ fn plans(sections: &str, agencies: usize) -> [Plan; 2] {
     let names: Vec<String> = (0..agencies).map(|i| format!("a{i}")).collect();
     let head = format!("name = 'j'\ndescription = 'A job.'\ndataset = 'd'\nagencies = {names:?}");
     let declared = vec![10_000; agencies];
-    let spec = JobSpec::from_toml(&format!("{head}\n{sections}"))
-        .unwrap()
-        .with_resolved_defaults(&declared);
+    let spec = WrittenJob::from_toml(&format!("{head}\n{sections}")).unwrap().resolve(&declared);
     let mut in_advance = spec.clone();
     in_advance.secure_aggregation.keep_attempts_of_version_12();
     [spec, in_advance].map(|spec| Plan::expected(&spec, &declared, false).unwrap())

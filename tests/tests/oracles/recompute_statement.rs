@@ -10,7 +10,7 @@ use tributary_dp::{
     Accountant, Compact, Identification, JobPrivacy, Part, PrivacyStatement, Release,
     ReleaseParameters, ReleaseSeries, Unit,
 };
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{Plan, WrittenJob};
 use tributary_tests::python;
 
 /// Returns the privacy statement of a job of 20 agencies with statistics and training rounds. `compact` selects the
@@ -120,9 +120,9 @@ fn default_noise_gives_statistics_and_evaluation_their_shares_of_the_target_epsi
     for target in [0.1, 0.3, 0.5, 2.0] {
         let privacy = format!("mode = \"record\"\nepsilon = {target:?}\ndelta = 1e-6");
         let text = format!("{job_prefix}[privacy]\n{privacy}\n[evaluation]\nevery = 20\n");
-        let mut spec = JobSpec::from_toml(&text).unwrap();
+        let mut spec = WrittenJob::from_toml(&text).unwrap();
         spec.data.key_column = Some("id".into());
-        let spec = spec.with_resolved_defaults(&[2000; 5]);
+        let spec = spec.resolve(&[2000; 5]);
         let job = Plan::expected(&spec, &[2000; 5], false).unwrap().privacy.unwrap();
         let [statistics, evaluation] =
             ["statistics", "evaluation"].map(|kind| job.release(kind).unwrap().clone());

@@ -114,7 +114,6 @@ pub fn review_reasons(
         // These only guide the choice of omitted settings. They are not part of a signed manifest.
         passes: _,
         defaults: _,
-        open: _,
     } = spec;
     let (mut names_agencies, mut has_agency_text) =
         (false, agencies.iter().any(|agency| has_word(description, agency)));

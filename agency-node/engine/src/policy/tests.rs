@@ -1,6 +1,7 @@
 //! Tests of policy parsing and of the jobs that each limit refuses.
 
 use tributary_job::Manifest;
+use tributary_job::WrittenJob;
 use tributary_job::query::{Column, Methods, Person, Selection};
 
 use super::*;
@@ -429,17 +430,15 @@ fn sample_jobs_still_pass_the_narrowest_policy_of_each_release() {
             std::fs::read_dir(&path).into_iter().flatten().map(|entry| entry.unwrap().path()),
         );
         let text = std::fs::read_to_string(&path).unwrap_or_default();
-        let Ok(mut file) = tributary_job::JobSpec::from_toml(&text) else { continue };
-        if file.privacy.epsilon.take().is_some() {
-            // Calibration is slow, and decides no operation.
-            file.privacy.noise_multiplier = Some(1.0);
-        }
+        // Calibration is slow, and decides no operation.
+        let text = text.replace("\nepsilon = ", "\nnoise_multiplier = 1.0 # ");
+        let Ok(file) = WrittenJob::from_toml(&text) else { continue };
         let declared = vec![10_000; file.agencies.len()];
-        let today = job(file.with_resolved_defaults(&declared));
+        let today = job(file.resolve(&declared));
         for release in [1, 9, 12, 13, 14] {
             let mut then = file.clone();
-            then.limit_defaults_to(release);
-            then.resolve_defaults(&declared);
+            then.limit_version(tributary_job::Version::shared_with(release));
+            let then = then.resolve(&declared);
             if tributary_job::Version::minimum_for(&then).number() > release {
                 continue;
             }
@@ -461,7 +460,7 @@ fn sample_jobs_still_pass_the_narrowest_policy_of_each_release() {
                     "{path:?} {release}"
                 );
             }
-            if !file.open.any() || then.training.rounds == today.spec().training.rounds {
+            if !file.has_omissions() || then.training.rounds == today.spec().training.rounds {
                 assert!(today.plan().rounds_to_permit() <= policy.max_rounds, "{path:?} {release}");
             }
         }

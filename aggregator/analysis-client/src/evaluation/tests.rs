@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Parser;
 use toml::Table;
 use tributary_job::spec::stage::{Content, Stage, totals_by_dataset};
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_model_files::card::Stages;
 
 use super::*;
@@ -236,8 +236,7 @@ fn the_jobs_together_cost_no_more_than_one_job_with_the_whole_epsilon() {
         let cost_of = |file: &String| {
             let mut file: Table = toml::from_str(file).unwrap();
             file.insert("model".into(), toml::from_str::<Table>(JOB).unwrap()["model"].clone());
-            let spec =
-                JobSpec::from_toml(&file.to_string()).unwrap().with_resolved_defaults(&[500; 3]);
+            let spec = WrittenJob::from_toml(&file.to_string()).unwrap().resolve(&[500; 3]);
             let plan = Plan::expected(&spec, &[500; 3], false).unwrap();
             let costs = plan.releases().map(|planned| {
                 f64::from(planned.attempts)

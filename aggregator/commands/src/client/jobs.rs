@@ -5,11 +5,13 @@ use tonic::Request;
 use tributary_control_plane::api::long_poll;
 use tributary_control_plane::jobs::job_list::{JobFilter, JobMatches};
 use tributary_control_plane::jobs::older_software::downgrade_for_aggregator;
-use tributary_control_plane::jobs::omitted_settings;
+use tributary_control_plane::jobs::omitted_settings::{
+    DeclaredCount, choose_defaults, declared_records,
+};
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_job::family::{Graph, ModelSpec};
-use tributary_job::{JobSpec, Version};
-use tributary_messages::{Diagnostic, UNCODED, note};
+use tributary_job::{Version, WrittenJob};
+use tributary_messages::{Diagnostic, UNCODED, note, warning};
 use tributary_model_files::release::stages_of_weights;
 use tributary_wire::control::{
     ArrangeJob, CatalogueSearch, JobAction, JobName, SubmissionReply, SubmitJob,
@@ -27,7 +29,7 @@ impl Client {
     /// If the call fails, or the aggregator is too old to support `from_job`.
     pub async fn submit(
         &mut self,
-        spec: &JobSpec,
+        spec: &WrittenJob,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
         let mut spec = with_base_stages(spec)?;
@@ -38,7 +40,7 @@ impl Client {
         let warning = withhold_unstated(&mut spec)?;
         if let Some(tensors) = Box::pin(self.read_tensors(&spec)).await? {
             spec.model.set_tensor_folder(None);
-            return self.submit_as_given(&spec, None, Some(&tensors)).await;
+            return self.submit_in_known_edition(&spec, None, Some(&tensors)).await;
         }
         let (id, mut notes) = self.submit_to_any_version(spec, from_job).await?;
         notes.extend(warning);
@@ -48,10 +50,10 @@ impl Client {
     /// Submits a job, and again without the settings that the aggregator does not know.
     async fn submit_to_any_version(
         &mut self,
-        mut spec: JobSpec,
+        mut spec: WrittenJob,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
-        match self.submit_as_given(&spec, from_job, None).await {
+        match self.submit_in_known_edition(&spec, from_job, None).await {
             Err(error)
                 if spec.defaults.is_some()
                     && format!("{error:#}").contains("unknown field `defaults`") =>
@@ -70,15 +72,16 @@ impl Client {
                     && format!("{error:#}").contains("unknown field `passes`") =>
             {
                 spec.limit_version(Version::OF_RELEASE_0_5);
-                let chosen = self.choose_defaults(&mut spec).await?;
-                let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
+                let (resolved, chosen) = choose_defaults(&spec, self.offered_counts(&spec).await?);
+                let (id, notes) =
+                    Box::pin(self.submit_to_any_version(resolved.into(), from_job)).await?;
                 Ok((id, [chosen, notes].concat()))
             }
             // An older aggregator does not know what this release records about a base.
             Err(error) if format!("{error:#}").contains("unknown field `") => {
-                let given = spec.clone();
+                let given = spec.outline();
                 let mut warnings = downgrade_for_aggregator(&mut spec, Version::OF_RELEASE_0_5);
-                if spec == given {
+                if spec.outline() == given {
                     return Err(error);
                 }
                 let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
@@ -89,32 +92,58 @@ impl Client {
         }
     }
 
-    /// Fills in the open settings from the records that the agencies declare, and returns notes for the submitter.
-    async fn choose_defaults(&mut self, spec: &mut JobSpec) -> anyhow::Result<Vec<Diagnostic>> {
+    /// Submits a job, and again with the defaults of edition 2 if the aggregator has release 0.7.0.
+    async fn submit_in_known_edition(
+        &mut self,
+        spec: &WrittenJob,
+        from_job: Option<&str>,
+        tensors: Option<&[u8]>,
+    ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
+        match Box::pin(self.submit_as_given(spec, from_job, tensors)).await {
+            Err(error) if lacks_third_edition(&format!("{error:#}")) => {
+                let (declared, _) = declared_records(spec, self.offered_counts(spec).await?);
+                let mut older = spec.clone();
+                older.use_second_edition(&declared);
+                let (id, mut notes) =
+                    Box::pin(self.submit_as_given(&older, from_job, tensors)).await?;
+                notes.push(note!(
+                    "older_software",
+                    "the aggregator predates release 0.8.0, so the job keeps its passes but gets none of the other defaults of `defaults = 3`"
+                ));
+                let ignored = older.describe_ignored_settings(&older.resolve(&declared));
+                notes.extend(ignored.map(|text| warning!("setting_ignored", "{text}")));
+                Ok((id, notes))
+            }
+            submitted => submitted,
+        }
+    }
+
+    /// Returns the records that agencies declare for the job's dataset.
+    async fn offered_counts(&mut self, spec: &WrittenJob) -> anyhow::Result<Vec<DeclaredCount>> {
         let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
         let offered = self.catalogue(search).await?.into_iter().map(|offer| {
             let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
             (agency.to_owned(), dataset.to_owned(), offer.declared_records)
         });
-        Ok(omitted_settings::choose_defaults(spec, offered))
+        Ok(offered.collect())
     }
 
     async fn submit_as_given(
         &mut self,
-        spec: &JobSpec,
+        spec: &WrittenJob,
         from_job: Option<&str>,
         tensors: Option<&[u8]>,
     ) -> anyhow::Result<(String, Vec<Diagnostic>)> {
-        let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
-        if spec.open.any() {
-            // An older aggregator cannot choose defaults for the settings that the job file omits (`spec.open`), so the
+        let (mut resolved_spec, mut notes) = (spec.outline(), Vec::new());
+        if spec.has_omissions() {
+            // An older aggregator cannot choose defaults for the settings that the job file omits, so the
             // client chooses their values here, in case the aggregator is such a version.
             // It does not report its agencies' versions either, so assume one in which evaluations and training share the budget.
-            notes.extend(downgrade_for_aggregator(
-                &mut resolved_spec,
-                Version::WITH_LOSS_ACCOUNTANT,
-            ));
-            notes.extend(self.choose_defaults(&mut resolved_spec).await?);
+            let mut older = spec.clone();
+            notes.extend(downgrade_for_aggregator(&mut older, Version::WITH_LOSS_ACCOUNTANT));
+            let (resolved, chosen) = choose_defaults(&older, self.offered_counts(spec).await?);
+            resolved_spec = resolved;
+            notes.extend(chosen);
         }
         let parent_job =
             from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;
@@ -233,8 +262,13 @@ impl Client {
     }
 }
 
+/// Whether an aggregator has refused `defaults = 3`, or a number of passes outside the tuning recipe.
+fn lacks_third_edition(error: &str) -> bool {
+    error.contains("defaults: must be 1 or 2") || error.contains("passes: applies only to")
+}
+
 /// Lists the stages of a custom network's base. Unlike other jobs with a base, such a job needs no `model pin`.
-fn with_base_stages(spec: &JobSpec) -> anyhow::Result<JobSpec> {
+fn with_base_stages(spec: &WrittenJob) -> anyhow::Result<WrittenJob> {
     let mut spec = spec.clone();
     let ModelSpec::Graph(Graph { base: Some(base), .. }) = &mut spec.model else { return Ok(spec) };
     let folder = std::path::PathBuf::from(&base.name);

@@ -8,7 +8,7 @@ use tributary_control_plane::api::control::ServiceLocation;
 use tributary_control_plane::api::local::ControlSocket;
 use tributary_control_plane::api::long_poll;
 use tributary_control_plane::data_dir::running::ServiceLock;
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_store::JobState;
 
 use crate::client::Client;
@@ -21,7 +21,7 @@ async fn local_client_works_with_and_without_a_running_service() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a");
     let dir = init_data_dir(&path).await;
-    let spec = JobSpec::from_toml(JOB).unwrap();
+    let spec = WrittenJob::from_toml(JOB).unwrap();
     // Submits a job. Returns whether the client sees a running service, and whether the reply notes that none runs.
     let submit = async || {
         let mut client = Client::open_local(dir.clone()).await.unwrap();
@@ -65,7 +65,7 @@ async fn a_status_call_can_wait_for_the_end_of_its_job() {
     let folder = tempfile::tempdir().unwrap();
     let dir = init_data_dir(&folder.path().join("a")).await;
     let mut client = Client::open_local(dir).await.unwrap();
-    let (job, _) = client.submit(&JobSpec::from_toml(JOB).unwrap(), None).await.unwrap();
+    let (job, _) = client.submit(&WrittenJob::from_toml(JOB).unwrap(), None).await.unwrap();
     let asked_at = Instant::now();
     assert_eq!(client.await_status(&job).await.unwrap().state, JobState::Waiting);
     assert!(asked_at.elapsed() >= long_poll::MAX_WAIT);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use tributary_control_plane::api::control::ControlService;
 use tributary_control_plane::jobs::older_software::*;
 use tributary_job::family::trees::Method;
-use tributary_job::{JobSpec, Version};
+use tributary_job::{JobSpec, Version, WrittenJob};
 use tributary_messages::to_lines;
 use tributary_store::{CertifiedState, Commit, JobState, NewCertificate, Store};
 
@@ -23,10 +23,10 @@ const NOT_PRIVATE: &str = "mode = \"none\"";
 
 /// Returns the toy job with the given `[model]` and `[privacy]` sections and 50 rounds. All other settings are left to
 /// their defaults.
-fn job_with_defaults(model: &str, privacy: &str) -> JobSpec {
+fn job_with_defaults(model: &str, privacy: &str) -> WrittenJob {
     let (data, _) = TOY.split_once("[model]").unwrap();
     let text = format!("{data}[model]\n{model}\n[training]\nrounds = 50\n[privacy]\n{privacy}\n");
-    JobSpec::from_toml(&text).unwrap()
+    WrittenJob::from_toml(&text).unwrap()
 }
 
 fn method(spec: &JobSpec) -> Method {
@@ -60,7 +60,7 @@ impl Aggregator {
     }
 
     /// Returns the job as it was queued, and the notes.
-    async fn submit(&mut self, spec: &JobSpec, from_job: Option<&str>) -> (JobSpec, String) {
+    async fn submit(&mut self, spec: &WrittenJob, from_job: Option<&str>) -> (JobSpec, String) {
         let (id, notes) = self.client.submit(spec, from_job).await.unwrap();
         let stored = self.store.job(&id).await.unwrap().unwrap();
         (JobSpec::from_toml(&stored.specification).unwrap(), to_lines(&notes).join("\n"))
@@ -110,12 +110,8 @@ async fn defaults_follow_the_lowest_manifest_version_that_an_agency_has_reported
                     (Version::FOURTEEN..=expected.version_limit())
                         .contains(&Version::minimum_for(&queued))
                 );
-                assert_eq!(queued, expected.with_resolved_defaults(&[10_000; 5]));
-                assert_eq!(
-                    notes.contains("older"),
-                    queued != job.with_resolved_defaults(&[10_000; 5]),
-                    "{notes}"
-                );
+                assert_eq!(queued, expected.resolve(&[10_000; 5]));
+                assert_eq!(notes.contains("older"), queued != job.resolve(&[10_000; 5]), "{notes}");
             }
         }
     }
@@ -131,16 +127,16 @@ async fn evaluations_use_the_whole_budget_only_if_every_agency_accounts_for_them
     let (queued, notes) = aggregator.submit(&job, None).await;
     // With version 11, evaluations get a tenth of the job's privacy budget, which needs about three times as much
     // noise.
-    assert!(noise(&queued) > 2.9 * noise(&job), "{queued:?}");
+    assert!(noise(&queued) > 2.9 * noise(&job.outline()), "{queued:?}");
     assert!(notes.contains("north") && notes.contains("share the budget with training"), "{notes}");
 
     let mut versions: BTreeMap<_, _> = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
     let mut compatible_job = job.clone();
     downgrade(&mut compatible_job, &versions);
-    assert_eq!(noise(&compatible_job), noise(&job));
+    assert_eq!(noise(&compatible_job.outline()), noise(&job.outline()));
     versions.insert("north".to_owned(), 11);
     downgrade(&mut compatible_job, &versions);
-    assert_eq!(noise(&compatible_job), noise(&queued));
+    assert_eq!(noise(&compatible_job.outline()), noise(&queued));
 }
 
 #[test]
@@ -152,18 +148,17 @@ fn defaults_are_kept_if_method_is_explicit_or_agency_with_older_software_is_not_
     {
         let mut compatible_job = job.clone();
         downgrade(&mut compatible_job, &[(older_agency.to_owned(), 12)].into());
-        assert!(compatible_job.with_resolved_defaults(&[1000; 5]).training.calibration_rounds > 0);
+        assert!(compatible_job.resolve(&[1000; 5]).training.calibration_rounds > 0);
     }
 }
 
 #[test]
 fn note_about_many_agencies_with_older_software_fits_the_text_length_limit() {
-    let mut job = job_with_defaults(TREES, PRIVATE);
+    let mut job = job_with_defaults(TREES, &format!("{PRIVATE}\n[evaluation]"));
     job.agencies = (0..100).map(|i| format!("agency-{i}")).collect();
     let versions = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
-    job.evaluation = job_with_defaults(TREES, &format!("{PRIVATE}\n[evaluation]")).evaluation;
     let notes = downgrade(&mut job, &versions);
-    assert_eq!(notes.len(), 3, "{notes:?}");
+    assert_eq!(notes.len(), 4, "{notes:?}");
     for note in to_lines(&notes) {
         assert!(note.contains("agency-7 and 92 more"), "{note}");
         assert!(note.len() <= tributary_wire::limits::MAX_TEXT_CHARS, "{note}");
@@ -173,7 +168,7 @@ fn note_about_many_agencies_with_older_software_fits_the_text_length_limit() {
 #[test]
 fn any_party_of_release_0_6_removes_the_defaults_of_version_16() {
     let job = job_with_defaults(NETWORK, &format!("{PRIVATE}\n[evaluation]"));
-    let version = |job: &JobSpec| Version::minimum_for(&job.with_resolved_defaults(&[1000; 5]));
+    let version = |job: &WrittenJob| Version::minimum_for(&job.resolve(&[1000; 5]));
     let older_agency = [("north".to_owned(), 15)].into();
     let [mut a, mut b, mut c, mut explicit] = [(); 4].map(|()| job.clone());
     b.limit_version(Version::OF_RELEASE_0_6);
@@ -199,7 +194,7 @@ async fn job_resolved_for_version_12_omits_newer_keys_and_is_queued_unchanged() 
     for (model, privacy) in [(TREES, PRIVATE), (TREES, NOT_PRIVATE), (NETWORK, PRIVATE)] {
         let mut job = job_with_defaults(model, privacy);
         assert!(!downgrade_for_aggregator(&mut job, Version::OF_RELEASE_0_3).is_empty());
-        let job = job.with_resolved_defaults(&[1000; 5]);
+        let job = job.resolve(&[1000; 5]);
         let text = job.to_full_toml().unwrap();
         for key in
             ["method", "histogram_bins", "calibration_rounds", "bounds_from", "reserve_spare"]
@@ -207,7 +202,7 @@ async fn job_resolved_for_version_12_omits_newer_keys_and_is_queued_unchanged() 
             assert!(!text.contains(key), "{text}");
         }
         // An older client sends a fully resolved job file like this one.
-        let (queued, _) = aggregator.submit(&JobSpec::from_toml(&text).unwrap(), None).await;
+        let (queued, _) = aggregator.submit(&WrittenJob::from_toml(&text).unwrap(), None).await;
         assert_eq!(queued, job);
         assert!(Version::minimum_for(&queued) <= Version::TWELVE);
     }
@@ -223,8 +218,8 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
         ("d", 13, NOT_PRIVATE, Method::Greedy),
     ] {
         let mut earlier = job_with_defaults(TREES, privacy);
-        earlier.limit_defaults_to(version);
-        let earlier = earlier.with_resolved_defaults(&[100; 5]);
+        earlier.limit_version(Version::shared_with(version));
+        let earlier = earlier.resolve(&[100; 5]);
         aggregator.store_finished_job(id, &earlier).await;
         let total = 2 * earlier.model.family().forest().unwrap().trees;
         let next = job_with_defaults(&format!("{TREES}\ntrees = {total}"), privacy);
@@ -251,7 +246,7 @@ async fn model_is_not_offered_to_an_agency_that_cannot_read_its_manifest() {
     let next = job_with_defaults(NETWORK, PRIVATE);
     let mut earlier = next.clone();
     earlier.limit_version(Version::OF_RELEASE_0_5);
-    earlier.resolve_defaults(&[100; 5]);
+    let mut earlier = earlier.resolve(&[100; 5]);
     aggregator.store_finished_job("readable", &earlier).await;
     // This setting needs version 15, and the next job does not inherit it.
     earlier.training.weight_decay = 0.001;

@@ -4,7 +4,7 @@
 
 use anyhow::{Context as _, bail};
 use tributary_control_plane::models::transfer::file_receiver::MODEL;
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::family::Graph;
 use tributary_job::family::graph::{TensorFile, TensorOrigin};
 use tributary_messages::{Diagnostic, warning};
@@ -22,7 +22,7 @@ impl Client {
     /// States the origin of a job's tensors: `untrained`, `public`, or the name of a job.
     pub(crate) async fn state_origin(
         &mut self,
-        spec: &mut JobSpec,
+        spec: &mut WrittenJob,
         origin: &str,
     ) -> anyhow::Result<()> {
         let carried = spec.model.tensor_file().cloned();
@@ -49,7 +49,10 @@ impl Client {
     }
 
     /// Returns the job's tensor file, after checking it against the job and against a job that is its origin.
-    pub(super) async fn read_tensors(&mut self, spec: &JobSpec) -> anyhow::Result<Option<Vec<u8>>> {
+    pub(super) async fn read_tensors(
+        &mut self,
+        spec: &WrittenJob,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
         let Some(bytes) = tensor_file::read(&spec.model)? else { return Ok(None) };
         if let Some(hash) = spec.model.tensor_file().and_then(TensorFile::origin_job) {
             let problem =
@@ -80,7 +83,7 @@ impl Client {
 }
 
 /// Removes a tensor file without an origin from the job, and returns a warning that names what is lost.
-pub(super) fn withhold_unstated(spec: &mut JobSpec) -> anyhow::Result<Option<Diagnostic>> {
+pub(super) fn withhold_unstated(spec: &mut WrittenJob) -> anyhow::Result<Option<Diagnostic>> {
     let Some(carried) = spec.model.tensor_file().filter(|carried| carried.origin.is_none()) else {
         return Ok(None);
     };

@@ -4,7 +4,7 @@ use anyhow::{Context, bail, ensure};
 use tributary_arguments::{Output, SharedOption as _, Wait};
 use tributary_control_plane::jobs::recovery::Remainder;
 use tributary_control_plane::jobs::status::JobStatus;
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::{note, warning};
 use tributary_store::JobState;
 
@@ -62,10 +62,11 @@ impl Continue {
                  --without {agency:?}"
             ).emit();
         }
+        let split = spec.evaluation.map(|_| spec.data.clone());
+        let mut spec = WrittenJob::from(spec);
         if self.plan {
             // The aggregator does this for a job that is submitted.
-            let data = spec.data.clone();
-            spec.inherit_split_from(spec.evaluation.map(|_| &data));
+            spec.inherit_split_from(split.as_ref());
             return submit::print_plan(&mut client, spec, Some(id), self.output).await;
         }
         submit::submit(&mut client, &spec, Some(id), self.output, self.wait).await

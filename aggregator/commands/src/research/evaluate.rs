@@ -11,7 +11,7 @@ use tributary_arguments::Wait;
 use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_drafting::{JobOptions, TuningOptions};
-use tributary_job::{JobSpec, Operation};
+use tributary_job::{Operation, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
@@ -27,7 +27,7 @@ use crate::target::TargetArgs;
 
 /// Pins the base model of a job file's text. The program passes it in, because pinning reads tokenizers with the code that
 /// reads records, which the aggregator's crates must not contain.
-pub type PinJob = fn(&str) -> Result<JobSpec>;
+pub type PinJob = fn(&str) -> Result<WrittenJob>;
 
 /// The number of hex digits of a job's hash that its name ends with.
 const NAME_DIGITS: usize = 12;
@@ -56,7 +56,7 @@ pub struct Evaluate {
 
 /// A job that is ready to be submitted. Its name ends with a hash of its contents.
 struct Submission {
-    spec: JobSpec,
+    spec: WrittenJob,
     /// The identifier of the job whose model it evaluates.
     parent: Option<String>,
 }
@@ -96,7 +96,7 @@ impl Evaluate {
         let dataset = EvaluatedDataset { name: dataset, columns: &columns, is_simulated: false };
         let mut evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
             let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
-            pin(&draft.map_err(anyhow::Error::msg)?.0)
+            Ok(pin(&draft.map_err(anyhow::Error::msg)?.0)?.outline())
         })?;
         let mut request = self.request(args, None);
         if let Some(data) = evaluation.jobs.first().map(|job| &job.data) {
@@ -146,7 +146,7 @@ impl Evaluate {
             waiting::for_job(&mut client, id, wait).await?;
             let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
             client.fetch_model(id).await?.save_model(&folder.path().join(MODEL)).await?;
-            finished.push(FinishedJob { spec, card: read_card(folder.path())? });
+            finished.push(FinishedJob { spec: spec.outline(), card: read_card(folder.path())? });
             tables.extend(client.status(id).await?.tables_hash);
         }
         if tables.len() > 1 {

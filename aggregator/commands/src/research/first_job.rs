@@ -13,7 +13,7 @@ use tributary_control_plane::submission::declared_records;
 use tributary_drafting::hours::{TimedDraft, parse_hours};
 use tributary_drafting::{EpsilonTarget, FAMILIES, Kind, describe_earlier_model};
 use tributary_hub_client::HubError;
-use tributary_job::{JobSpec, Operation};
+use tributary_job::{JobSpec, Operation, WrittenJob};
 use tributary_messages::{Diagnostic, note, warning};
 use tributary_model_files::release::Release;
 use tributary_settings::edit::{self, Setting};
@@ -154,9 +154,9 @@ impl Changes {
         pin: Option<PinFile>,
     ) -> anyhow::Result<String> {
         let Some(hours) = self.hours else { return Ok(draft) };
-        let mut job = JobSpec::from_toml(&pin_draft(&draft, pin)?).context("the drafted job")?;
+        let mut job = WrittenJob::from_toml(&pin_draft(&draft, pin)?).context("the drafted job")?;
         apply_cards(&mut job, entries);
-        let declared = declared_records(&job, entries)
+        let declared = declared_records(&job.outline(), entries)
             .context("--hours needs every agency's declared records: leave out the agencies that do not offer the dataset yet")?;
         let timed = TimedDraft {
             job: &job.to_toml()?,

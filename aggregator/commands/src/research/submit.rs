@@ -15,7 +15,7 @@ use tributary_control_plane::planning::forecast;
 use tributary_control_plane::submission::{
     describe_plan, largest_needs, learning_warning, needs_note, provisional_plan,
 };
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::period::Period;
 use tributary_job::spec::DataSpec;
 use tributary_messages::{Diagnostic, note, say, warning};
@@ -108,7 +108,7 @@ impl Submit {
         self.submit(spec, target).await
     }
 
-    async fn submit(self, mut spec: JobSpec, target: &TargetArgs) -> anyhow::Result<()> {
+    async fn submit(self, mut spec: WrittenJob, target: &TargetArgs) -> anyhow::Result<()> {
         let Self { mut from_job, origin, study, project, plan, output, wait, periods, .. } = self;
         if !periods.is_empty() {
             spec = spec.in_periods(&periods)?;
@@ -151,7 +151,7 @@ impl Submit {
 /// Submits a job, and prints its identifier and the aggregator's notes.
 pub(super) async fn submit(
     client: &mut Client,
-    spec: &JobSpec,
+    spec: &WrittenJob,
     from_job: Option<&str>,
     output: Output,
     wait: Wait,
@@ -174,7 +174,7 @@ pub(super) async fn submit(
 /// Prints the job's cost and its predicted refusals, and fails if a refusal is certain.
 pub(super) async fn print_plan(
     client: &mut Client,
-    mut spec: JobSpec,
+    mut spec: WrittenJob,
     from_job: Option<&str>,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -191,7 +191,8 @@ pub(super) async fn print_plan(
     let declared = entries.iter().map(|entry| {
         (entry.agency().to_owned(), entry.report.dataset.to_string(), entry.report.declared_records)
     });
-    omitted_settings::choose_defaults(&mut spec, declared).iter().for_each(Diagnostic::emit);
+    let (spec, chosen) = omitted_settings::choose_defaults(&spec, declared);
+    chosen.iter().for_each(Diagnostic::emit);
     let plan = provisional_plan(&spec, from_job.is_some())?;
     learning_warning(&spec, &entries).iter().for_each(Diagnostic::emit);
     let needs = largest_needs(&spec, &entries);
@@ -264,8 +265,8 @@ fn parse_job_file(
     text: &str,
     rounds: Option<u32>,
     agencies: Option<usize>,
-) -> anyhow::Result<JobSpec> {
-    let mut spec = JobSpec::from_toml(text)?;
+) -> anyhow::Result<WrittenJob> {
+    let mut spec = WrittenJob::from_toml(text)?;
     if let Some(rounds) = rounds {
         spec.choose_rounds(rounds);
     }

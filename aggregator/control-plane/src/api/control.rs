@@ -10,7 +10,7 @@ use serde::Serialize;
 use tokio::sync::Notify;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::period::{self, MAX_PERIODS, Period};
 use tributary_messages::note;
 use tributary_secagg::Identity;
@@ -107,7 +107,7 @@ impl ControlService {
         // `open_job_toml` is the job file before defaults were chosen. An older client sends only `job_toml`, in which
         // the defaults are already filled in.
         let job_toml = parsed.open_job_toml.as_ref().unwrap_or(&parsed.job_toml);
-        let mut spec = JobSpec::from_toml(job_toml).map_err(malformed)?;
+        let mut spec = WrittenJob::from_toml(job_toml).map_err(malformed)?;
         spec.limit_version(released_peers::read_client_version(&parsed));
         let from_job = parsed.from_job.as_ref().map(JobName::as_str);
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
@@ -116,7 +116,7 @@ impl ControlService {
             submission::check_queue_quota(&self.store, &submitter).await?;
         }
         let uploaded = match pieces {
-            Some(pieces) => Some(tensors::receive(&spec, pieces).await?),
+            Some(pieces) => Some(tensors::receive(&spec.outline(), pieces).await?),
             None => None,
         };
         let mut accepted = submission::submit_with_tensors(

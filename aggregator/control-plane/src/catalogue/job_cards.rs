@@ -1,8 +1,8 @@
 //! Finds the cards of a job's agencies, its defaults from them, and the points on which they differ about a training job's columns.
 
 use tributary_drafting::columns::{Columns, Subject};
-use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::{Diagnostic, Level};
 
 use super::Entry;
@@ -12,8 +12,8 @@ const MAX_NAMED_AGENCIES: usize = 5;
 
 /// Takes the length of the texts and `data.key_column` from the agencies' cards. Returns a note that names the agencies
 /// which have not confirmed the key.
-pub fn apply_cards(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<Diagnostic> {
-    let cards = cards_of_job(spec, catalogue);
+pub fn apply_cards(spec: &mut WrittenJob, catalogue: &[Entry]) -> Option<Diagnostic> {
+    let cards = cards_of_job(&spec.outline(), catalogue);
     let lengths = cards.iter().filter_map(|(_, card)| {
         let (text, codebook) = (spec.data.text.as_ref()?, card.codebook());
         codebook.column(&text.column)?.1.characters
@@ -34,9 +34,7 @@ pub fn apply_cards(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<Diagnostic
         Some(_) => {
             (Level::Warning, "the job will be refused where its data.key_column is not confirmed")
         }
-        None if spec.privacy.mode.is_private() => {
-            (Level::Note, "agencies that have not confirmed a common key")
-        }
+        None if spec.is_private() => (Level::Note, "agencies that have not confirmed a common key"),
         None => return None,
     };
     let text = format!("{problem} (`tributary node dataset key`): {}", lacking.join(", "));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use tributary_dp::Unit;
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::period::{self, Period};
 use tributary_messages::{Diagnostic, note};
 
@@ -75,15 +75,16 @@ pub fn difference_warning<'a>(entries: impl Iterator<Item = &'a Entry>) -> Optio
 
 /// Names the default periods in a training job, so that a later stage on other periods does not add to its epsilon. Returns
 /// a note if the job named none although an agency has periods.
-pub fn apply_default(spec: &mut JobSpec, catalogue: &[Entry]) -> Option<Diagnostic> {
-    let is_divided = super::job_cards::cards_of_job(spec, catalogue)
+pub fn apply_default(spec: &mut WrittenJob, catalogue: &[Entry]) -> Option<Diagnostic> {
+    let outline = spec.outline();
+    let is_divided = super::job_cards::cards_of_job(&outline, catalogue)
         .iter()
         .any(|(_, card)| !card.periods.is_empty());
     // The client compares a query's job with its own, and a continuation keeps the settings of its plan.
     if !is_divided || !spec.periods.is_empty() || spec.is_query() || spec.continuation.is_some() {
         return None;
     }
-    if spec.allows_version_16() && spec.unit() != Unit::Silo {
+    if spec.allows_version_16() && outline.unit() != Unit::Silo {
         spec.periods = choose(&[], &spec.dataset, &spec.agencies, catalogue);
     }
     Some(match spec.periods.as_slice() {

@@ -287,7 +287,10 @@ mod tests {
             submission::request_study(&store, STUDY, name, &actor).await.unwrap().hash.to_string();
         let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");
         let spec_without_study = JobSpec::from_toml(toy).unwrap();
-        let job_id = submit(&store, &spec_without_study, None, name, &actor).await.unwrap().id;
+        let job_id = submit(&store, &spec_without_study.clone().into(), None, name, &actor)
+            .await
+            .unwrap()
+            .id;
         let revocation = Revoke::Member { member: ada.clone(), keep_jobs: false };
         let notes = join_notes(&revoke(&store, &revocation, &actor).await.unwrap().notes);
         assert!(notes.contains(&job_id) && notes.contains(&study[..SHORT_HASH_DIGITS]), "{notes}");
@@ -325,7 +328,10 @@ mod tests {
         assert!(refused.unwrap_err().contains("change the title"));
 
         // An operator can keep the revoked member's jobs running.
-        let next = submit(&store, &spec_without_study, None, name, &actor).await.unwrap().id;
+        let next = submit(&store, &spec_without_study.clone().into(), None, name, &actor)
+            .await
+            .unwrap()
+            .id;
         let revocation = Revoke::Member { member: ada, keep_jobs: true };
         let notes = join_notes(&revoke(&store, &revocation, &actor).await.unwrap().notes);
         assert!(notes.contains("jobs that keep running") && notes.contains(&next), "{notes}");

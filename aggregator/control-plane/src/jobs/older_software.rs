@@ -7,15 +7,15 @@
 use std::collections::BTreeMap;
 
 use tributary_job::spec::{Party, describe_lost_defaults};
-use tributary_job::{JobSpec, Manifest, Version};
+use tributary_job::{JobSpec, Manifest, Version, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note};
 
 use crate::jobs::StoredJob;
 use crate::jobs::omitted_settings::short_list;
 
-/// Downgrades a job for its agencies, and for its submitter, whose version is the job's [`JobSpec::version_limit`].
+/// Downgrades a job for its agencies, and for its submitter, whose version is the job's [`WrittenJob::version_limit`].
 /// `versions` has the newest manifest version of each agency that has connected.
-pub fn downgrade(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<Diagnostic> {
+pub fn downgrade(spec: &mut WrittenJob, versions: &BTreeMap<String, u32>) -> Vec<Diagnostic> {
     let names = spec.agencies.clone();
     let agencies = names.iter().map(|name| Party {
         name,
@@ -28,7 +28,7 @@ pub fn downgrade(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -> Vec<Di
 }
 
 /// Downgrades a job at the client, for an aggregator whose newest manifest version is `version`.
-pub fn downgrade_for_aggregator(spec: &mut JobSpec, version: Version) -> Vec<Diagnostic> {
+pub fn downgrade_for_aggregator(spec: &mut WrittenJob, version: Version) -> Vec<Diagnostic> {
     let aggregator =
         Party { name: "the aggregator", version: Some(version), can_be_awaited: false };
     let messages = downgrade_for(spec, &[aggregator]);
@@ -36,7 +36,7 @@ pub fn downgrade_for_aggregator(spec: &mut JobSpec, version: Version) -> Vec<Dia
     messages
 }
 
-fn downgrade_for(spec: &mut JobSpec, parties: &[Party<'_>]) -> Vec<Diagnostic> {
+fn downgrade_for(spec: &mut WrittenJob, parties: &[Party<'_>]) -> Vec<Diagnostic> {
     let describe =
         |(is_warning, text)| Diagnostic::new(Level::warning_if(is_warning), "older_software", text);
     spec.downgrade(parties, short_list).into_iter().map(describe).collect()
@@ -86,10 +86,11 @@ pub fn specification_as_run(job: &StoredJob) -> String {
 
 /// Makes a job read its encoder as `parent_spec`, the job that it continues, if that one was pinned without the encoder's
 /// own pooling and prompts.
-pub fn inherit_pooling(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<Diagnostic> {
-    let mut unpinned_parent = parent_spec.clone();
+pub fn inherit_pooling(spec: &mut WrittenJob, parent_spec: &JobSpec) -> Option<Diagnostic> {
+    let parent = WrittenJob::from(parent_spec.clone());
+    let mut unpinned_parent = parent.clone();
     unpinned_parent.unpin_version_15();
-    if spec.model.tunes_language_model() || unpinned_parent != *parent_spec {
+    if spec.model.tunes_language_model() || unpinned_parent != parent {
         return None;
     }
     let loss = spec.unpin_version_15()?;
@@ -97,7 +98,7 @@ pub fn inherit_pooling(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<Diag
 }
 
 /// Fills in the tree settings that the job file omits, with the values of `parent_spec`, the job that is continued.
-pub fn inherit(spec: &mut JobSpec, parent_spec: &JobSpec) -> Option<Diagnostic> {
+pub fn inherit(spec: &mut WrittenJob, parent_spec: &JobSpec) -> Option<Diagnostic> {
     let before = spec.clone();
     spec.inherit_defaults_from(parent_spec);
     let loss = describe_lost_defaults(&before, spec)?;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::JobSpec;
 use tributary_job::spec::PLACEHOLDER_RECORDS;
-use tributary_messages::{Diagnostic, note};
+use tributary_job::{JobSpec, WrittenJob};
+use tributary_messages::{Diagnostic, note, warning};
 
 /// An agency, one of its datasets, and the declared record count of that dataset.
 pub type DeclaredCount = (String, String, u64);
@@ -30,14 +30,29 @@ pub fn short_list(names: &[&str]) -> String {
     }
 }
 
-/// Fills in the open settings and returns notes for the submitter.
+/// Returns the resolved job, and notes for the submitter.
 pub fn choose_defaults(
-    spec: &mut JobSpec,
+    written: &WrittenJob,
     offered: impl IntoIterator<Item = DeclaredCount>,
-) -> Vec<Diagnostic> {
-    if !spec.open.any() {
-        return Vec::new();
+) -> (JobSpec, Vec<Diagnostic>) {
+    let (declared, assumption_note) = declared_records(written, offered);
+    let spec = written.resolve(&declared);
+    let mut notes = Vec::new();
+    if let Some(chosen) = written.describe_defaults(&spec) {
+        notes.extend(assumption_note);
+        notes.push(note!("defaults_chosen", "{chosen}"));
     }
+    notes.extend(
+        written.describe_ignored_settings(&spec).map(|text| warning!("setting_ignored", "{text}")),
+    );
+    (spec, notes)
+}
+
+/// Returns the records of each of the job's agencies, and a note if some of these counts are assumed.
+pub fn declared_records(
+    spec: &WrittenJob,
+    offered: impl IntoIterator<Item = DeclaredCount>,
+) -> (Vec<u64>, Option<Diagnostic>) {
     let counts = offered.into_iter().filter(|(_, dataset, _)| *dataset == spec.dataset);
     let counts: BTreeMap<String, u64> =
         counts.map(|(agency, _, records)| (agency, records)).collect();
@@ -65,11 +80,7 @@ pub fn choose_defaults(
             spec.dataset
         )
     });
-    let choice_note = spec.resolve_defaults(&declared_records);
-    // Report the assumed record counts only together with a note on the chosen defaults.
-    let choice_note = choice_note
-        .map(|choice_note| [assumption_note, Some(note!("defaults_chosen", "{choice_note}"))]);
-    choice_note.into_iter().flatten().flatten().collect()
+    (declared_records, assumption_note)
 }
 
 #[cfg(test)]
@@ -78,10 +89,10 @@ mod tests {
 
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
-    fn job_without_training_section() -> JobSpec {
+    fn job_without_training_section() -> WrittenJob {
         let (before, rest) = JOB.split_once("[training]").unwrap();
         let (_, after) = rest.split_once("[privacy]").unwrap();
-        JobSpec::from_toml(&format!("{before}[privacy]{after}")).unwrap()
+        WrittenJob::from_toml(&format!("{before}[privacy]{after}")).unwrap()
     }
 
     #[test]
@@ -91,16 +102,14 @@ mod tests {
         let offer =
             |agency: &String, dataset: &str, records| (agency.clone(), dataset.to_owned(), records);
         let choose = |offered: Vec<DeclaredCount>| {
-            let mut job = spec.clone();
-            let notes = choose_defaults(&mut job, offered);
-            assert!(!job.open.any());
+            let (job, notes) = choose_defaults(&spec, offered);
             (job, tributary_messages::to_lines(&notes).join("\n"))
         };
         let offers_from_all =
             |records| agencies.iter().map(|a| offer(a, &dataset, records)).collect::<Vec<_>>();
         let (small_data_job, notes) = choose(offers_from_all(200));
         assert!(notes.contains("rounds = ") && !notes.contains("assumed"), "{notes}");
-        assert_eq!(small_data_job, spec.with_resolved_defaults(&[200; 5]));
+        assert_eq!(small_data_job, spec.resolve(&[200; 5]));
         // If only one agency has declared a count, that count is assumed for the others. Counts of other datasets are
         // ignored.
         let (single_offer_job, notes) = choose(vec![offer(&agencies[0], &dataset, 200)]);
@@ -108,15 +117,14 @@ mod tests {
         assert_eq!(single_offer_job, small_data_job);
         let (no_offer_job, notes) = choose(vec![offer(&agencies[0], "other", 200)]);
         assert!(notes.contains("10000 records each are assumed"), "{notes}");
-        assert_eq!(no_offer_job, spec.with_resolved_defaults(&[PLACEHOLDER_RECORDS; 5]));
+        assert_eq!(no_offer_job, spec.resolve(&[PLACEHOLDER_RECORDS; 5]));
         assert_ne!(no_offer_job, small_data_job);
     }
 
     #[test]
     fn fully_specified_job_is_unchanged() {
-        let mut spec = JobSpec::from_toml(JOB).unwrap();
-        let before = spec.clone();
-        assert!(choose_defaults(&mut spec, []).is_empty());
-        assert_eq!(spec, before);
+        let (spec, notes) = choose_defaults(&WrittenJob::from_toml(JOB).unwrap(), []);
+        assert!(notes.is_empty());
+        assert_eq!(spec, JobSpec::from_toml(JOB).unwrap());
     }
 }

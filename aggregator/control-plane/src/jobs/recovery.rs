@@ -221,6 +221,7 @@ async fn lost_agencies(store: &Store, spec: &JobSpec) -> Result<Vec<String>, Sto
 mod tests {
     use serde_json::json;
     use tributary_job::Manifest;
+    use tributary_job::WrittenJob;
 
     use super::*;
     use crate::fixtures::jobs::manifest;
@@ -229,10 +230,10 @@ mod tests {
     fn recovery(version: u32, completed: u32, has_older_agency: bool) -> Recovery {
         let text = include_str!("../../../../simulations/scenarios/toy-job.toml");
         let plain = Manifest::from_canonical(&manifest(JobSpec::from_toml(text).unwrap())).unwrap();
-        let mut spec = JobSpec::from_toml(&format!("{text}\n[evaluation]\n")).unwrap();
+        let mut spec = WrittenJob::from_toml(&format!("{text}\n[evaluation]\n")).unwrap();
         spec.choose_rounds(40);
-        spec.limit_defaults_to(version);
-        spec.resolve_defaults(&[1000; 5]);
+        spec.limit_version(Version::shared_with(version));
+        let spec = spec.resolve(&[1000; 5]);
         let job = Job::new(Manifest { version, spec, ..plain }).unwrap();
         let snapshot = json!({
             "epoch": 1, "epoch_members": [], "completed": completed, "next_attempt": 0, "spent": completed,

@@ -2,7 +2,7 @@
 //!
 //! The submitter's `base_stages` are believed only for jobs that did not run at this aggregator.
 
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::family::graph::TensorFile;
 use tributary_store::Store;
 
@@ -17,7 +17,7 @@ use crate::view::View;
 /// [`OperationError::Refused`] if that job belongs to another project, and from the store.
 pub async fn resolve_stages(
     store: &Store,
-    spec: &mut JobSpec,
+    spec: &mut WrittenJob,
 ) -> Result<Option<StoredJob>, OperationError> {
     let Some((job, replaced)) = find_job(store, spec).await? else { return Ok(None) };
     let earlier = parse_manifest(&job)?;
@@ -33,7 +33,7 @@ pub async fn resolve_stages(
 /// any other file may have been trained further elsewhere.
 async fn find_job(
     store: &Store,
-    spec: &JobSpec,
+    spec: &WrittenJob,
 ) -> Result<Option<(StoredJob, usize)>, OperationError> {
     let (view, listed) = (View::unrestricted(store), &spec.base_stages);
     if let Some(hash) = spec.model.tensor_file().and_then(TensorFile::origin_job) {
@@ -59,6 +59,8 @@ async fn find_job(
 mod tests {
     use tributary_job::spec::stage::Stage;
     use tributary_store::{Commit, JobState};
+
+    use tributary_job::JobSpec;
 
     use super::*;
     use crate::fixtures::jobs::manifest;
@@ -89,10 +91,10 @@ mod tests {
         [stage.clone(), Stage { job_hash: "ab".repeat(32), ..stage }]
     }
 
-    fn job_on(file: &str, stages: &[Stage]) -> JobSpec {
+    fn job_on(file: &str, stages: &[Stage]) -> WrittenJob {
         let text = ENCODER.replace(&"00".repeat(32), &file.repeat(32));
         let text = text.replace(r#"["a", "b", "c"]"#, r#"["a", "b", "c", "d", "e", "f"]"#);
-        JobSpec { base_stages: stages.to_vec(), ..JobSpec::from_toml(&text).unwrap() }
+        JobSpec { base_stages: stages.to_vec(), ..JobSpec::from_toml(&text).unwrap() }.into()
     }
 
     #[tokio::test]
@@ -128,11 +130,12 @@ mod tests {
     async fn a_base_stays_in_its_project() {
         let (_dir, store) = store().await;
         let stages = add_exported_job(&store, Some("heart")).await;
-        let (mut older, mut evaluation) = (job_on(EXPORTED, &[]), job_on(EXPORTED, &[]));
+        let (mut older, mut evaluation) = (job_on(EXPORTED, &[]), job_on(EXPORTED, &[]).outline());
         older.limit_version(tributary_job::Version::OF_RELEASE_0_5);
         evaluation.training.rounds = 0;
         evaluation.evaluation = Some(serde_json::from_str("{}").unwrap());
-        for mut spec in [job_on(EXPORTED, &stages[1..]), job_on(OTHER, &stages), older, evaluation]
+        for mut spec in
+            [job_on(EXPORTED, &stages[1..]), job_on(OTHER, &stages), older, evaluation.into()]
         {
             let error = preview(&store, &spec, None, LOCAL).await.unwrap_err().to_string();
             assert!(error.contains("a project's model"), "{error}");

@@ -118,7 +118,7 @@ pub async fn describe_total(
         signing_key: format!("{number:064x}"),
         declared_records,
     };
-    let spec = spec.clone().with_resolved_defaults(&declared);
+    let spec = spec.clone();
     let mut manifest = Manifest {
         version: Version::newest_for(&spec, &declared, true).number(),
         roster: (1..).zip(&spec.agencies).map(entry).collect(),

@@ -33,7 +33,7 @@ pub(super) async fn store_with_flights() -> (tempfile::TempDir, Store) {
 }
 
 pub(super) async fn submit(store: &Store, spec: &JobSpec, who: &str) -> Result<String, String> {
-    let done = submission::submit(store, spec, None, who, &actor()).await;
+    let done = submission::submit(store, &spec.clone().into(), None, who, &actor()).await;
     done.map(|done| done.id).map_err(|error| error.to_string())
 }
 

@@ -39,7 +39,7 @@ impl QueryBackend for Backend {
     }
 
     async fn submit(&mut self, _: &PreparedQuery, spec: &JobSpec) -> anyhow::Result<String> {
-        Ok(submission::submit(self.0.store(), spec, None, ADA, &actor()).await?.id)
+        Ok(submission::submit(self.0.store(), &spec.clone().into(), None, ADA, &actor()).await?.id)
     }
 }
 

@@ -262,7 +262,9 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         ..JobSpec::from_toml(job).unwrap()
     };
     let submit = async |spec: &JobSpec, who: &str| {
-        let done = submission::submit(&fixture.store, spec, None, who, &fixture.actor).await;
+        let done =
+            submission::submit(&fixture.store, &spec.clone().into(), None, who, &fixture.actor)
+                .await;
         done.map(|done| to_lines(&done.notes)).map_err(|error| error.to_string())
     };
     let flights = spec(&unrestricted_study, "flights");
@@ -329,7 +331,14 @@ async fn requester_can_close_a_study_which_then_accepts_no_jobs() {
     let dataset = "flights".to_owned();
     let spec = JobSpec { study: Some(study.clone()), dataset, ..JobSpec::from_toml(job).unwrap() };
     let submit = async || {
-        submission::submit(&fixture.store, &spec, None, "researcher/ada", &fixture.actor).await
+        submission::submit(
+            &fixture.store,
+            &spec.clone().into(),
+            None,
+            "researcher/ada",
+            &fixture.actor,
+        )
+        .await
     };
     let running = submit().await.unwrap().id;
     let close = async |who: &str| {

@@ -6,7 +6,7 @@ mod tests;
 use tributary_decisions::{Decision, Topic};
 use tributary_job::plan::{JobTime, TableSize, describe_seconds};
 use tributary_job::spec::PrivacyMode;
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_settings::edit::{self, Setting};
 
 const ROUNDS: &str = "training.rounds";
@@ -111,9 +111,8 @@ impl TimedDraft<'_> {
 
     fn vary(&self, settings: Vec<Setting>) -> Result<Variant, String> {
         let text = edit::apply(self.job, &settings, &[]).map_err(|error| error.to_string())?;
-        let spec = JobSpec::from_toml(&text)
-            .map_err(|error| error.to_string())?
-            .with_resolved_defaults(self.declared);
+        let spec =
+            WrittenJob::from_toml(&text).map_err(|error| error.to_string())?.resolve(self.declared);
         let plan =
             Plan::expected(&spec, self.declared, false).map_err(|error| error.to_string())?;
         let time = JobTime::new(&spec, &plan).ok_or("--hours applies only to training jobs")?;

@@ -337,6 +337,7 @@ pub(super) fn list_to_toml(texts: &[String]) -> String {
 mod tests {
     use super::*;
     use crate::{default_delta, sanitise_name};
+    use tributary_job::WrittenJob;
     use tributary_job::spec::{LabelValues, PrivacyMode};
 
     fn draft() -> Draft {
@@ -389,7 +390,7 @@ mod tests {
         };
         assert_eq!(positive, "yes \\ no");
         // The draft omits some hyperparameters, so that they get derived defaults.
-        assert!(job.open.any());
+        assert!(WrittenJob::from_toml(&draft.to_toml().unwrap()).unwrap().has_omissions());
         assert_eq!(job.data.bounds_from, BoundsFrom::Table);
         let person = Draft { person: Some("who".into()), ..draft.clone() };
         let job = JobSpec::from_toml(&person.to_toml().unwrap()).unwrap();

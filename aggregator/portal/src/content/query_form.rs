@@ -290,9 +290,14 @@ impl QueryBackend for Backend<'_> {
         if required_owner(member).is_some() {
             submission::check_queue_quota(&portal.store, &submitter).await?;
         }
-        let queued =
-            submission::submit(&portal.store, spec, None, &submitter, &self.visitor.actor()?)
-                .await?;
+        let queued = submission::submit(
+            &portal.store,
+            &spec.clone().into(),
+            None,
+            &submitter,
+            &self.visitor.actor()?,
+        )
+        .await?;
         portal.submitted.notify_one();
         Ok(queued.id)
     }

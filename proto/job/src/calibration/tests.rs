@@ -2,15 +2,16 @@
 //! rounds update the model state. The engine's `contribution/tests/learning.rs` tests their effect on predictions.
 
 use super::*;
+use crate::WrittenJob;
 use crate::family::trees::Method;
 use crate::family::trees::tests::tree_job_toml;
 use crate::plan::Plan;
 use crate::version::Version;
 
 fn tree_job(extra_toml: &str) -> JobSpec {
-    JobSpec::from_toml(&format!("{}\n{extra_toml}", tree_job_toml()))
+    WrittenJob::from_toml(&format!("{}\n{extra_toml}", tree_job_toml()))
         .unwrap()
-        .with_resolved_defaults(&[1000; 5])
+        .resolve(&[1000; 5])
 }
 
 fn network_job_toml(extra_toml: &str) -> String {
@@ -19,10 +20,9 @@ fn network_job_toml(extra_toml: &str) -> String {
 
 #[test]
 fn a_private_job_with_defaults_ends_with_calibration_rounds() {
-    for spec in [
-        tree_job(""),
-        JobSpec::from_toml(&network_job_toml("")).unwrap().with_resolved_defaults(&[1000; 5]),
-    ] {
+    for spec in
+        [tree_job(""), WrittenJob::from_toml(&network_job_toml("")).unwrap().resolve(&[1000; 5])]
+    {
         assert_eq!((spec.training.rounds, spec.training.calibration_rounds), (100, 12));
         assert_eq!(Version::minimum_for(&spec), Version::SIXTEEN);
         let calibration = Calibration::from_job(&spec).unwrap();
@@ -59,10 +59,10 @@ fn calibration_is_off_by_default_with_an_explicit_clip_norm_or_an_older_manifest
     let tuned = network_job_toml("").replace("delta =", "clip_norm = 1.0\ndelta =");
     assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
     for text in [tree_job_toml(), network_job_toml("")] {
-        let mut spec = JobSpec::from_toml(&text).unwrap();
+        let mut spec = WrittenJob::from_toml(&text).unwrap();
         // Manifest version 12 is the last one without calibration rounds.
-        spec.limit_defaults_to(12);
-        let spec = spec.with_resolved_defaults(&[1000; 5]);
+        spec.limit_version(Version::shared_with(12));
+        let spec = spec.resolve(&[1000; 5]);
         assert!(Version::known_for(&spec, &[1000; 5], false, 12) <= Version::TWELVE);
         let file = spec.to_full_toml().unwrap();
         assert!(
@@ -77,7 +77,7 @@ fn calibration_is_off_by_default_with_an_explicit_clip_norm_or_an_older_manifest
 #[test]
 fn uncalibrated_network_gets_a_larger_clip_norm() {
     let keeps_best_model = network_job_toml("[evaluation]\nevery = 10\nkeep = \"best\"");
-    let spec = JobSpec::from_toml(&keeps_best_model).unwrap().with_resolved_defaults(&[1000; 5]);
+    let spec = WrittenJob::from_toml(&keeps_best_model).unwrap().resolve(&[1000; 5]);
     // A job that keeps its best model cannot have calibration rounds.
     assert_eq!((spec.training.calibration_rounds, spec.privacy.clip_norm), (0, 4.0));
 }
@@ -86,7 +86,7 @@ fn uncalibrated_network_gets_a_larger_clip_norm() {
 fn explicit_zero_calibration_rounds_and_tree_method_survive_rewriting_the_job_file() {
     let text = tree_job_toml().replace("\"trees\"", "\"trees\"\nmethod = \"random\"");
     let round_trip = |text: &str| {
-        JobSpec::from_toml(&JobSpec::from_toml(text).unwrap().to_toml().unwrap()).unwrap()
+        JobSpec::from_toml(&WrittenJob::from_toml(text).unwrap().to_toml().unwrap()).unwrap()
     };
     assert_eq!(round_trip(&text).model.family().forest().unwrap().method, Method::Random);
     assert_eq!(

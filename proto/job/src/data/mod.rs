@@ -112,9 +112,9 @@ pub struct DataSpec {
     /// Without it, each person's first `max_records_per_person` rows are used, 16 by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub row_account: bool,
-    /// Whether each node chooses the held-out records with a secret of its own. It is always on in a job with an
-    /// evaluation that omits a derived setting, if all parties support manifest version 15. A job that continues a
-    /// model takes this setting from it.
+    /// Whether each node chooses the held-out records with a secret of its own. It is the default in a job with an
+    /// evaluation that omits a derived setting, if all parties support manifest version 15. A job that continues a model
+    /// takes this setting from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secret_split: bool,
     /// With `model.target`: whether missing targets add nothing to the loss. Otherwise the network learns their imputed

@@ -135,6 +135,7 @@ fn fit_measuring_rounds(spec: &mut JobSpec) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::WrittenJob;
     use crate::check_continuation;
     use crate::manifest::Manifest;
     use crate::plan::tests::{JOB, manifest};
@@ -144,8 +145,11 @@ mod tests {
         let manifest = manifest(text);
         let declared: Vec<u64> =
             manifest.roster.iter().map(|entry| entry.declared_records).collect();
-        Job::new(Manifest { spec: manifest.spec.with_resolved_defaults(&declared), ..manifest })
-            .unwrap()
+        Job::new(Manifest {
+            spec: WrittenJob::from_toml(text).unwrap().resolve(&declared),
+            ..manifest
+        })
+        .unwrap()
     }
 
     #[test]

@@ -49,6 +49,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
+    use crate::WrittenJob;
     use tributary_dp::Part;
 
     use super::*;
@@ -56,10 +57,10 @@ mod tests {
 
     const DECLARED: [u64; 5] = [1000; 5];
 
-    fn planned(change: impl Fn(&mut JobSpec)) -> (Plan, Option<String>) {
-        let mut spec = JobSpec::from_toml(&format!("{JOB}[evaluation]\n")).unwrap();
+    fn planned(change: impl Fn(&mut WrittenJob)) -> (Plan, Option<String>) {
+        let mut spec = WrittenJob::from_toml(&format!("{JOB}[evaluation]\n")).unwrap();
         change(&mut spec);
-        spec.resolve_defaults(&DECLARED);
+        let spec = spec.resolve(&DECLARED);
         let plan = Plan::expected(&spec, &DECLARED, false).unwrap();
         let note = plan.describe_split(&spec, &DECLARED, false);
         (plan, note)
@@ -81,7 +82,7 @@ mod tests {
         assert!((3.0..20.0).contains(&saving), "{saving}");
         assert!(note.unwrap().contains(&format!("{saving:.0} % less noise")));
 
-        let (released, note) = planned(|spec| spec.limit_defaults_to(15));
+        let (released, note) = planned(|spec| spec.limit_version(crate::Version::FIFTEEN));
         assert!(is_separate(&released) && note.unwrap().contains("is held if a table changes"));
     }
 }

@@ -67,9 +67,9 @@ text_features = {}
 
 /// Plans a job whose agencies each declare `records`.
 pub(super) fn planned(job: &str, records: u64) -> (JobSpec, Plan) {
-    let spec = JobSpec::from_toml(job).unwrap();
+    let spec = crate::WrittenJob::from_toml(job).unwrap();
     let declared = vec![records; spec.agencies.len()];
-    let spec = spec.with_resolved_defaults(&declared);
+    let spec = spec.resolve(&declared);
     let plan = Plan::expected(&spec, &declared, false).unwrap();
     (spec, plan)
 }

@@ -205,17 +205,17 @@ impl TableSize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Version;
     use crate::plan::{JobTime, MAX_DOCUMENTS_PER_NODE, MAX_WINDOWS_PER_NODE, Placement, Plan};
+    use crate::{Version, WrittenJob};
 
     /// Returns a private job on plain texts with a sampling rate of 1/8. `head` holds further top-level keys.
-    fn job(head: &str, agencies: usize) -> JobSpec {
+    fn job(head: &str, agencies: usize) -> WrittenJob {
         let job =
             include_str!("../family/transformers/llama-8b.toml").replace("rank = 8", "rank = 1");
         let privacy =
             "mode = \"record\"\nnoise_multiplier = 1.0\ndelta = 1e-6\nsampling_rate = 0.125";
         let mut spec =
-            JobSpec::from_toml(&format!("{head}\n{}", job.replace("mode = \"none\"", privacy)))
+            WrittenJob::from_toml(&format!("{head}\n{}", job.replace("mode = \"none\"", privacy)))
                 .unwrap();
         spec.agencies = (0..agencies).map(|agency| format!("agency-{agency}")).collect();
         spec
@@ -232,11 +232,13 @@ mod tests {
     fn evaluated(has_persons: bool, windows: Option<u32>, version: Version) -> (JobSpec, Plan) {
         let mut spec = job("evaluation.holdout = 0.1", 3);
         if has_persons {
-            spec.privacy.mode = crate::spec::PrivacyMode::Person;
             spec.data.person_column = Some("who".into());
+            spec =
+                WrittenJob::from_toml(&spec.to_toml().unwrap().replace("\"record\"", "\"person\""))
+                    .unwrap();
         }
         spec.limit_version(version);
-        spec.resolve_defaults(&[10_000; 3]);
+        let mut spec = spec.resolve(&[10_000; 3]);
         spec.data.max_windows_per_text = windows;
         let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
         assert_eq!(plan.main().version, version);
@@ -306,7 +308,7 @@ mod tests {
     fn a_draft_computes_little_more_than_its_sample_of_short_texts() {
         let computed = |head: &str, agencies: usize| {
             let declared = vec![10_000 / agencies as u64; agencies];
-            let spec = job(head, agencies).with_resolved_defaults(&declared);
+            let spec = job(head, agencies).resolve(&declared);
             Plan::expected(&spec, &declared, false)
                 .unwrap()
                 .main()
@@ -319,25 +321,18 @@ mod tests {
 
     #[test]
     fn only_new_drafts_for_current_nodes_limit_the_windows_of_a_text() {
-        let limit = |spec: &JobSpec, texts: u64| {
-            spec.with_resolved_defaults(&[texts; 3]).data.max_windows_per_text
-        };
+        let limit =
+            |spec: &WrittenJob, texts: u64| spec.resolve(&[texts; 3]).data.max_windows_per_text;
         let mut draft = job(DRAFT, 3);
         assert_eq!(
             [5, 100, 700, 1 << 20].map(|texts| limit(&draft, texts)),
             [256, 13, 1, 1].map(Some)
         );
         draft.limit_version(Version::OF_RELEASE_0_6);
-        assert_eq!(
-            Version::minimum_for(&draft.with_resolved_defaults(&[700; 3])),
-            Version::FIFTEEN
-        );
+        assert_eq!(Version::minimum_for(&draft.resolve(&[700; 3])), Version::FIFTEEN);
         assert_eq!(limit(&job("", 3), 700), None);
         draft.limit_version(Version::OF_RELEASE_0_5);
-        assert_eq!(
-            Version::minimum_for(&draft.with_resolved_defaults(&[700; 3])),
-            Version::FOURTEEN
-        );
+        assert_eq!(Version::minimum_for(&draft.resolve(&[700; 3])), Version::FOURTEEN);
         draft.data.max_windows_per_text = Some(7);
         assert_eq!(limit(&draft, 700), Some(7));
         for (windows, person) in [(0, None), (257, None), (0, Some("who".to_owned()))] {
@@ -350,9 +345,9 @@ mod tests {
 
     #[test]
     fn an_agency_may_declare_as_many_texts_as_windows() {
-        let refusal = |spec: &JobSpec, texts: u64| {
+        let refusal = |spec: &WrittenJob, texts: u64| {
             let declared = [5, texts, 5];
-            let plan = Plan::expected(&spec.with_resolved_defaults(&declared), &declared, false);
+            let plan = Plan::expected(&spec.resolve(&declared), &declared, false);
             plan.err().map(|error| error.to_string())
         };
         let mut spec = job("", 3);

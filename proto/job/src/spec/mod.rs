@@ -1,10 +1,9 @@
-//! The job specification: what a researcher writes in TOML and what agencies approve.
+//! The job specification: what a researcher writes in TOML ([`WrittenJob`]) and what agencies approve ([`JobSpec`]).
 //!
 //! Every field is typed and bounded; unknown fields are refused. A job can only select model
 //! families and operations that are compiled in: there is no code in a job.
 
 pub mod card;
-mod defaults;
 mod derived_defaults;
 pub(crate) mod evaluation;
 pub(crate) mod fairness;
@@ -23,6 +22,7 @@ pub(crate) mod training;
 mod trees;
 mod uses;
 pub(crate) mod version;
+mod written;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,7 @@ use tributary_dp::Unit;
 use tributary_secagg::{Digest, MAX_ROSTER};
 
 use self::card::CardSpec;
+use self::derived_defaults::passes;
 use self::evaluation::{EvaluationKind, EvaluationSpec};
 use self::fairness::{FairnessSpec, RepairSpec};
 use crate::period::{MAX_PERIODS, Period};
@@ -54,7 +55,7 @@ pub use crate::family::{
 pub use crate::validation::SpecError;
 pub(crate) use crate::validation::{ErrorCollector, check_line, check_name, require};
 pub(crate) use derived_defaults::concentrated_mu;
-pub use derived_defaults::{OmittedSettings, epsilon_per_evaluation};
+pub use derived_defaults::epsilon_per_evaluation;
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
@@ -63,6 +64,7 @@ pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 pub use version::{Party, describe_lost_defaults};
+pub use written::{Edition, WrittenJob};
 
 /// Assumed records per agency until the declared counts are known.
 pub const PLACEHOLDER_RECORDS: u64 = 10_000;
@@ -104,13 +106,15 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub periods: Vec<Period>,
-    /// For a pretrained language model: how often each training record is read on average, or `"auto"`. With this setting,
-    /// the rank, alpha, rounds, sampling rate, clip norm and optimiser that the job omits come from the tuning recipe, and each
-    /// explicit one overrides only itself. Without it, a job makes one pass. Drafts have `"auto"`.
+    /// How often each training record is read on average, or `"auto"`. A number may be below 1, and does not apply to trees
+    /// or with `training.local`. For a pretrained language model, this setting also selects the tuning recipe for the rank,
+    /// alpha, rounds, sampling rate, clip norm and optimiser that the job omits. Without it, such a job makes one pass. Its
+    /// drafts have `"auto"`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passes: Option<recipe::Passes>,
-    /// The edition of the rules for omitted settings. With 2, which drafts have, stating a default's own value changes nothing.
-    /// A file without this key has edition 1, in which a stated learning rate or clip norm turns other defaults off.
+    /// The edition of the rules for omitted settings. With 3, which drafts have, the passes fall as the records grow. From
+    /// 2 on, stating a default's own value changes nothing. A file without this key has edition 1, in which a stated
+    /// learning rate or clip norm turns other defaults off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<u32>,
     /// How rows become features and a label.
@@ -140,7 +144,7 @@ pub struct JobSpec {
     /// The author's text for the model card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<CardSpec>,
-    /// Secure aggregation thresholds. If the whole section is omitted, or with `defaults = 2`, a fifth of the agencies may
+    /// Secure aggregation thresholds. If the whole section is omitted, or with `defaults = 2` or 3, a fifth of the agencies may
     /// collude, and a fifth (but at least one agency) may drop out of a round. With more than 128 agencies,
     /// only a tenth may then drop out.
     #[serde(default = "SecureAggregationSpec::usual")]
@@ -173,10 +177,6 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]
     pub base_stages: Vec<stage::Stage>,
-    /// The settings that the file omits, which [`JobSpec::resolve_defaults`] chooses.
-    #[serde(skip)]
-    #[schemars(skip)]
-    pub open: OmittedSettings,
 }
 
 impl JobSpec {
@@ -361,7 +361,7 @@ impl JobSpec {
 
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
-        recipe::check_count(self)?;
+        passes::check_count(self)?;
         let mut errors = ErrorCollector::default();
         let require_section = |name: &str, is_missing: bool| {
             if is_missing {
@@ -398,7 +398,11 @@ impl JobSpec {
             "privacy.adaptive_clip.fixed_multiple",
             "applies only to a network with `model.loss`: remove it",
         );
-        errors.require(matches!(self.defaults, None | Some(1 | 2)), "defaults", "must be 1 or 2");
+        errors.require(
+            matches!(self.defaults, None | Some(1..=3)),
+            "defaults",
+            "must be 1, 2 or 3",
+        );
         errors.require(
             !self.privacy.widens_clip_norm()
                 || (self.model.family().custom_network().is_some()
@@ -418,7 +422,7 @@ impl JobSpec {
             errors.check(training::personal::check(self));
         }
         if model && training && is_privacy_valid {
-            errors.check(recipe::check_schedule(self));
+            errors.check(passes::check_schedule(self));
         }
         errors.check(self.validate_persons());
         if data {

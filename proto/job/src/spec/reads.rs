@@ -120,7 +120,6 @@ impl JobSpec {
             base_stages: _,
             passes: _,
             defaults: _,
-            open: _,
         } = self;
         let mut columns = data.columns_read();
         columns.extend(query.iter().flat_map(query_columns));

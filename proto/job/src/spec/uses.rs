@@ -140,6 +140,7 @@ impl DataSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::WrittenJob;
     use crate::family::graph::Target;
     use crate::family::graph::tests::forecast;
     use crate::spec::PrivacyMode;
@@ -161,11 +162,10 @@ mod tests {
     #[test]
     fn only_a_new_job_of_version_15_skips_missing_targets() {
         let text = forecast().0.to_full_toml().unwrap().replace("clip_norm = 1.0\n", "");
-        let mut job = JobSpec::from_toml(&text).unwrap();
-        let imputed = |job: &JobSpec| job.with_resolved_defaults(&[1000; 3]).imputed_target_mask();
+        let mut job = WrittenJob::from_toml(&text).unwrap();
+        let imputed = |job: &WrittenJob| job.resolve(&[1000; 3]).imputed_target_mask();
         assert_eq!(imputed(&job), [false; 3]);
-        let mut before_counting = job.clone();
-        before_counting.resolve_reading_defaults();
+        let before_counting = job.outline_for_reading();
         assert_eq!(before_counting.imputed_target_mask(), [false; 3]);
         let mut continued = job.clone();
         continued.inherit_split_from(Some(&job.data));

@@ -9,7 +9,7 @@ use tributary_federation::tables::data::{DataDir, all_rows};
 use tributary_federation::trainers;
 use tributary_job::family::Mlp;
 use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
-use tributary_job::{JobSpec, ModelState};
+use tributary_job::{JobSpec, ModelState, WrittenJob};
 use tributary_training::{Batch, Rows, TrainerKind};
 
 use super::*;
@@ -148,14 +148,14 @@ fn trained_trees(
          {{ kind = \"numeric\", column = \"hour\", min = 0, max = 24 }},\n\
          {{ kind = \"category\", column = \"city\", values = [\"west\", \"north\", \"east\"] }}]\n"
     );
-    let mut job = JobSpec::from_toml(&job).unwrap();
+    let job = WrittenJob::from_toml(&job).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let (data, declared) = (DataDir::new(dir.path()), [1000; 5]);
     for agency in &job.agencies {
         std::fs::create_dir(dir.path().join(agency)).unwrap();
         std::fs::write(data.train(agency), text).unwrap();
     }
-    job.resolve_defaults(&declared);
+    let job = job.resolve(&declared);
     let (trainer, conditions) = (TrainerKind::Reference, &Default::default());
     let setup = Setup { job: &job, data: &data, declared: &declared, trainer, seed: 1, conditions };
     let evidence = run(&setup, &mut |_| ()).unwrap().evidence.write(&dir.path().join("run"));

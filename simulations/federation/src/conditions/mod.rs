@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use rand_core::RngCore;
 use serde::Deserialize;
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_secagg::MAX_ROSTER;
 
 use crate::conditions::attacks::Attack;
@@ -152,15 +152,12 @@ impl Conditions {
         Ok(())
     }
 
-    /// Chooses the job's unset hyperparameters, rescales a newly chosen learning rate as [`Self::apply_to_job`] does,
-    /// and returns a description of the choices. `declared` lists the agencies' declared record counts.
-    pub fn choose_hyperparameters(&self, job: &mut JobSpec, declared: &[u64]) -> Option<String> {
-        let has_rate = !job.open.learning_rate();
-        let chosen = job.resolve_defaults(declared);
-        if !has_rate {
-            self.participation.average_over_cohort(job);
-        }
-        chosen
+    /// Resolves a job for the agencies' declared record counts, and rescales its learning rates as [`Self::apply_to_job`] does.
+    #[must_use]
+    pub fn resolve_job(&self, written: &WrittenJob, declared: &[u64]) -> JobSpec {
+        let mut job = written.resolve(declared);
+        self.participation.average_over_cohort(&mut job);
+        job
     }
 
     /// Checks that the protocol supports these conditions.

@@ -145,10 +145,10 @@ impl Participation {
 
     /// Rescales the server's learning rates, or the `tau` of an adaptive server optimiser, so that the server's step
     /// uses the mean over the cohort. This is needed because the server divides the sum by the number of agencies in
-    /// the whole roster, or by their total record count. Does nothing while the learning rate is unset.
+    /// the whole roster, or by their total record count.
     pub(crate) fn average_over_cohort(&self, job: &mut JobSpec) {
         let (agencies, cohort_size) = (job.agencies.len(), self.cohort_size(job.agencies.len()));
-        if cohort_size == agencies || job.open.learning_rate() {
+        if cohort_size == agencies {
             return;
         }
         let share = cohort_size as f32 / agencies as f32;

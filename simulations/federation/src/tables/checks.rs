@@ -34,11 +34,7 @@ impl Tables {
     /// # Errors
     /// If the values of the label or of a categorical column do not match those that the job lists.
     pub fn check(&self, job: &JobSpec, data: &DataDir) -> Result<Findings, SimulationError> {
-        // The job's defaults may be unresolved, and this one decides which texts are sampled.
-        let mut job = job.clone();
-        job.data.max_windows_per_text =
-            job.resolved_windows_per_text(&self.declared_records(job.privacy.mode));
-        let (job, spec, account) = (&job, &job.data, self.row_account(&job));
+        let (spec, account) = (&job.data, self.row_account(job));
         let mut warnings = self.absent_classes(spec, data)?;
         let differences = site_differences::find(spec, &self.silos);
         let is_reported = |column: &str| differences.iter().any(|found| found.column == column);

@@ -295,11 +295,9 @@ impl Tables {
         let Some((agency, _)) = self.silos.first().filter(|_| job.data.text.is_some()) else {
             return Ok(None);
         };
-        let max_windows_per_text =
-            job.resolved_windows_per_text(&self.declared_records(job.privacy.mode));
-        let spec = DataSpec { max_windows_per_text, ..job.data.clone() };
         let file = TableFile::plain(&self.data.train(agency));
-        let shown = file.open().and_then(|mut table| preview(table.as_mut(), &spec, &self.assets));
+        let shown =
+            file.open().and_then(|mut table| preview(table.as_mut(), &job.data, &self.assets));
         shown.map_err(|error| file.explain_error(&error))
     }
 

@@ -144,7 +144,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
         let mut scenario = Scenario::load(&path).unwrap();
-        scenario.job.choose_rounds(4);
+        scenario.written.choose_rounds(4);
         scenario.conditions.faults.clear();
         let data = scenario.data(dir.path()).unwrap();
         let declared = data.load(&scenario.job.agencies, &scenario.job.data).unwrap().sizes();

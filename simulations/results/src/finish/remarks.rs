@@ -4,7 +4,7 @@ use toml::{Table, Value};
 use tributary_evidence::replay::Replay;
 use tributary_job::evaluation::{Calibration, PredictionKind};
 use tributary_job::spec::TrainingSpec;
-use tributary_job::{Job, JobSpec};
+use tributary_job::{Job, JobSpec, WrittenJob};
 use tributary_model_files::card::calibration;
 
 use crate::summary::Summary;
@@ -32,7 +32,8 @@ pub(super) fn remarks(
 /// Returns the `[training]` section that the job would get with the default rounds and learning rate, or `None` if the
 /// job has no such defaults.
 pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
-    let mut file: Table = toml::from_str(&job.spec().to_toml().ok()?).ok()?;
+    let mut file: Table =
+        toml::from_str(&WrittenJob::from(job.spec().clone()).to_toml().ok()?).ok()?;
     // Remove the settings whose defaults are wanted. The number of trees is derived from the rounds, so remove it too.
     for (section, key) in
         [("training", "rounds"), ("training", "learning_rate"), ("model", "trees")]
@@ -48,9 +49,8 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     if job.spec().training.final_learning_rate.is_some() {
         file.extend(JobSpec::NEWEST_DEFAULTS.parse::<Table>().ok()?);
     }
-    let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
-    spec.resolve_defaults(&[job.declared_records()]);
-    Some(spec.training)
+    let written = WrittenJob::from_toml(&file.to_string()).ok()?;
+    Some(written.resolve(&[job.declared_records()]).training)
 }
 
 /// Returns whether `training` has at least as many rounds as `defaults`, and at least as large a product

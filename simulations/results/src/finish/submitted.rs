@@ -1,7 +1,7 @@
 //! Reconstructs a run's job from its job file. `tributary job submit` may override some settings, and chooses those
 //! that the file leaves unset.
 
-use tributary_job::{Job, JobSpec};
+use tributary_job::{Job, JobSpec, WrittenJob};
 
 use tributary_federation::evidence::RunDir;
 
@@ -9,11 +9,11 @@ use tributary_federation::evidence::RunDir;
 /// (rounds and number of agencies), and those that it filled in for settings that the file leaves unset, including the
 /// study. Other settings of the file are unchanged.
 #[must_use]
-pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
+pub fn as_submitted(file: WrittenJob, run: &RunDir) -> JobSpec {
     // Ignore a missing or invalid manifest here, because the later verification of the evidence reports it.
     let manifest = run.read_manifest().ok();
     let job = manifest.and_then(|text| Job::from_canonical(text.trim_end()).ok());
-    let Some(job) = job else { return file };
+    let Some(job) = job else { return file.outline() };
     let submitted_spec = job.spec();
     let mut spec = file;
     if spec.agencies.starts_with(&submitted_spec.agencies) {
@@ -27,7 +27,7 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
         spec.model.clear_stored_names();
     }
     spec.data.inherit_first_separator(&submitted_spec.data);
-    spec.take_open_from(submitted_spec);
+    let mut spec = spec.complete_from(submitted_spec);
     spec.training.rounds = submitted_spec.training.rounds;
     spec.study = spec.study.or_else(|| submitted_spec.study.clone());
     spec.from_job = spec.from_job.or_else(|| submitted_spec.from_job.clone());
@@ -71,18 +71,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let manifest = manifest.to_canonical().unwrap();
         let run = Evidence { manifest, ..Evidence::default() }.write(dir.path()).unwrap();
-        assert_eq!(as_submitted(file.clone(), &run), submitted_spec);
+        assert_eq!(as_submitted(file.clone().into(), &run), submitted_spec);
         let mut other = file.clone();
         other.study = Some("88".repeat(32));
         assert_ne!(
-            as_submitted(other, &run),
+            as_submitted(other.into(), &run),
             submitted_spec,
             "a different study in the file is not overridden"
         );
         let mut other = file;
         other.privacy.clip_norm *= 2.0;
         assert_ne!(
-            as_submitted(other, &run),
+            as_submitted(other.into(), &run),
             submitted_spec,
             "a different clip norm in the file is not overridden"
         );

@@ -10,7 +10,7 @@ use tributary_federation::conditions::Conditions;
 use tributary_federation::error::SimulationError;
 use tributary_federation::rounds::{self, Setup};
 use tributary_federation::tables::data::Tables;
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Plan, WrittenJob};
 use tributary_training::Evaluation;
 
 use super::{FinishTask, ModelEvaluator, ReplayEvaluator};
@@ -42,7 +42,7 @@ pub(super) fn train(
     let epsilon = planned(task.job)?.epsilon().map_err(|e| refused(e.to_string()))?;
     let mut job = to_tree_job(task.job, epsilon.map(|e| e.epsilon)).map_err(refused)?;
     job.choose_rounds(ROUNDS);
-    job.resolve_defaults(&declared);
+    let job = job.resolve(&declared);
     planned(&job)?;
     let setup = Setup {
         job: &job,
@@ -71,11 +71,11 @@ pub(super) fn primary_metric(evaluation: &Evaluation) -> Option<f64> {
 }
 
 /// Converts a job to boosted trees with the same privacy guarantee.
-fn to_tree_job(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
+fn to_tree_job(job: &JobSpec, epsilon: Option<f64>) -> Result<WrittenJob, String> {
     if job.model.family().forest().is_some() {
         return Err("the job already trains trees".to_owned());
     }
-    let text = job.to_toml().map_err(|error| error.to_string())?;
+    let text = job.to_full_toml().map_err(|error| error.to_string())?;
     let mut file: Table = toml::from_str(&text).map_err(|error| error.to_string())?;
     MODEL_SECTIONS.into_iter().for_each(|section| _ = file.remove(section));
     if let Some(data) = file.get_mut("data").and_then(Value::as_table_mut) {
@@ -91,7 +91,7 @@ fn to_tree_job(job: &JobSpec, epsilon: Option<f64>) -> Result<JobSpec, String> {
             privacy.entry("epsilon").or_insert(Value::from(epsilon));
         }
     }
-    JobSpec::from_toml(&file.to_string()).map_err(|error| error.to_string())
+    WrittenJob::from_toml(&file.to_string()).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -104,8 +104,9 @@ mod tests {
     fn tree_job_keeps_the_privacy_guarantee_but_no_hyperparameters() {
         let network = JobSpec::from_toml(TOY).unwrap();
         let trees = to_tree_job(&network, Some(1.25)).unwrap();
-        // `open` holds the settings that the job omits and that get default values later.
-        assert!(trees.model.family().forest().is_some() && trees.open.any());
+        assert!(trees.has_omissions());
+        let trees = trees.outline();
+        assert!(trees.model.family().forest().is_some());
         assert_eq!((&trees.data, &trees.agencies), (&network.data, &network.agencies));
         let expected_epsilon = network.privacy.epsilon.unwrap_or(1.25);
         assert_eq!(

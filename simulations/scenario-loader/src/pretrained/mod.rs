@@ -305,11 +305,14 @@ fn complete(
     Ok(description)
 }
 
-/// Selects Adam for adapters if a job without `passes` sets a learning rate but no optimiser.
+/// Selects Adam for adapters if a job outside the tuning recipe sets a learning rate but no optimiser.
 fn choose_optimiser(job: &mut Table) {
     let layers = job.get("model").and_then(|model| model.get("lora")?.get("layers")?.as_integer());
+    // A classifier's number of passes decides only its schedule.
+    let has_label = job.get("data").is_some_and(|data| data.get("label").is_some());
+    let has_recipe = job.get("passes").is_some_and(|passes| passes.is_str() || !has_label);
     // With `lora.layers = 0` there are no adapters, and only the classification head is trained.
-    if layers == Some(0) || job.contains_key("passes") {
+    if layers == Some(0) || has_recipe {
         return;
     }
     let Some(training) = job.get_mut("training").and_then(Value::as_table_mut) else { return };

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use toml::Table;
 use tributary_federation::conditions::base_release::{stages_of_weights, tensor_file};
 use tributary_hub_client::{Client, cached_file, is_model_name};
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::family::graph::{GraphBase, TensorFile};
 
 /// Returns the job's `model.base` table, which identifies the initial weights of a researcher's own network. Returns
@@ -24,7 +24,7 @@ pub(super) fn carried_folder(job: &Table, base: &GraphBase, job_folder: &Path) -
 
 /// Finds and checks the tensor file of the job file `path`. If a job is its origin, lists the stages of that job's model,
 /// which the export has saved beside the file.
-pub(crate) fn resolve_tensors(job: &mut JobSpec, path: &Path) -> Result<(), String> {
+pub(crate) fn resolve_tensors(job: &mut WrittenJob, path: &Path) -> Result<(), String> {
     tensor_file::locate(&mut job.model, path);
     let bytes = tensor_file::read(&job.model).map_err(|error| error.to_string())?;
     let Some((carried, bytes)) = job.model.tensor_file().zip(bytes) else { return Ok(()) };

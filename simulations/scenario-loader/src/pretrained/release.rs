@@ -11,7 +11,7 @@ use tributary_federation::conditions::base_release::{
 use tributary_federation::evidence::recorded_assets;
 use tributary_federation::tables::data::ASSETS;
 use tributary_hub_client::{CONFIG, download_folder};
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use super::network;
@@ -143,7 +143,7 @@ pub(super) fn list_base_stages(job: &mut Table, weights: &Path) -> Result<(), St
 }
 
 /// Lists the stages of a base that a job names only by its hash, if a job trained that file in `assets`.
-pub(crate) fn list_stages_of_assets(job: &mut JobSpec, assets: &Path) -> Result<(), String> {
+pub(crate) fn list_stages_of_assets(job: &mut WrittenJob, assets: &Path) -> Result<(), String> {
     let ModelSpec::Encoder(_) = &job.model else { return Ok(()) };
     let model = Table::try_from(&job.model).map_err(|error| error.to_string())?;
     let is_base = |file: &PathBuf| {

@@ -2,9 +2,9 @@
 //! which every party verifies.
 
 use tributary_data::language::byte_pairs::train_tokenizer;
-use tributary_job::JobSpec;
 use tributary_job::family::{EncoderKind, ModelSpec};
 use tributary_job::spec::OptimiserKind;
+use tributary_job::{JobSpec, WrittenJob};
 
 use super::*;
 
@@ -23,9 +23,9 @@ mode = "none"
 "#;
 
 /// Resolves `job` against a local base model whose `config.json` is `config`.
-fn resolve_job(config: &Json, job: &str) -> Result<JobSpec, String> {
+fn resolve_job(config: &Json, job: &str) -> Result<WrittenJob, String> {
     let text = pin(folder_with_base_model(config).path(), job)?;
-    JobSpec::from_toml(&text).map_err(|error| error.to_string())
+    WrittenJob::from_toml(&text).map_err(|error| error.to_string())
 }
 
 fn folder_with_base_model(config: &Json) -> tempfile::TempDir {
@@ -162,8 +162,8 @@ fn adam_is_the_default_without_an_optimiser_or_local_training() {
     let resolved_settings = |training: &str, privacy: &str| {
         let job =
             JOB.replace("[privacy]\nmode = \"none\"", &format!("{training}\n[privacy]\n{privacy}"));
-        let mut job = resolve_job(&gpt2(), &job).unwrap();
-        job.resolve_defaults(&[5000, 5000, 5000]);
+        let job = resolve_job(&gpt2(), &job).unwrap();
+        let job = job.resolve(&[5000, 5000, 5000]);
         let step = (job.training.optimiser, job.training.learning_rate);
         (step, job.privacy.sampling_rate)
     };
@@ -285,22 +285,19 @@ fn a_newly_pinned_encoder_can_run_at_older_nodes_without_its_pooling() {
     std::fs::write(base.join("sentence_bert_config.json"), r#"{"max_seq_length": 24}"#).unwrap();
     let labelled = JOB.replace("prompt = \"{kind}:\"\nanswer", "prefix = 'a: '\ncolumn")
         + "[data.label]\ncolumn = \"kind\"\npositive = \"a\"\n";
-    let mut job = JobSpec::from_toml(&pin(folder.path(), &labelled).unwrap()).unwrap();
+    let mut job = WrittenJob::from_toml(&pin(folder.path(), &labelled).unwrap()).unwrap();
     assert!(!job.model.pooling().is_mean() && job.data.text.as_ref().unwrap().context == 24);
-    assert_eq!(Version::minimum_for(&job), Version::FIFTEEN);
+    assert_eq!(Version::minimum_for(&job.outline()), Version::FIFTEEN);
     assert!(job.unpin_version_15().unwrap().contains("pooling"));
-    assert!(Version::minimum_for(&job) < Version::FIFTEEN);
+    assert!(Version::minimum_for(&job.outline()) < Version::FIFTEEN);
 }
 
 #[test]
 fn defaults_train_for_one_epoch_on_a_large_corpus() {
     let private = JOB.replace("mode = \"none\"", "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-7");
     for (job, records) in [(JOB, 40_000), (JOB, 400_000), (&private, 1_000_000)] {
-        let job = resolve_job(&gpt2(), job).unwrap().with_resolved_defaults(&[
-            records / 2,
-            records / 4,
-            records / 4,
-        ]);
+        let job =
+            resolve_job(&gpt2(), job).unwrap().resolve(&[records / 2, records / 4, records / 4]);
         let passes = f64::from(job.training.rounds) * job.privacy.sampling_rate;
         assert!((0.95..=1.05).contains(&passes), "{records}: {passes}");
     }
@@ -358,7 +355,7 @@ fn tokenization_is_written_only_where_it_changes_the_tokens() {
 
 #[test]
 fn plain_texts_keep_their_first_separator_for_older_software_and_its_models() {
-    let current = JobSpec::from_toml(&pin_with_tokenizer(false, &[], "column").1).unwrap();
+    let current = WrittenJob::from_toml(&pin_with_tokenizer(false, &[], "column").1).unwrap();
     let mut older = current.clone();
     assert!(older.unpin_version_15().unwrap().contains("must begin with the end token"));
     assert!(older.data.keeps_first_separator());
@@ -470,7 +467,7 @@ fn text_marks_are_the_default_only_if_every_agency_honours_them() {
             .map(|(_, text)| text)
             .collect::<String>()
             .contains("weights");
-        job.resolve_defaults(&[1000; 3]);
+        let job = job.resolve(&[1000; 3]);
         (job.data.honours_text_marks(), Version::minimum_for(&job) <= version, is_warned)
     };
     assert_eq!(submit(None, Version::NEWEST), (true, true, false));

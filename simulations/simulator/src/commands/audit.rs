@@ -119,13 +119,14 @@ fn audit_subject(args: &AuditArgs) -> Result<Subject> {
             assets = base.map(|base| base.folder);
             let assumed = vec![ASSUMED_RECORDS; job.agencies.len()];
             let declared = Some(args.declared.clone()).filter(|d| !d.is_empty());
-            (job, declared.unwrap_or(assumed))
+            let declared = declared.unwrap_or(assumed);
+            (job.resolve(&declared), declared)
         }
         (None, Some(path)) => {
             let scenario = Scenario::load(path)?;
             let declared = table_sizes(&scenario)?.declared;
             assets = scenario.assets;
-            (scenario.job, declared)
+            (scenario.written.resolve(&declared), declared)
         }
         (None, None) => built_in_job()?,
     };

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use toml::{Table, Value};
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_settings::edit::{self, Setting};
 
 /// The settings that a scenario may already have overridden when its job is read.
@@ -14,16 +14,21 @@ const SCENARIO_KEYS: [&str; 3] = ["agencies", "training.rounds", "model.trees"];
 const ADAPTER_KEYS: [&str; 2] = ["model.lora.rank", "model.lora.alpha"];
 
 /// Returns the job file at `path`, which describes `written`, with every setting in which `chosen` differs from it.
-pub(super) fn text(path: &Path, written: &JobSpec, chosen: &JobSpec) -> Result<String> {
+pub(super) fn text(path: &Path, written: &WrittenJob, chosen: &JobSpec) -> Result<String> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let (before, after): (Table, Table) =
         (written.to_toml()?.parse()?, chosen.to_full_toml()?.parse()?);
     let (mut changed, mut removed) = (Vec::new(), Vec::new());
     compare("", (&before, &after), &mut changed, &mut removed);
-    if written.privacy.adaptive_clip.is_none() && chosen.privacy.adaptive_clip.is_some() {
+    if written.outline().privacy.adaptive_clip.is_none() && chosen.privacy.adaptive_clip.is_some() {
         // The run has found its clip norm, and the value from which it started is no default to copy.
         changed.retain(|setting| setting.key != "privacy.clip_norm");
+    }
+    // A switch that is off is not serialised, and stays off only with the file's edition of the defaults.
+    let is_off = |key: &str| find(&before, key) == Some(&Value::Boolean(false));
+    if removed.iter().any(|key| is_off(key)) {
+        removed.retain(|key| !is_off(key) && key != "defaults");
     }
     let text = text.trim_start_matches('\u{feff}');
     let file: Table = text.parse()?;

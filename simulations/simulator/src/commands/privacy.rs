@@ -42,7 +42,11 @@ fn job_cost(path: &Path, args: &PrivacyArgs) -> Result<()> {
             "assuming {ASSUMED_RECORDS} records at each agency; pass the declared counts with --declared"
         ).emit();
     }
-    let defaults_note = job.resolve_defaults(&declared).filter(|_| !args.output.is_json());
+    let (job, written) = (job.resolve(&declared), job);
+    if let Some(text) = written.describe_ignored_settings(&job) {
+        warning!("setting_ignored", "{text}").emit();
+    }
+    let defaults_note = written.describe_defaults(&job).filter(|_| !args.output.is_json());
     defaults_note
         .iter()
         .for_each(|defaults_note| note!("defaults_chosen", "{defaults_note}").emit());

@@ -32,10 +32,10 @@ use crate::tuning_plan::TuningPlan;
 /// Runs the scenario and writes its results.
 pub fn run(args: &RunArgs) -> Result<()> {
     let mut scenario = Scenario::load(&args.scenario)?;
-    let written_job = scenario.job.clone();
+    let written_job = scenario.written.clone();
     if let Some(rounds) = args.rounds {
-        scenario.job.choose_rounds(rounds);
-        scenario.job.validate_simulated().context("with --rounds the job is not valid")?;
+        scenario.written.choose_rounds(rounds);
+        scenario.written.validate_simulated().context("with --rounds the job is not valid")?;
     }
     if let Some(protocol) = args.protocol {
         scenario.conditions.protocol = protocol;
@@ -80,7 +80,11 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let chosen_job = |path| {
         anyhow::Ok((
             path,
-            super::chosen_job::text(&scenario.job_path, &written_job, &scenario.job)?,
+            super::chosen_job::text(
+                &scenario.job_path,
+                &written_job,
+                &scenario.written.resolve(&declared),
+            )?,
         ))
     };
     let job_to_save = args.save_job.as_ref().map(chosen_job).transpose()?;
@@ -202,8 +206,7 @@ fn prepare(
     out: &Path,
     on_status: &dyn Fn(&str),
 ) -> Result<PreparedTables, SimulationError> {
-    let mut job = scenario.job.clone();
-    job.resolve_reading_defaults();
+    let job = scenario.written.outline_for_reading();
     let JobSpec { agencies, data: spec, privacy, .. } = &job;
     let mut remarks = Vec::new();
     on_status("preparing tables");
@@ -212,16 +215,21 @@ fn prepare(
     on_status("counting records");
     let mut tables =
         data.load(agencies, spec).map_err(|error| scenario.explain_error(error, spec))?;
-    let findings = tables.check(&job, &data)?;
+    let declared = tables.declared_records(privacy.mode);
+    // This default depends on the counts, and decides which parts of the texts are sampled.
+    let mut sampled = job.clone();
+    sampled.data.max_windows_per_text =
+        scenario.written.resolve(&declared).data.max_windows_per_text;
+    let findings = tables.check(&sampled, &data)?;
     tables.check_test(spec)?;
     tables.test.use_real_targets(spec, &job.model);
-    remarks.extend(tables.preview(&job)?.map(|preview| note!("text_preview", "{preview}")));
+    remarks.extend(tables.preview(&sampled)?.map(|preview| note!("text_preview", "{preview}")));
     remarks.extend(findings.warnings.iter().map(|warning| warning!("table_check", "{warning}")));
     let precision_note = xgboost::precision_note(&scenario.job.model, spec);
     remarks.extend(precision_note.map(|note| note!("export_precision", "{note}")));
     Ok(PreparedTables {
         data,
-        declared: tables.declared_records(privacy.mode),
+        declared,
         sizes: tables.sizes(&job),
         test: tables.test,
         remarks,

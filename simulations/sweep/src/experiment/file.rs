@@ -10,7 +10,7 @@ use std::sync::Arc;
 use toml::{Table, Value};
 use tributary_federation::conditions::Conditions;
 use tributary_federation::error::{SimulationError, read_text};
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_scenario_loader::keys::{SWEEP_KEYS, misplaced_job_key_advice};
 use tributary_scenario_loader::scenario::load_job;
 
@@ -28,15 +28,13 @@ pub struct Sweep {
     scenario: Table,
     /// The path of the scenario file. Paths in the scenario are relative to that file's folder.
     path: PathBuf,
-    job: JobSpec,
+    job: WrittenJob,
 }
 
 /// A cell with its conditions and data source.
 #[derive(Debug)]
 pub struct SweepCell {
     pub cell: Cell,
-    /// The job as it would be submitted. The simulation may rescale its learning rates for partial participation.
-    pub job: JobSpec,
     pub conditions: Conditions,
     pub source: Arc<Source>,
 }
@@ -140,19 +138,26 @@ impl Sweep {
         let parsed = parse(&text, &self.path)?;
         let source = sources.source_for(scenario, &parsed)?;
         // A scenario may override the agencies, and the secure aggregation thresholds depend on their number.
-        let mut job = JobSpec { agencies: parsed.job.agencies, ..cell.job.clone() };
+        let mut job = cell.written.clone();
+        job.agencies = parsed.job.agencies;
         // Use the scenario's thresholds unless the cell varies the secure aggregation settings.
         if job.secure_aggregation == self.job.secure_aggregation {
             job.secure_aggregation = parsed.job.secure_aggregation;
         }
         parsed.source.choose_key(&mut job);
         job.validate_simulated().map_err(|e| scenario_error(e.to_string()))?;
-        let mut simulated_job = job.clone();
+        // The keys of cached results have the defaults for the job file's own agencies.
+        let JobSpec { agencies, secure_aggregation, data, .. } = job.outline();
+        let mut simulated_job = JobSpec { agencies, secure_aggregation, data, ..cell.job.clone() };
         parsed.conditions.apply_to_job(&mut simulated_job).map_err(scenario_error)?;
         // Faults are validated against the scenario's number of rounds. A cell with fewer rounds ignores the faults
         // after its last round.
         let conditions = Conditions { faults: source.faults().to_vec(), ..parsed.conditions };
-        Ok(SweepCell { cell: Cell { job: simulated_job, ..cell }, job, conditions, source })
+        Ok(SweepCell {
+            cell: Cell { job: simulated_job, written: job, ..cell },
+            conditions,
+            source,
+        })
     }
 }
 
@@ -297,15 +302,15 @@ mod tests {
         let expected = "privacy.delta: is missing or not a number: mode \"record\" needs a value";
         assert!(problem.contains(expected), "{problem}");
         let chosen = cells_with_job(&job, &format!("{modes}\nprivacy.delta = 1e-6")).unwrap();
-        let clips = chosen.iter().map(|cell| cell.job.privacy.clip_norm).collect::<Vec<_>>();
+        let clips = chosen.iter().map(|cell| cell.cell.job.privacy.clip_norm).collect::<Vec<_>>();
         // The cell in mode `none` gets that mode's default clip norm of 10, which the private cell must not inherit.
         assert!(clips.contains(&10.0) && clips.iter().any(|clip| *clip < 10.0), "{clips:?}");
         let given = format!("{modes}\nprivacy.delta = 1e-6\nclip_norm = 3.0\nsampling_rate = 0.1");
         let found = cells_with_job(&job, &given).unwrap();
-        assert!(found.iter().all(|cell| cell.job.privacy.clip_norm == 3.0));
+        assert!(found.iter().all(|cell| cell.cell.job.privacy.clip_norm == 3.0));
         // A job without noise needs no further privacy settings.
         let plain = cells_with_job(&job, "seeds = 1\n[[vary]]\nrounds = [3, 4]").unwrap();
-        assert!(plain.iter().all(|cell| cell.job.privacy.clip_norm == 10.0));
+        assert!(plain.iter().all(|cell| cell.cell.job.privacy.clip_norm == 10.0));
     }
 
     #[test]

@@ -75,8 +75,8 @@ fn check_feasibility(
     if sweep_cell.cell.method != TrainingMethod::Federated {
         return Ok(());
     }
-    let mut job = sweep_cell.cell.job.clone();
-    job.resolve_reading_defaults();
+    let written = &sweep_cell.cell.written;
+    let job = written.outline_for_reading();
     trainers::check(trainer, (&job.model, &job.data)).map_err(SimulationError::Trainer)?;
     let (mode, source_address) = (job.privacy.mode, Arc::as_ptr(&sweep_cell.source));
     let data_settings = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
@@ -97,7 +97,7 @@ fn check_feasibility(
             declared
         }
     };
-    sweep_cell.conditions.choose_hyperparameters(&mut job, &declared);
+    let job = sweep_cell.conditions.resolve_job(written, &declared);
     let plan = Plan::expected(&job, &declared, false);
     plan.map(drop).map_err(SimulationError::settings)
 }

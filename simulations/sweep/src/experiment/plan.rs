@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 use tributary_diagnostics::baselines::{BaselineModels, Passes};
-use tributary_job::JobSpec;
+use tributary_job::{JobSpec, WrittenJob};
 
 use super::sections;
 use super::vary::{apply_to_job, variants};
@@ -110,6 +110,9 @@ pub struct Cell {
     /// The privacy mode or the algorithm, followed by the varied settings other than epsilon.
     pub label: String,
     pub method: TrainingMethod,
+    /// The job as it would be submitted.
+    pub written: WrittenJob,
+    /// The outline of that job, which identifies a cached result. The cell is trained with the resolved job.
     pub job: JobSpec,
     /// Seed of sampling and noise.
     pub seed: u32,
@@ -159,10 +162,11 @@ impl Experiment {
     /// Shortens a cell's training for `--quick`.
     pub fn shorten(&self, cell: &mut Cell) -> Result<(), String> {
         if let Some(overrides) = &self.quick {
-            cell.job = apply_to_job(&as_table(&cell.job)?, overrides.clone())?;
+            cell.written = apply_to_job(&as_table(&cell.written)?, overrides.clone())?;
         } else if cell.method == TrainingMethod::Federated {
-            cell.job.choose_rounds((cell.job.training.rounds / QUICK_ROUNDS_DIVISOR).max(2));
+            cell.written.choose_rounds((cell.job.training.rounds / QUICK_ROUNDS_DIVISOR).max(2));
         }
+        cell.job = cell.written.outline();
         cell.passes.iter_mut().for_each(|passes| passes.count = NonZeroU32::MIN);
         Ok(())
     }
@@ -172,7 +176,7 @@ impl Experiment {
     pub fn cells(
         &self,
         name: &str,
-        job: &JobSpec,
+        job: &WrittenJob,
         scenario: &Table,
         seeds: Option<u32>,
     ) -> Result<Vec<Cell>, String> {
@@ -221,7 +225,8 @@ impl Experiment {
                 let mut cell = Cell { seed: *seed, ..cell.clone() };
                 cell.name = format!("{}-{seed}", cell.name);
                 if !self.same_start {
-                    cell.job.training.seed = u64::from(*seed);
+                    cell.written.choose_seed(u64::from(*seed));
+                    cell.job = cell.written.outline();
                 }
                 cell
             };
@@ -229,13 +234,24 @@ impl Experiment {
         };
         let mut cells = Vec::new();
         for &method in &self.compare {
-            let (job, label) = (apply_to_job(&base, without_privacy.clone())?, "none".to_owned());
+            let (written, label) =
+                (apply_to_job(&base, without_privacy.clone())?, "none".to_owned());
             let (name, passes) =
                 (format!("{name}-{}", method.name()), self.passes.get(&method).copied());
             let (settings, given, scenario) =
                 (data_settings.clone(), BTreeMap::new(), baseline_scenario.clone());
-            let cell =
-                Cell { name, label, method, job, seed: 0, settings, given, scenario, passes };
+            let cell = Cell {
+                name,
+                label,
+                method,
+                job: written.outline(),
+                written,
+                seed: 0,
+                settings,
+                given,
+                scenario,
+                passes,
+            };
             cells.extend(if self.comparisons == BaselineModels::Best {
                 cells_per_seed(&cell)
             } else {
@@ -249,7 +265,7 @@ impl Experiment {
     }
 }
 
-fn as_table(job: &JobSpec) -> Result<Table, String> {
+fn as_table(job: &WrittenJob) -> Result<Table, String> {
     toml::from_str(&job.to_toml().map_err(|e| e.to_string())?).map_err(|e| e.to_string())
 }
 
@@ -262,7 +278,7 @@ mod tests {
     /// `partition.alpha` of the list.
     #[test]
     fn baseline_label_names_the_partition_settings() {
-        let job = JobSpec::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();
+        let job = WrittenJob::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();
         let scenario: Table = toml::from_str("partition.alpha = 1").unwrap();
         let label = |alphas: &str| {
             let lists = format!("partition.alpha = {alphas}\nrounds = [3, 4]");

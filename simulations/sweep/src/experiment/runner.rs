@@ -157,11 +157,11 @@ impl<'a> Runner<'a> {
     ) -> Result<(), SimulationError> {
         let (data, mut cell) =
             (sweep_cell.source.data(self.written.root())?, sweep_cell.cell.clone());
-        cell.job.resolve_reading_defaults();
+        cell.job = cell.written.outline_for_reading();
         let _tokenizers = TokenizerCache::enable();
         let mut tables = data.load(&cell.job.agencies, &cell.job.data)?;
         let declared = tables.declared_records(cell.job.privacy.mode);
-        sweep_cell.conditions.choose_hyperparameters(&mut cell.job, &declared);
+        cell.job = sweep_cell.conditions.resolve_job(&cell.written, &declared);
         let (cell, job) = (&cell, &cell.job);
         tables.check(job, &data)?;
         let agency_specific = |agency: &String| {
@@ -392,7 +392,7 @@ pub fn write_jobs(written: &WrittenFiles, cells: &[SweepCell]) -> Result<(), Sim
     for sweep_cell in
         cells.iter().filter(|sweep_cell| sweep_cell.cell.method == TrainingMethod::Federated)
     {
-        let text = sweep_cell.job.to_toml().map_err(SimulationError::settings)?;
+        let text = sweep_cell.cell.written.to_toml().map_err(SimulationError::settings)?;
         files.insert(format!("data/{}.toml", sweep_cell.cell.row()), text.into_bytes());
     }
     written.put(&files)

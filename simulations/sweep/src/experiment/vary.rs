@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use toml::{Table, Value};
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_settings::nearest::nearest;
 use tributary_settings::{expects_list, nearest_alternative};
 
@@ -74,7 +74,8 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
     let cell = |(overrides, leaf_values): (&Table, &BTreeMap<String, String>)| {
         let (changes, overrides) = sections::split(overrides.clone());
         let scenario = sections::apply_overrides(scenario.clone(), changes, &replaced_sections);
-        let job = apply_to_job(base, overrides)?;
+        let written = apply_to_job(base, overrides)?;
+        let job = written.outline();
         // The label starts with the entry's name, or else with an algorithm other than `fedsgd`, or else with the
         // privacy mode.
         let kind = leaf_values
@@ -98,6 +99,7 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
             name: shorten_name(name),
             label,
             method: training_method,
+            written,
             job,
             seed: 0,
             settings,
@@ -110,7 +112,7 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
 }
 
 /// Applies `overrides` to the base job.
-pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, String> {
+pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<WrittenJob, String> {
     let mut job = base.clone();
     overrides.remove("name");
     if let Some(name) = overrides.remove("algorithm") {
@@ -143,7 +145,7 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, Strin
     );
     merge(&mut job, overrides);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
-    JobSpec::from_toml(&text).map_err(|e| {
+    WrittenJob::from_toml(&text).map_err(|e| {
         // For a misspelt key, the job parser suggests the correct one only if the job does not already set that key. If
         // the job also sets the correct key, the parser just lists all valid keys, so the suggestion is added here.
         let problem = e.to_string();

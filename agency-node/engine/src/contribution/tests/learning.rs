@@ -3,6 +3,7 @@
 
 use rand_core::RngCore as _;
 use tributary_data::Assets;
+use tributary_job::WrittenJob;
 use tributary_job::{LabelScale, Manifest, RosterEntry, Version};
 use tributary_training::scoring::evaluation::predict;
 use tributary_training::{Compute, TrainerKind, evaluate, trainers};
@@ -66,8 +67,7 @@ fn job(model: &str, label: &str, privacy: &str, extra_settings: &str, records: u
 
 /// Returns the job of a file for agencies of `records` records each.
 pub(super) fn job_from_text(text: &str, records: usize) -> Job {
-    let spec =
-        JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[records as u64; AGENCIES]);
+    let spec = WrittenJob::from_toml(text).unwrap().resolve(&[records as u64; AGENCIES]);
     let entry = |(index, agency): (usize, &String)| RosterEntry {
         agency: agency.clone(),
         signing_key: format!("{:02x}", index + 1).repeat(32),

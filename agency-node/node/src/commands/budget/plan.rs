@@ -12,7 +12,7 @@ use clap::Args;
 use serde::Serialize;
 use tributary_arguments::Output;
 use tributary_dp::{Part, SampledNoise, subsampled_gaussian};
-use tributary_job::{JobSpec, Operation, Plan};
+use tributary_job::{Operation, Plan, WrittenJob};
 
 use crate::budget_ledger::{
     BudgetAccount, BudgetLedger, DeltaCost, JobCost, PlannedReleases, ProtectedUnit, budget_of,
@@ -144,8 +144,10 @@ impl PlanArgs {
 
 impl Request {
     fn from_job_file(path: &Path) -> anyhow::Result<Self> {
-        let spec = JobSpec::from_toml(&std::fs::read_to_string(path)?)?;
-        let plan = Plan::expected(&spec, &vec![ASSUMED_RECORDS; spec.agencies.len()], false)?;
+        let written = WrittenJob::from_toml(&std::fs::read_to_string(path)?)?;
+        let declared = vec![ASSUMED_RECORDS; written.agencies.len()];
+        let spec = written.resolve(&declared);
+        let plan = Plan::expected(&spec, &declared, false)?;
         let unit = ProtectedUnit::from_job(&spec, plan.main().version);
         let Some(privacy) = &plan.privacy else {
             bail!(

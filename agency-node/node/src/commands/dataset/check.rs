@@ -8,8 +8,9 @@ use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
 use tributary_data::periods::PeriodFilter;
 use tributary_data::records::{Extent, RegistrationError};
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::catalogue::DatasetCard;
+use tributary_job::spec::PLACEHOLDER_RECORDS;
 use tributary_messages::warning;
 use tributary_profile::conformance::Finding;
 
@@ -62,9 +63,10 @@ pub(super) fn check_dataset(
     let mut row = find_dataset(datasets, name)?.clone();
     let text = std::fs::read_to_string(check.job)
         .with_context(|| format!("reading the job file {}", check.job.display()))?;
-    let mut spec = JobSpec::from_toml(&text)?;
+    let written = WrittenJob::from_toml(&text)?;
+    let mut spec = written.outline();
     // The aggregator would choose this on submission, and it decides which rows of a person are used.
-    spec.data.row_account |= spec.gets_defaults_of_version_14();
+    spec.data.row_account = written.resolve(&[PLACEHOLDER_RECORDS]).data.row_account;
     if spec.dataset != name {
         bail!("job {} asks for dataset {}, not {name}", spec.name, spec.dataset);
     }

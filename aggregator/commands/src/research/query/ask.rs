@@ -242,7 +242,7 @@ impl QueryBackend for Backend<'_> {
         report_omitted_agencies(prepared_query, &spec.agencies, &mut self.printed_notes);
         warn_of_few_agencies(spec.agencies.len());
         say!("asking {} agencies", spec.agencies.len());
-        Ok(self.client.submit(spec, None).await?.0)
+        Ok(self.client.submit(&spec.clone().into(), None).await?.0)
     }
 
     fn on_default_project(&mut self, project: &ProjectStatus) {

@@ -282,7 +282,9 @@ async fn a_model_inherits_from_the_job_that_trained_its_base() {
     let uses = find_uses(&View::unrestricted(&store), "north", "toy").await.unwrap().models;
     let through: Vec<_> = uses.iter().map(|used| used.through.as_deref()).collect();
     assert_eq!(through, [None, Some("encoder"), Some("encoder")]);
-    let base = crate::models::base::resolve_stages(&store, &mut spec).await.unwrap();
+    let mut written = spec.into();
+    let base = crate::models::base::resolve_stages(&store, &mut written).await.unwrap();
+    let mut spec = written.outline();
     let warnings = crate::models::predecessor::warnings(&store, None, base, &spec).await.unwrap();
     assert!(warnings.iter().any(|one| one.code == "data_withdrawn"), "{warnings:?}");
 

@@ -56,7 +56,9 @@ async fn a_recall_reaches_later_stages_and_heads() {
     assert_eq!(states(&store).await, ["first 1 recalled", "second 2 recalled", "third 3 recalled"]);
     let head = JobSpec { base_stages: first.stages().unwrap(), ..first.spec().clone() };
     for (spec, parent) in [(&head, None), (first.spec(), Some("second"))] {
-        let error = crate::submission::preview(&store, spec, parent, "local").await.unwrap_err();
+        let error = crate::submission::preview(&store, &spec.clone().into(), parent, "local")
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("wrong labels"), "{error}");
     }
 }

@@ -10,7 +10,7 @@ use tributary_drafting::{DEFAULT_FAMILY, DraftedJob, EpsilonTarget, Reason, Task
 use tributary_job::catalogue::Limits;
 use tributary_job::period::{self, Period};
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
-use tributary_job::{JobSpec, Operation, Plan};
+use tributary_job::{JobSpec, Operation, Plan, WrittenJob};
 use tributary_messages::{Diagnostic, note, warning};
 
 use super::{DraftRequest, Scope, dataset_entries};
@@ -331,7 +331,7 @@ impl<'a> AdjustableSettings<'a> {
             entry.map_or(PLACEHOLDER_RECORDS, |entry| entry.report.declared_records)
         };
         let declared_records: Vec<u64> = spec.agencies.iter().map(records).collect();
-        Ok((spec.with_resolved_defaults(&declared_records), declared_records))
+        Ok((spec.resolve(&declared_records), declared_records))
     }
 
     fn plan(&self, text: &str) -> Result<(JobSpec, Plan), String> {
@@ -348,7 +348,7 @@ impl<'a> AdjustableSettings<'a> {
         text: &str,
     ) -> Result<Vec<Diagnostic>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
-        let spec = parse(text)?;
+        let spec = parse(text)?.outline();
         let mut uncovered =
             status.study.uncovered_columns(&spec, spec.data.person_column.as_deref());
         let short_hash = status.short_hash();
@@ -440,8 +440,8 @@ impl<'a> AdjustableSettings<'a> {
     }
 }
 
-fn parse(text: &str) -> Result<JobSpec, String> {
-    JobSpec::from_toml(text).map_err(|error| error.to_string())
+fn parse(text: &str) -> Result<WrittenJob, String> {
+    WrittenJob::from_toml(text).map_err(|error| error.to_string())
 }
 
 /// Returns the epsilon limits of the study and the project. A study that was selected by default, not by the

@@ -1,9 +1,9 @@
 //! Tests of jobs drafted from dataset cards, read back with the job file parser.
 
 use tributary_drafting::{Kind, TuningOptions};
-use tributary_job::JobSpec;
 use tributary_job::catalogue::{DatasetCard, Limits, RegistrationFacts};
 use tributary_job::spec::{BoundsFrom, FeatureSpec, LabelValues, PrivacyMode, Transform};
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::to_lines;
 use tributary_wire::control::CatalogueEntry;
 
@@ -307,9 +307,9 @@ fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
 fn draft_accepted_job(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
     let (text, notes) = write(request, scope, &mut |_| None).unwrap();
     let notes = to_lines(&notes);
-    let spec = JobSpec::from_toml(&text).unwrap();
+    let spec = WrittenJob::from_toml(&text).unwrap();
     let declared = vec![20_000; spec.agencies.len()];
-    let spec = spec.with_resolved_defaults(&declared);
+    let spec = spec.resolve(&declared);
     let plan = tributary_job::Plan::expected(&spec, &declared, false).unwrap();
     assert_eq!(crate::planning::forecast::findings(&spec, &plan, scope.entries, &[]), [], "{text}");
     (spec, notes.join("\n"))
@@ -353,7 +353,7 @@ fn a_draft_tolerates_the_colluders_of_an_agency_whose_limits_are_private() {
         let published = format!("{{\"unreviewed_colluders\": {colluders}}}");
         entries[0].report.limits = Some(published.into_bytes());
         let (text, notes) = draft_job(&draft_request("late"), &entries).unwrap();
-        let spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[20_000; 5]);
+        let spec = WrittenJob::from_toml(&text).unwrap().resolve(&[20_000; 5]);
         let plan = tributary_job::Plan::expected(&spec, &[20_000; 5], false).unwrap();
         (plan.thresholds.corrupt, notes.concat().contains("include at least 6 agencies"))
     };
@@ -466,7 +466,7 @@ fn a_job_keeps_its_periods_and_by_default_loses_none() {
     .map(divided);
     let submitted = |request: &DraftRequest, entries: &[Entry]| {
         let (text, notes) = draft_job(request, entries).unwrap();
-        let mut spec = JobSpec::from_toml(&text).unwrap();
+        let mut spec = WrittenJob::from_toml(&text).unwrap();
         periods::apply_default(&mut spec, entries);
         (tributary_job::period::list(&spec.periods), notes.concat())
     };

@@ -1,5 +1,6 @@
 //! Tests of the forecast of which agencies will refuse a job, and of the visibility of remaining budgets.
 
+use tributary_job::WrittenJob;
 use tributary_job::catalogue::Remaining;
 use tributary_secagg::Identity;
 use tributary_store::Offer;
@@ -40,7 +41,7 @@ fn entry(agency: &str, limits: &Limits) -> Entry {
 }
 
 fn forecast(entries: &[Entry], allowances: &[Allowance]) -> Vec<Finding> {
-    let spec = JobSpec::from_toml(JOB).unwrap().with_resolved_defaults(&[1000; 3]);
+    let spec = WrittenJob::from_toml(JOB).unwrap().resolve(&[1000; 3]);
     findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), entries, allowances)
 }
 
@@ -171,9 +172,8 @@ fn a_spent_period_refuses_only_the_jobs_that_read_it() {
         refusal.is_certain && refusal.text.contains("for ..2025 (it fits with --periods 2026)"),
         "{refusal:?}"
     );
-    let spec = JobSpec::from_toml(&format!("periods = [2026]\n{JOB}"))
-        .unwrap()
-        .with_resolved_defaults(&[1000; 3]);
+    let spec =
+        WrittenJob::from_toml(&format!("periods = [2026]\n{JOB}")).unwrap().resolve(&[1000; 3]);
     assert_eq!(
         findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), &entries, &[]),
         []

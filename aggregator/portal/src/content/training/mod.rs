@@ -13,8 +13,8 @@ use tributary_control_plane::planning::drafting::unpinned_base;
 use tributary_control_plane::projects;
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::submission::{self, Preview};
-use tributary_job::JobSpec;
 use tributary_job::spec::text_length::{CHARACTERS_PER_TOKEN, describe_cut};
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::note;
 use tributary_store::JobState;
 
@@ -43,7 +43,7 @@ pub struct Review {
     /// The job file, with its base model pinned.
     pub toml: String,
     /// The job before its defaults are chosen, with its project and study.
-    spec: JobSpec,
+    spec: WrittenJob,
     /// The job with resolved defaults, its plan, notes and predicted refusals.
     pub preview: Preview,
     /// The job's study, if it has one.
@@ -65,7 +65,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
     };
     let toml = toml.map_err(|problem| FieldError::new("job", problem))?;
     let mut spec =
-        JobSpec::from_toml(&toml).map_err(|error| FieldError::new("job", error.to_string()))?;
+        WrittenJob::from_toml(&toml).map_err(|error| FieldError::new("job", error.to_string()))?;
     let study = find_study(visitor, non_blank(&job.study).or(spec.study.as_deref())).await?;
     spec.study = study.as_ref().map(|status| status.hash.clone());
     let file_project = spec.project.take();
@@ -93,7 +93,7 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
 }
 
 /// Returns a note if the length that the unpinned `job_file` states exceeds the pinned job's context.
-fn cut_note(job_file: &str, pinned: &JobSpec) -> Option<String> {
+fn cut_note(job_file: &str, pinned: &WrittenJob) -> Option<String> {
     let text = pinned.data.text.as_ref().filter(|_| !pinned.data.has_documents())?;
     let job: toml::Table = job_file.parse().ok()?;
     let characters = job.get("data")?.get("text")?.get("characters")?.as_integer()?;

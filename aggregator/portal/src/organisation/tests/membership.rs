@@ -43,7 +43,10 @@ async fn submit(fixture: &SignInFixture, member: &str, project: Option<&str>) ->
         study += &format!("project = \"{project}\"");
     }
     let job =
-        submission::submit(&fixture.store, &spec, None, member, &fixture.actor).await.unwrap().id;
+        submission::submit(&fixture.store, &spec.clone().into(), None, member, &fixture.actor)
+            .await
+            .unwrap()
+            .id;
     let study = submission::request_study(&fixture.store, &study, member, &fixture.actor)
         .await
         .unwrap()

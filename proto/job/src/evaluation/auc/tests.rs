@@ -1,7 +1,7 @@
 //! The width and coverage of the AUC's interval in a job with default settings, over simulated held-out records and noise.
 
 use crate::plan::tests::{JOB, manifest};
-use crate::{AttemptKind, Job, JobSpec, Manifest, Version};
+use crate::{AttemptKind, Job, Manifest, Version, WrittenJob};
 
 /// A population: its intercept, the standard deviation of its log-odds, and the factor by which the model misjudges them.
 struct Population {
@@ -50,9 +50,9 @@ fn job(holdout: f64, agencies: usize) -> Job {
     let (text, _) = text.split_once("[secure_aggregation]").unwrap();
     let text = format!("{text}[evaluation]\nholdout = {holdout}\n");
     let declared = vec![25_000 / agencies as u64; agencies];
-    let mut spec = JobSpec::from_toml(&text).unwrap();
+    let mut spec = WrittenJob::from_toml(&text).unwrap();
     spec.data.key_column = Some("id".into());
-    spec.resolve_defaults(&declared);
+    let spec = spec.resolve(&declared);
     let mut manifest = Manifest { spec, version: Version::NEWEST.number(), ..manifest(&text) };
     manifest.roster.iter_mut().for_each(|entry| entry.declared_records = declared[0]);
     Job::new(manifest).unwrap()
@@ -136,14 +136,11 @@ fn a_lost_evaluation_is_charged_once_and_gives_no_metrics() {
     assert_eq!(job.evaluation_points([(plan.rounds - 1, &zeros[..])])[0].measured, None);
     // Explicit noise, periodic evaluations and older software keep the spare attempts.
     for settings in ["noise_multiplier = 9.0", "every = 2"] {
-        let spec = JobSpec::from_toml(&format!("{JOB}[evaluation]\n{settings}\n")).unwrap();
-        assert_eq!(
-            spec.with_resolved_defaults(&[5000; 5]).evaluation.unwrap().single_attempt,
-            None
-        );
+        let spec = WrittenJob::from_toml(&format!("{JOB}[evaluation]\n{settings}\n")).unwrap();
+        assert_eq!(spec.resolve(&[5000; 5]).evaluation.unwrap().single_attempt, None);
     }
-    let mut older = JobSpec::from_toml(&format!("{JOB}[evaluation]\n")).unwrap();
+    let mut older = WrittenJob::from_toml(&format!("{JOB}[evaluation]\n")).unwrap();
     older.limit_version(Version::OF_RELEASE_0_4);
-    let older = older.with_resolved_defaults(&[5000; 5]).evaluation.unwrap();
+    let older = older.resolve(&[5000; 5]).evaluation.unwrap();
     assert!(older.noise_multiplier > 1.7 * job.spec().evaluation.unwrap().noise_multiplier);
 }

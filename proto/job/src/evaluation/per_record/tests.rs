@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::evaluation::{RECORD_NORM, z_score};
-use crate::{AttemptKind, JobSpec, Operation, Plan};
+use crate::{AttemptKind, Operation, Plan, WrittenJob};
 
 /// A job that evaluates a language model on all records.
 const JOB: &str = r#"
@@ -120,9 +120,9 @@ fn a_sum_that_noise_dominates_gives_no_estimates() {
 /// Returns the planned noise in the sum of a job with epsilon 1, for the noisier kind of attempt.
 fn planned_noise(agencies: usize) -> f64 {
     let names = format!("{:?}", (0..agencies).map(|at| format!("a{at}")).collect::<Vec<_>>());
-    let spec = JobSpec::from_toml(&JOB.replace(r#"["a", "b", "c", "d", "e"]"#, &names)).unwrap();
+    let spec = WrittenJob::from_toml(&JOB.replace(r#"["a", "b", "c", "d", "e"]"#, &names)).unwrap();
     let declared = vec![2000 / agencies as u64; agencies];
-    let plan = Plan::expected(&spec.with_resolved_defaults(&declared), &declared, false).unwrap();
+    let plan = Plan::expected(&spec.resolve(&declared), &declared, false).unwrap();
     assert_eq!(plan.kinds(), [Operation::Statistics, Operation::Evaluation]);
     assert_eq!(plan.main().vector_len as usize, PER_RECORD_LEN);
     let epsilon = plan.epsilon().unwrap().unwrap().epsilon;

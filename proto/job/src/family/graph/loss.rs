@@ -239,6 +239,7 @@ fn has_shape(feature: &FeatureSpec, wanted: &[u32]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use crate::WrittenJob;
     use crate::spec::JobSpec;
 
     const JOB: &str = include_str!("samples/own-loss.toml");
@@ -247,7 +248,7 @@ mod tests {
     fn an_omitted_clip_norm_is_searched_for_at_any_size_of_batch() {
         let job = |privacy: &str, records: u64| {
             let text = JOB.replace("mode = \"none\"", privacy).replace("rounds = 2\n", "");
-            JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5])
+            WrittenJob::from_toml(&text).unwrap().resolve(&[records; 5])
         };
         let multiple = |job: &JobSpec| job.privacy.adaptive_clip?.fixed_multiple;
         for (epsilon, records, expected) in [(4.0, 1000, 4.0), (0.1, 20, 0.5), (50.0, 10, 0.5)] {

@@ -1,7 +1,7 @@
 //! Tests of the parameter layout and validation of jobs for the transformers trainer.
 
 use super::*;
-use crate::spec::{JobSpec, ModelSpec, Party};
+use crate::spec::{JobSpec, ModelSpec, Party, WrittenJob};
 use crate::version::Version;
 
 const JOB: &str = include_str!("llama-8b.toml");
@@ -68,9 +68,10 @@ fn stored_names_need_version_16_and_are_left_out_for_older_nodes() {
         parse_with_replacement("q_proj\"\n", &format!("q_proj\"\nstored_name = \"{name}\"\n"))
     };
     assert!(with_name("layer {}").unwrap_err().contains("not a valid layer name"));
-    let mut job = with_name("layer.{}.query").unwrap();
+    let job = with_name("layer.{}.query").unwrap();
     assert_eq!(Version::minimum_for(&job), Version::SIXTEEN);
     let older = Party { name: "a", version: Some(Version::FIFTEEN), can_be_awaited: true };
+    let mut job = WrittenJob::from(job);
     job.downgrade(&[older], |names| names.join(", "));
     assert_eq!(job.model, JobSpec::from_toml(JOB).unwrap().model);
 }

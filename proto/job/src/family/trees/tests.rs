@@ -3,7 +3,7 @@
 use super::*;
 use crate::plan::Plan;
 use crate::plan::tests::JOB;
-use crate::{JobSpec, Operation};
+use crate::{JobSpec, Operation, WrittenJob};
 
 pub(crate) fn tree_job_toml() -> String {
     let (before, rest) = JOB.split_once("[model]").unwrap();
@@ -40,7 +40,7 @@ fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
 /// untrusted.
 #[test]
 fn no_parameter_makes_reading_a_forest_panic() {
-    let spec = JobSpec::from_toml(&tree_job_toml()).unwrap().with_resolved_defaults(&[1000; 5]);
+    let spec = WrittenJob::from_toml(&tree_job_toml()).unwrap().resolve(&[1000; 5]);
     let trees = spec.model.family().forest().unwrap();
     let total = trees.parameter_count(1);
     for value in [0.0, -1.0, 1e9, f32::MAX, f32::MIN, f32::INFINITY, f32::NAN, 0.5] {

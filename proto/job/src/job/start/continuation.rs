@@ -79,7 +79,6 @@ impl Job {
         expected.agencies.retain(|agency| new.agencies.contains(agency));
         expected.study.clone_from(&new.study);
         expected.base_stages.clone_from(&new.base_stages);
-        expected.open = new.open;
         let SecureAggregationSpec { corrupt_fraction, dropout_fraction, min_survivors, .. } =
             new.secure_aggregation;
         expected.secure_aggregation = SecureAggregationSpec {
@@ -196,6 +195,7 @@ fn unusable_state(problem: impl std::fmt::Display) -> StartError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::WrittenJob;
     use crate::manifest::Start;
     use crate::plan::tests::{JOB, charged, manifest};
     use crate::spec::stage::totals_by_dataset;
@@ -207,7 +207,7 @@ mod tests {
             .iter_mut()
             .zip(records)
             .for_each(|(entry, count)| entry.declared_records = count);
-        manifest.spec.resolve_defaults(&records);
+        manifest.spec = WrittenJob::from_toml(text).unwrap().resolve(&records);
         Job::new(manifest).unwrap()
     }
 
@@ -218,7 +218,7 @@ mod tests {
             Manifest { spec: JobSpec::from_toml(&file).unwrap(), ..old.manifest().clone() };
         new.spec.continue_without(&old.spec().agencies[agencies..]).unwrap();
         new.roster.truncate(agencies);
-        new.spec.resolve_defaults(&declared(&new));
+        new.spec = WrittenJob::from(new.spec.clone()).resolve(&declared(&new));
         crate::check_continuation(old.manifest(), &new.spec).unwrap();
         old.check_completed_by(&new.spec).unwrap();
         let start =

@@ -2,6 +2,7 @@
 //! model.
 
 use super::*;
+use crate::WrittenJob;
 use crate::model::history::{BestEvaluation, Evaluations};
 use crate::plan::tests::{self, JOB, manifest};
 use crate::plan::{Operation, Plan};
@@ -25,7 +26,9 @@ struct PredecessorFixture {
 fn predecessor_fixture(job: &str) -> PredecessorFixture {
     let members = identities(1);
     let mut manifest = Manifest { version: FRESH_VERSION, ..manifest(job) };
-    manifest.spec.assume_sequential_composition();
+    let mut written = WrittenJob::from_toml(job).unwrap();
+    written.assume_sequential_composition();
+    manifest.spec = written.outline();
     for (entry, identity) in manifest.roster.iter_mut().zip(&members) {
         entry.signing_key = identity.verifying_key().to_string();
     }
@@ -451,7 +454,7 @@ fn weights_from_a_job_count_once_in_the_total() {
     let epsilon = |job: &Job| job.plan().epsilon().unwrap().unwrap().epsilon;
     for mut next in [manifest(JOB), old.continuation_manifest(JOB)] {
         next.spec.base_stages = old.job.stages().unwrap();
-        let stored = JobSpec::from_toml(&next.spec.to_toml().unwrap()).unwrap();
+        let stored = JobSpec::from_toml(&next.spec.to_full_toml().unwrap()).unwrap();
         assert_eq!(stored.base_stages, next.spec.base_stages);
         let next = Job::new(next).unwrap();
         let total = next.model_total().unwrap().unwrap();
@@ -461,16 +464,15 @@ fn weights_from_a_job_count_once_in_the_total() {
 
 #[test]
 fn a_continuation_keeps_the_split_of_its_model() {
-    let file = JobSpec::from_toml(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n")).unwrap();
+    let file = WrittenJob::from_toml(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n")).unwrap();
     let mut for_older_agency = file.clone();
     for_older_agency.limit_version(Version::OF_RELEASE_0_5);
     for (earlier, version) in [(&file, Version::SIXTEEN), (&for_older_agency, Version::FOURTEEN)] {
-        let earlier =
-            Manifest { spec: earlier.with_resolved_defaults(&[1000; 5]), ..manifest(JOB) };
+        let earlier = Manifest { spec: earlier.resolve(&[1000; 5]), ..manifest(JOB) };
         assert_eq!(Version::minimum_for(&earlier.spec), version);
         let mut next = file.clone();
         next.inherit_split_from(Some(&earlier.spec.data));
-        next.resolve_defaults(&[1000; 5]);
+        let mut next = next.resolve(&[1000; 5]);
         check_continuation(&earlier, &next).unwrap();
         next.data.secret_split ^= true;
         assert!(check_continuation(&earlier, &next).is_err());

@@ -6,6 +6,7 @@ use tributary_dp::{DiscreteGaussian, SecretRng, poisson_sample};
 use tributary_secagg::{PackedSum, Scratch};
 
 use super::*;
+use crate::WrittenJob;
 use crate::plan::tests::{JOB, job};
 use crate::{DeclaredCounts, Job, Version};
 
@@ -165,7 +166,7 @@ fn counts_add_at_most_two_percent_to_the_noise_and_fit_into_a_lane() {
     ] {
         for (epsilon, records) in [("0.1", 2000), ("2.0", 30_000), ("8.0", 5_000_000)] {
             let text = text.replace("epsilon = 2.0", &format!("epsilon = {epsilon}"));
-            let mut spec = JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records; 5]);
+            let mut spec = WrittenJob::from_toml(&text).unwrap().resolve(&[records; 5]);
             let with = Plan::expected(&spec, &[records; 5], false).unwrap();
             spec.training.recount = Some(false);
             let without = Plan::expected(&spec, &[records; 5], false).unwrap();
@@ -176,9 +177,9 @@ fn counts_add_at_most_two_percent_to_the_noise_and_fit_into_a_lane() {
             assert!(main.release().unwrap().has_room_for(total), "{records}: {text}");
         }
     }
-    let mut older = JobSpec::from_toml(&open).unwrap();
+    let mut older = WrittenJob::from_toml(&open).unwrap();
     older.limit_version(Version::OF_RELEASE_0_6);
-    assert_eq!(older.with_resolved_defaults(&[1000; 5]).training.recount, None);
+    assert_eq!(older.resolve(&[1000; 5]).training.recount, None);
 }
 
 #[test]

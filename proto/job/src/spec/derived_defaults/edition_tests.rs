@@ -1,11 +1,11 @@
-//! Tests of `defaults = 2`, above all the property that stating a default's own value changes nothing.
+//! Tests of editions 2 and 3, above all the property that stating a default's own value changes nothing.
 
 use std::collections::BTreeSet;
 
 use toml::{Table, Value};
 
 use super::*;
-use crate::Plan;
+use crate::{Plan, Version};
 
 const PRIVATE: &str = "privacy = { mode = 'record', epsilon = 3.0, delta = 1e-6 }";
 const NOISELESS: &str = "privacy.mode = 'none'";
@@ -17,6 +17,10 @@ const NUMBER: &str = "column = 'y'\nmin = 0\nmax = 9";
 const OWN_LOSS: &str = include_str!("../../family/graph/samples/own-loss.toml");
 const LANGUAGE: &str = include_str!("../../family/transformers/llama-8b.toml");
 
+fn section<'a>(file: &'a mut Table, name: &str) -> Option<&'a mut Table> {
+    file.get_mut(name).and_then(Value::as_table_mut)
+}
+
 /// Returns a draft with the data and model of `job`, in which `sections` replace those of the same name.
 fn draft(job: &str, sections: &str) -> Table {
     let mut file: Table = job.parse().unwrap();
@@ -27,11 +31,17 @@ fn draft(job: &str, sections: &str) -> Table {
     file
 }
 
+fn in_edition(mut file: Table, edition: u32) -> Table {
+    file.insert("defaults".into(), edition.into());
+    file
+}
+
 /// Resolves a job as an aggregator does, which receives it without its open settings.
 fn resolve(file: &Table, records: u64) -> JobSpec {
-    let parse = |text: String| JobSpec::from_toml(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
+    let parse =
+        |text: String| WrittenJob::from_toml(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
     let job = parse(parse(file.to_string()).to_toml().unwrap());
-    job.with_resolved_defaults(&vec![records; job.agencies.len()])
+    job.resolve(&vec![records; job.agencies.len()])
 }
 
 /// Returns a job of each kind that has its own defaults, with the sections to replace.
@@ -94,8 +104,8 @@ fn chosen_settings(file: &Table, job: &JobSpec) -> Vec<(String, String, Value)> 
 fn stating_the_value_of_any_default_changes_nothing() {
     let mut faults = BTreeSet::new();
     for (number, (job, sections)) in examples().into_iter().enumerate() {
-        let file = draft(&job, &sections);
-        for records in [1500, 30_000] {
+        for (edition, records) in [(2, 1500), (2, 30_000), (3, 400_000)] {
+            let file = in_edition(draft(&job, &sections), edition);
             let expected = resolve(&file, records);
             // Each setting is stated alone, and together with all before it.
             let mut together = file.clone();
@@ -103,7 +113,7 @@ fn stating_the_value_of_any_default_changes_nothing() {
                 for stated in [&mut file.clone(), &mut together] {
                     stated.entry(&name).or_insert(Table::new().into());
                     section(stated, &name).unwrap().insert(key.clone(), value.clone());
-                    if let Err(error) = JobSpec::from_toml(&stated.to_string()) {
+                    if let Err(error) = WrittenJob::from_toml(&stated.to_string()) {
                         faults.insert(format!("{number}: {error}"));
                     } else if resolve(stated, records) != expected {
                         faults.insert(format!("{number}, {records} records: {name}.{key}"));
@@ -123,7 +133,7 @@ fn another_learning_rate_keeps_the_optimiser_except_in_a_released_file() {
     let mut file = draft(OWN_LOSS, &format!("{PRIVATE}\ntraining.learning_rate = 0.01"));
     let adam = (OptimiserKind::Adam, 0.9, Some(0.0033));
     assert_eq!(steps(resolve(&file, 1000)), adam);
-    let mut older = JobSpec::from_toml(&file.to_string()).unwrap();
+    let mut older = WrittenJob::from_toml(&file.to_string()).unwrap();
     older.use_first_edition();
     let older: Table = older.to_toml().unwrap().parse().unwrap();
     assert!(!older.contains_key("defaults"));
@@ -161,13 +171,11 @@ fn only_a_new_network_without_noise_widens_its_clip_norm() {
     assert_eq!(Version::minimum_for(&job), Version::SIXTEEN);
     let plan = Plan::expected(&job, &[100; 5], false).unwrap();
     assert!(plan.main().counts_only_clipped && plan.main().count_scale() == Some(2.0));
-    let mut older = JobSpec::from_toml(&file.to_string()).unwrap();
+    let mut older = WrittenJob::from_toml(&file.to_string()).unwrap();
     older.limit_version(Version::OF_RELEASE_0_6);
     let stated = draft(OWN_LOSS, &format!("{NOISELESS}\nprivacy.clip_norm = 3.0"));
     file.remove("defaults");
-    for fixed in
-        [older.with_resolved_defaults(&[100; 5]), resolve(&stated, 100), resolve(&file, 100)]
-    {
+    for fixed in [older.resolve(&[100; 5]), resolve(&stated, 100), resolve(&file, 100)] {
         assert_eq!(fixed.privacy.adaptive_clip, None);
     }
 }
@@ -179,4 +187,126 @@ fn a_large_clip_norm_does_not_round_gradients_away() {
         |version| Plan::derive(&job, &[100; 5], version, false, [0; 32]).unwrap().main().scale();
     let (released, new) = (scale(Version::OF_RELEASE_0_6), scale(Version::SIXTEEN));
     assert!(released < 0.01 && new > 1.0, "{released}, {new}, {:?}", Version::minimum_for(&job));
+}
+
+fn written(file: &Table) -> WrittenJob {
+    WrittenJob::from_toml(&file.to_string()).unwrap()
+}
+
+/// Returns the examples that sample single records, in edition 3.
+fn sampling_examples() -> impl Iterator<Item = Table> {
+    let samples = |(_, sections): &(String, String)| !sections.contains("trees");
+    let files = examples()
+        .into_iter()
+        .filter(samples)
+        .map(|(job, sections)| in_edition(draft(&job, &sections), 3));
+    files.filter(|file| file["data"].get("person_column").is_none())
+}
+
+fn share_equally(job: &WrittenJob, records: u64) -> Vec<u64> {
+    vec![records / job.agencies.len() as u64; job.agencies.len()]
+}
+
+fn passes_of(job: &JobSpec) -> f64 {
+    f64::from(job.training.rounds) * job.privacy.sampling_rate
+}
+
+#[test]
+fn passes_fall_as_records_grow_and_small_jobs_keep_their_schedule() {
+    for file in sampling_examples() {
+        let (new, released) = (written(&file), written(&in_edition(file.clone(), 2)));
+        let passes =
+            |job, records| passes_of(&WrittenJob::resolve(job, &share_equally(job, records)));
+        for records in [900, 100_000] {
+            assert_eq!(passes(&new, records), passes(&released, records), "{file}");
+        }
+        let falling = [100_000, 300_000, 1_000_000, 10_000_000, 45_000_000]
+            .map(|records| passes(&new, records));
+        assert!(falling.is_sorted_by(|a, b| a >= b), "{falling:?}\n{file}");
+        assert!(falling[2] <= 5.0 && falling[3] < 1.0, "{falling:?}\n{file}");
+    }
+}
+
+#[test]
+fn more_records_never_give_a_round_more_noise() {
+    let job = written(&in_edition(draft(TABLE, PRIVATE), 3));
+    let noise = [100_000, 1_000_000, 45_000_000].map(|records| {
+        let declared = share_equally(&job, records);
+        let plan = Plan::expected(&job.resolve(&declared), &declared, false).unwrap();
+        plan.main().release().unwrap().parameters.noise_multiplier
+            / plan.main().sampling_rate()
+            / records as f64
+    });
+    assert!(noise.is_sorted_by(|a, b| a > b), "{noise:?}");
+}
+
+#[test]
+fn passes_follow_the_signal_the_persons_and_the_weights() {
+    let passes = |job: &str, sections: &str, declared: &[u64]| {
+        passes_of(&written(&in_edition(draft(job, sections), 3)).resolve(declared))
+    };
+    assert_eq!(passes(TABLE, &PRIVATE.replace("3.0", "0.01"), &[8_000_000; 5]), 1.0);
+    let persons = TABLE.replace("[data]", "[data]\nperson_column = 'who'");
+    assert_eq!(passes(&persons, &PRIVATE.replace("record", "person"), &[200_000; 5]), 40.0);
+    let (documents, recipe) =
+        (LANGUAGE.replace("rank = 8", "rank = 1"), format!("passes = 'auto'\n{PRIVATE}"));
+    assert_eq!(passes(&documents, &recipe, &[1_500_000, 20_000, 3000]), 4.0);
+    assert!(passes(&documents, &recipe, &[500_000; 3]) < 0.5);
+}
+
+#[test]
+fn every_job_that_samples_makes_its_stated_passes() {
+    for mut file in sampling_examples() {
+        for count in [0.25, 3.0, 500.0] {
+            file.insert("passes".into(), count.into());
+            assert!((passes_of(&resolve(&file, 2000)) / count - 1.0).abs() < 1e-3, "{file}");
+        }
+    }
+    let sampled = PRIVATE.replace(" }", ", sampling_rate = 0.1 }");
+    let with = |setting: &str| draft(TABLE, &format!("{sampled}\n{setting}"));
+    assert_eq!(resolve(&with("passes = 3"), 200), resolve(&with("training.rounds = 30"), 200));
+    for refused in
+        ["passes = 3\ntraining.rounds = 5", "passes = 3\nmodel.family = 'trees'", "passes = -1"]
+    {
+        let error = WrittenJob::from_toml(&with(refused).to_string()).unwrap_err().to_string();
+        assert!(error.contains("passes: "), "{error}");
+    }
+}
+
+#[test]
+fn a_job_keeps_its_passes_at_an_aggregator_without_edition_3() {
+    for file in sampling_examples().chain([draft(TABLE, &format!("passes = 2\n{PRIVATE}"))]) {
+        let mut job = written(&file);
+        let declared = share_equally(&job, 3_000_000);
+        let expected = passes_of(&job.resolve(&declared));
+        job.use_second_edition(&declared);
+        let received = WrittenJob::from_toml(&job.to_toml().unwrap()).unwrap();
+        assert_eq!((received.defaults, received.passes), (Some(2), received.recipe()));
+        assert_eq!(passes_of(&received.resolve(&declared)), expected, "{file}");
+    }
+}
+
+#[test]
+fn a_stated_false_is_kept_refused_or_reported() {
+    let without = |key: &str, edition| {
+        let mut file = in_edition(draft(TABLE, &format!("{PRIVATE}\nevaluation = {{}}")), edition);
+        section(&mut file, "data").unwrap().insert(key.into(), false.into());
+        file
+    };
+    for key in ["row_account", "secret_split"] {
+        let job = resolve(&without(key, 3), 1000);
+        assert_eq!(
+            (job.data.row_account, job.data.secret_split),
+            (key != "row_account", key != "secret_split")
+        );
+        assert_eq!(written(&without(key, 3)).describe_ignored_settings(&job), None);
+    }
+    let error = WrittenJob::from_toml(&without("refreshable", 3).to_string()).unwrap_err();
+    assert!(error.to_string().contains("data.refreshable"), "{error}");
+    for key in ["row_account", "secret_split", "refreshable"] {
+        let file = without(key, 2);
+        assert!(
+            written(&file).describe_ignored_settings(&resolve(&file, 1000)).unwrap().contains(key)
+        );
+    }
 }

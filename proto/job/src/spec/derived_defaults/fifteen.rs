@@ -2,7 +2,7 @@
 
 use tributary_dp::Unit;
 
-use super::{JobSpec, networks};
+use super::{JobSpec, WrittenJob, networks, sixteen, total_records};
 use crate::data::MAX_DOCUMENTS_PER_NODE;
 use crate::data::text_length::windows_per_unit;
 use crate::spec::training::Weighting;
@@ -13,12 +13,12 @@ use crate::spec::{DataSpec, PLACEHOLDER_RECORDS};
 /// window each, which needs the least padding.
 const WINDOWS_PER_PASS: u64 = 4096;
 
-impl JobSpec {
+impl WrittenJob {
     /// Removes what pinning has added for manifest version 15, so that older software can run the job. Returns what the
     /// job loses, as the predicate of a sentence about it, unless it loses nothing of consequence.
     pub fn unpin_version_15(&mut self) -> Option<&'static str> {
         let was_normalised = self.model.normalises_embeddings()
-            && self.with_resolved_defaults(&[PLACEHOLDER_RECORDS]).model.embedding_norm().is_none();
+            && self.resolve(&[PLACEHOLDER_RECORDS]).model.embedding_norm().is_none();
         let had_prefix = self.data.text.as_ref().is_some_and(|text| text.has_prefix());
         let loss = if was_normalised || had_prefix || !self.model.pooling().is_mean() {
             Some(
@@ -51,59 +51,21 @@ impl JobSpec {
         !self.version_limit().predates_release_0_6()
     }
 
+    /// Returns the [outline](Self::outline) with the defaults that change how cells are read, for loading the tables whose
+    /// record counts [`Self::resolve`] needs.
+    #[must_use]
+    pub fn outline_for_reading(&self) -> JobSpec {
+        let mut job = self.outline();
+        fill_reading(&mut job, self);
+        job
+    }
+}
+
+impl JobSpec {
     /// Whether the job holds out some of its records, but not all.
     #[must_use]
     pub fn splits_records(&self) -> bool {
         self.evaluation.is_some_and(|evaluation| evaluation.holdout < 1.0)
-    }
-
-    /// Returns the value that `data.max_windows_per_text` has after [`Self::resolve_defaults`]. A job without `passes` gets
-    /// a default only if an agency declares too many texts for it to run otherwise.
-    #[must_use]
-    pub fn resolved_windows_per_text(&self, declared: &[u64]) -> Option<u32> {
-        let has_persons = self.data.person_column.is_some();
-        let can_bound_unit = match self.unit() {
-            Unit::Record => !has_persons,
-            Unit::Person => self.allows_version_16() && self.data.max_records_per_person.is_none(),
-            Unit::Silo => false,
-        };
-        let trains_on_whole_texts = self.data.has_documents()
-            && can_bound_unit
-            && self.privacy.mode.is_private()
-            && !self.only_evaluates();
-        let is_wanted =
-            self.passes.is_some() || declared.iter().any(|texts| *texts > MAX_DOCUMENTS_PER_NODE);
-        let is_open = self.gets_defaults_of_version_14() && self.allows_version_15();
-        let texts = declared.iter().fold(0u64, |sum, texts| sum.saturating_add(*texts));
-        let default = windows_per_unit((WINDOWS_PER_PASS / texts.max(1)) as u32, has_persons);
-        let default = (trains_on_whole_texts && is_wanted && is_open).then_some(default);
-        self.data.max_windows_per_text.or(default)
-    }
-
-    /// Sets the defaults that change how cells are read. Call it before loading the tables whose record counts
-    /// [`Self::resolve_defaults`] needs.
-    pub fn resolve_reading_defaults(&mut self) {
-        let is_open = self.gets_defaults_of_version_14() && self.allows_version_15();
-        let is_new_training = !self.inherits_split() && !self.only_evaluates();
-        self.data.skip_missing_targets |=
-            is_open && is_new_training && self.model.has_built_in_target();
-        self.data.text_marks = self.resolved_text_marks();
-    }
-
-    pub(super) fn inherits_split(&self) -> bool {
-        self.open.inherits_split.unwrap_or(self.from_job.is_some())
-    }
-
-    /// Splits the records in the same way as the job whose model this job continues or evaluates. Another split would
-    /// hold out records that the model was trained on. `earlier` is `None` if that job held out nothing.
-    pub fn inherit_split_from(&mut self, earlier: Option<&DataSpec>) {
-        self.data.secret_split |=
-            earlier.is_some_and(|data| data.secret_split) && self.splits_records();
-        // The split depends on whether a record's missing cells are imputed.
-        self.data.skip_missing_targets |= earlier.is_some_and(|data| data.skip_missing_targets);
-        self.open.inherits_split = Some(earlier.is_some());
-        self.open.earlier_key =
-            earlier.and_then(|data| data.key_column.as_deref()).map(super::key::hash_name);
     }
 }
 
@@ -129,15 +91,52 @@ impl DataSpec {
     }
 }
 
+/// Returns the resolved value of `data.max_windows_per_text`. A job without `passes` gets
+/// a default only if an agency declares too many texts for it to run otherwise.
+pub(in crate::spec) fn windows_per_text(
+    job: &JobSpec,
+    written: &WrittenJob,
+    declared: &[u64],
+) -> Option<u32> {
+    let has_persons = job.data.person_column.is_some();
+    let can_bound_unit = match job.unit() {
+        Unit::Record => !has_persons,
+        Unit::Person => written.allows_version_16() && job.data.max_records_per_person.is_none(),
+        Unit::Silo => false,
+    };
+    let trains_on_whole_texts = job.data.has_documents()
+        && can_bound_unit
+        && job.privacy.mode.is_private()
+        && !job.only_evaluates();
+    let is_wanted =
+        written.passes.is_some() || declared.iter().any(|texts| *texts > MAX_DOCUMENTS_PER_NODE);
+    let is_open = written.gets_defaults_of_version_14() && written.allows_version_15();
+    let texts = total_records(declared);
+    let default = windows_per_unit((WINDOWS_PER_PASS / texts.max(1)) as u32, has_persons);
+    let default = (trains_on_whole_texts && is_wanted && is_open).then_some(default);
+    job.data.max_windows_per_text.or(default)
+}
+
 /// Sets the omitted settings.
-pub(super) fn fill(job: &mut JobSpec, declared: &[u64]) {
-    job.data.max_windows_per_text = job.resolved_windows_per_text(declared);
-    if job.allows_version_15() && job.can_weight_updates() {
+pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
+    job.data.max_windows_per_text = windows_per_text(job, written, declared);
+    if written.allows_version_15() && job.can_weight_updates() {
         job.training.weighting.get_or_insert(Weighting::Records);
     }
-    let records = declared.iter().fold(0u64, |sum, records| sum.saturating_add(*records));
-    job.privacy.adaptive_clip = job.privacy.adaptive_clip.or(networks::clip_search(job, records));
-    job.data.secret_split |=
-        job.splits_records() && job.allows_version_15() && !job.inherits_split();
-    job.resolve_reading_defaults();
+    let search = networks::clip_search(job, written, total_records(declared));
+    job.privacy.adaptive_clip = job.privacy.adaptive_clip.or(search);
+    job.data.secret_split |= job.splits_records()
+        && written.allows_version_15()
+        && !written.inherits_split()
+        && written.may_turn_on(written.stated.secret_split);
+    fill_reading(job, written);
+}
+
+fn fill_reading(job: &mut JobSpec, written: &WrittenJob) {
+    let is_open = written.gets_defaults_of_version_14()
+        && written.allows_version_15()
+        && written.may_turn_on(written.stated.skip_missing_targets);
+    let is_new_training = !written.inherits_split() && !job.only_evaluates();
+    job.data.skip_missing_targets |= is_open && is_new_training && job.model.has_built_in_target();
+    job.data.text_marks = sixteen::text_marks(job, written);
 }

@@ -5,7 +5,7 @@
 //! chosen on bird strike remarks with MiniLM, on MNIST with DINOv2 and on synthetic classes, which
 //! `benchmarks/training/classifiers.py` therefore does not use.
 
-use super::{DefaultSettings, JobSpec, round_to_two_digits};
+use super::{DefaultSettings, JobSpec, WrittenJob, round_to_two_digits};
 use crate::family::ModelSpec;
 use crate::spec::FeatureSpec;
 
@@ -77,11 +77,12 @@ fn merge_rounds(defaults: DefaultSettings, classes: usize, signal: f64) -> Defau
 pub(super) fn adjust(
     defaults: DefaultSettings,
     job: &JobSpec,
+    written: &WrittenJob,
     signal: f64,
     norm: f64,
 ) -> DefaultSettings {
     let has_words = job.model.text_features().is_some();
-    let may_merge = job.open.rounds || job.open.is_independent;
+    let may_merge = written.stated.rounds.is_none() || written.is_independent();
     let defaults = if has_words && may_merge && job.privacy.mode.is_private() {
         merge_rounds(defaults, job.data.output_width(), signal)
     } else {
@@ -90,13 +91,13 @@ pub(super) fn adjust(
     let HeadDefaults { clip, noise, max_step, rate } =
         if job.data.label.is_number() { NUMBERS } else { CLASSES };
     // Edition 2 adapts the rate to a stated clip norm later, when the default one is final.
-    let stated = job.open.explicit_clip_norm(job).filter(|_| !job.open.is_independent);
+    let stated = written.stated.clip_norm.filter(|_| !written.is_independent());
     let clip_norm = stated.unwrap_or_else(|| round_to_two_digits(clip * norm));
-    let momentum = if job.open.momentum { MOMENTUM } else { job.training.momentum };
+    let momentum = if written.derives_momentum() { MOMENTUM } else { job.training.momentum };
     let effective_rate = if job.privacy.mode.is_private() {
-        let rounds = f64::from(job.open.explicit_rounds(job).unwrap_or(defaults.rounds).max(1));
+        let rounds = f64::from(written.stated.rounds.unwrap_or(defaults.rounds).max(1));
         let mean_fraction =
-            if job.open.has_usual_steps { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
+            if written.has_usual_steps() { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
         // Few rounds cannot recover from a long first step.
         let recoverable = if has_words { TEXT_STEP_PER_ROUND * rounds } else { rounds };
         let step = (noise * signal / rounds / mean_fraction).min(max_step).min(recoverable);

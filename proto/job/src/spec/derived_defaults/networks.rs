@@ -5,12 +5,14 @@
 //! round's mean has noise of about `sqrt(rounds) / (mu records)` per weight, where mu is the job's Gaussian privacy
 //! parameter. Over all rounds each weight accumulates noise of `total_step / (mu records)`, and tabular models tolerate
 //! up to [`MAX_WEIGHT_NOISE`]. Without privacy, the same limit on the total step length prevents overfitting on small
-//! tables. Below, a flag in `job.open` is true if the job file omits that setting.
+//! tables.
 
 use tributary_dp::Unit;
 
 use super::measurements::concentrated_mu;
-use super::{CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, heads, round_to_two_digits};
+use super::{
+    CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, WrittenJob, heads, round_to_two_digits,
+};
 use crate::family::{Graph, ModelSpec};
 use crate::spec::{AdaptiveClip, LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
@@ -165,23 +167,19 @@ const GRAPH_PASSES: (f64, f64) = (10.0, 100.0);
 const NOISELESS_BATCH_SIZE: f64 = 4000.0;
 
 /// Returns the defaults for a job whose agencies declare `records` records in total.
-pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
+pub(super) fn default_settings(
+    job: &JobSpec,
+    written: &WrittenJob,
+    records: u64,
+) -> DefaultSettings {
     let (privacy, training) = (&job.privacy, &job.training);
     let records = (records as f64).max(1.0);
-    let adapters = match &job.model {
-        ModelSpec::Encoder(model) if model.pairs => Some(&PAIRS),
-        ModelSpec::Encoder(model) if model.trains_adapters() => Some(&CLASSIFICATION),
-        ModelSpec::Transformers(model) if model.trains_head_alone() => None,
-        ModelSpec::Transformers(model) if model.task().has_head() => Some(&CLASSIFICATION),
-        ModelSpec::Pretrained(_) | ModelSpec::Transformers(_) => Some(&GENERATION),
-        _ => None,
-    };
-    if let Some(adapters) = adapters.filter(|_| training.local.is_none()) {
-        return adapter_defaults(job, records, adapters);
+    if let Some(adapters) = adapters(job).filter(|_| training.local.is_none()) {
+        return adapter_defaults(job, written, records, adapters);
     }
-    let may_choose_adam = job.allows_version_15()
-        && job.open.has_usual_steps
-        && (job.open.optimiser || training.has_second_moment());
+    let may_choose_adam = written.allows_version_15()
+        && written.has_usual_steps()
+        && (written.derives_optimiser() || training.has_second_moment());
     let mut defaults = match &job.model {
         ModelSpec::Mlp(model)
             if may_choose_adam
@@ -196,42 +194,63 @@ pub(super) fn default_settings(job: &JobSpec, records: u64) -> DefaultSettings {
                 final_learning_rate: Some(round_to_two_digits(rate * FINAL_RATE_FRACTION) as f32),
                 momentum: REGRESSION_MOMENTUM,
                 optimiser: OptimiserKind::Adam,
-                ..table_defaults(job, records)
+                ..table_defaults(job, written, records)
             }
         }
         ModelSpec::Graph(model) if may_choose_adam && whole_network(job).is_some() => {
             graph_defaults(model)
         }
-        ModelSpec::Mlp(_) => table_defaults(job, records),
+        ModelSpec::Mlp(_) => table_defaults(job, written, records),
         // Training only the classification head amounts to a regression on frozen features.
-        ModelSpec::Encoder(model) if model.trains_head_alone() => table_defaults(job, records),
-        ModelSpec::Graph(model) if model.trains_head_alone() => table_defaults(job, records),
-        ModelSpec::Transformers(model) if model.trains_head_alone() => table_defaults(job, records),
+        ModelSpec::Encoder(model) if model.trains_head_alone() => {
+            table_defaults(job, written, records)
+        }
+        ModelSpec::Graph(model) if model.trains_head_alone() => {
+            table_defaults(job, written, records)
+        }
+        ModelSpec::Transformers(model) if model.trains_head_alone() => {
+            table_defaults(job, written, records)
+        }
         other => family_defaults(other.family().name()),
     };
     if let Some(norm) = heads::input_norm(job) {
         let signal = records * mu(job);
-        defaults = heads::adjust(defaults, job, signal, norm);
+        defaults = heads::adjust(defaults, job, written, signal, norm);
     }
     if !privacy.mode.is_private() {
         (defaults.clip_norm, defaults.sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
     }
-    if job.open.is_independent && whole_network(job).is_some() {
-        (defaults.rounds, defaults.sampling_rate) = graph_schedule(job, records);
+    if written.is_independent() && whole_network(job).is_some() {
+        (defaults.rounds, defaults.sampling_rate) = graph_schedule(job, written, records);
     }
     if training.local.is_some() {
         // A server learning rate of 1 gives plain federated averaging.
-        let step =
-            DefaultSettings { rounds: 30, learning_rate: 1.0, ..DefaultSettings::PLACEHOLDER };
+        let step = DefaultSettings { rounds: 30, learning_rate: 1.0, ..DefaultSettings::PLAIN };
         return DefaultSettings { clip_norm: defaults.clip_norm, ..step };
     }
-    if !job.open.optimiser
+    if !written.derives_optimiser()
         && training.has_second_moment()
         && defaults.optimiser == OptimiserKind::Sgd
     {
         defaults = DefaultSettings { momentum: MOMENTUM, ..defaults.with_rate(ADAPTIVE_RATE) };
     }
     defaults
+}
+
+/// Whether the job trains adapters in a pretrained base.
+pub(super) fn trains_adapters(job: &JobSpec) -> bool {
+    adapters(job).is_some()
+}
+
+fn adapters(job: &JobSpec) -> Option<&'static [AdapterDefaults; 2]> {
+    match &job.model {
+        ModelSpec::Encoder(model) if model.pairs => Some(&PAIRS),
+        ModelSpec::Encoder(model) if model.trains_adapters() => Some(&CLASSIFICATION),
+        ModelSpec::Transformers(model) if model.trains_head_alone() => None,
+        ModelSpec::Transformers(model) if model.task().has_head() => Some(&CLASSIFICATION),
+        ModelSpec::Pretrained(_) | ModelSpec::Transformers(_) => Some(&GENERATION),
+        _ => None,
+    }
 }
 
 /// Returns the job's custom network, unless it is a head with a label, which is trained like a model of a table.
@@ -242,12 +261,12 @@ pub(super) fn whole_network(job: &JobSpec) -> Option<&Graph> {
 
 /// Returns a custom network's rounds and sampling rate. A stronger signal first gives more and smaller rounds, and then up
 /// to twice the passes.
-fn graph_schedule(job: &JobSpec, records: f64) -> (u32, f64) {
+fn graph_schedule(job: &JobSpec, written: &WrittenJob, records: f64) -> (u32, f64) {
     let (fewest, most) = GRAPH_ROUNDS_RANGE;
     let earned = 50.0 * (records * mu(job) / 1000.0).floor();
     let usual = earned.clamp(fewest, most);
     // Stated rounds beyond these limits change the passes instead of the batches.
-    let rounds = job.open.explicit_rounds(job).map_or(usual, f64::from).clamp(fewest, usual);
+    let rounds = written.stated.rounds.map_or(usual, f64::from).clamp(fewest, usual);
     let rate = if job.privacy.mode.is_private() {
         GRAPH_PASSES.0 * (earned / most).clamp(1.0, 2.0) / rounds
     } else {
@@ -256,14 +275,20 @@ fn graph_schedule(job: &JobSpec, records: f64) -> (u32, f64) {
     (usual as u32, round_to_two_digits(rate))
 }
 
-/// Adapts the final learning rate to a stated first one or, in edition 2, a private head's rates to a stated clip norm.
-pub(super) fn follow_stated_settings(job: &JobSpec, defaults: DefaultSettings) -> DefaultSettings {
+/// Adapts the final learning rate to a stated first one or, from edition 2 on, a private head's rates to a stated clip norm.
+pub(super) fn follow_stated_settings(
+    job: &JobSpec,
+    written: &WrittenJob,
+    defaults: DefaultSettings,
+) -> DefaultSettings {
     let steps_by_clip_norm = heads::input_norm(job).is_some()
         && job.privacy.mode.is_private()
         && !job.training.has_second_moment();
-    match job.open.explicit_clip_norm(job) {
-        _ if !job.open.learning_rate => defaults.with_rate(job.training.learning_rate),
-        Some(stated) if job.open.is_independent && steps_by_clip_norm => {
+    match written.stated.clip_norm {
+        _ if written.stated.learning_rate.is_some() => {
+            defaults.with_rate(job.training.learning_rate)
+        }
+        Some(stated) if written.is_independent() && steps_by_clip_norm => {
             defaults.with_rate(defaults.learning_rate * (defaults.clip_norm / stated) as f32)
         }
         _ => defaults,
@@ -275,8 +300,13 @@ pub(super) fn follow_stated_settings(job: &JobSpec, defaults: DefaultSettings) -
 /// Gradients of a rare class have norms well above 1, so clipping at 1 makes the model underestimate that class's
 /// probability severalfold. Calibration rounds correct the remaining bias, so a job that has such rounds gets a smaller
 /// increase of the clip norm, and less noise. The defaults of a head on embeddings already assume such rounds.
-pub(super) fn widen_clip_norm(job: &JobSpec, mut defaults: DefaultSettings) -> DefaultSettings {
-    let is_open = job.open.is_independent || (job.open.clip_norm && job.open.learning_rate);
+pub(super) fn widen_clip_norm(
+    job: &JobSpec,
+    written: &WrittenJob,
+    mut defaults: DefaultSettings,
+) -> DefaultSettings {
+    let is_open = written.is_independent()
+        || (written.stated.clip_norm.is_none() && written.stated.learning_rate.is_none());
     let uses_defaults = is_open && job.training.local.is_none();
     let is_clipped = job.privacy.mode.is_private() && job.privacy.adaptive_clip.is_none();
     let is_head = heads::input_norm(job).is_some();
@@ -297,18 +327,18 @@ pub(super) fn widen_clip_norm(job: &JobSpec, mut defaults: DefaultSettings) -> D
 }
 
 /// Returns the defaults for tabular models, from the total step length that the noise allows.
-fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
+fn table_defaults(job: &JobSpec, written: &WrittenJob, records: f64) -> DefaultSettings {
     let training = &job.training;
     let total_step = MAX_WEIGHT_NOISE * records * mu(job) * classes(job).sqrt();
     let usual_rounds =
         (total_step / PLANNED_RATE).clamp(DEFAULT_ROUNDS_RANGE.0, DEFAULT_ROUNDS_RANGE.1).round();
-    let rounds = if job.open.rounds { usual_rounds } else { f64::from(training.rounds.max(1)) };
+    let rounds = written.stated.rounds.map_or(usual_rounds, |rounds| f64::from(rounds.max(1)));
     // This is the effective rate. It is scaled by `1 - momentum` below, because momentum lengthens every step.
     let mean_rate = total_step / rounds;
-    let (rate_decays, is_private) = (job.open.has_usual_steps, job.privacy.mode.is_private());
+    let (rate_decays, is_private) = (written.has_usual_steps(), job.privacy.mode.is_private());
     let initial_rate =
         if rate_decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
-    let momentum = match (job.open.momentum, is_private) {
+    let momentum = match (written.derives_momentum(), is_private) {
         (true, false) => MOMENTUM,
         (true, true) => 0.0,
         (false, _) => training.momentum,
@@ -329,7 +359,7 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
             .then(|| round_to_two_digits(initial_rate * FINAL_RATE_FRACTION) as f32),
         momentum,
         sampling_rate: round_to_two_digits((TARGET_BATCH_SIZE / records).clamp(0.1, 1.0)),
-        ..DefaultSettings::PLACEHOLDER
+        ..DefaultSettings::PLAIN
     }
 }
 
@@ -359,9 +389,15 @@ fn graph_defaults(model: &Graph) -> DefaultSettings {
 /// Returns the default search for the clip norm of a network with its own loss, whose gradients can have any scale.
 ///
 /// A rare class needs a clip norm of several times the median, which only a network with little noise can afford.
-pub(super) fn clip_search(job: &JobSpec, records: u64) -> Option<AdaptiveClip> {
+pub(super) fn clip_search(
+    job: &JobSpec,
+    written: &WrittenJob,
+    records: u64,
+) -> Option<AdaptiveClip> {
     let clips_gradients = job.training.local.is_none() && job.unit() != Unit::Silo;
-    let is_wanted = job.open.clip_norm && job.privacy.mode.is_private() && !job.only_evaluates();
+    let is_wanted = written.stated.clip_norm.is_none()
+        && job.privacy.mode.is_private()
+        && !job.only_evaluates();
     if !(job.model.has_own_loss() && clips_gradients && is_wanted) {
         return None;
     }
@@ -378,17 +414,18 @@ fn adam_rate((max, fraction): (f64, f64), fan_in: f64) -> f64 {
 
 fn adapter_defaults(
     job: &JobSpec,
+    written: &WrittenJob,
     records: f64,
     [noiseless, noisy]: &[AdapterDefaults; 2],
 ) -> DefaultSettings {
     let is_private = job.privacy.mode.is_private();
     let AdapterDefaults { batch, passes, rounds, rate, momentum, clip } =
         if is_private { noisy } else { noiseless };
-    let is_adaptive = job.open.optimiser || job.training.has_second_moment();
+    let is_adaptive = written.derives_optimiser() || job.training.has_second_moment();
     let (rate, momentum) = if is_adaptive { (*rate, *momentum) } else { (ADAPTER_SGD_RATE, 0.0) };
     let rounds = (passes * records / batch).clamp(*rounds, MAX_ADAPTER_ROUNDS).round();
     // A larger corpus gets larger batches, so that every text is still read once on average.
-    let may_grow = job.open.rounds || job.open.is_independent;
+    let may_grow = written.stated.rounds.is_none() || written.is_independent();
     let batch = if may_grow { batch.max(records / MAX_ADAPTER_ROUNDS) } else { *batch };
     DefaultSettings {
         rounds: rounds as u32,
@@ -410,7 +447,7 @@ fn family_defaults(name: &str) -> DefaultSettings {
         momentum: 0.9,
         optimiser: OptimiserKind::Adam,
         sampling_rate: 0.1,
-        ..DefaultSettings::PLACEHOLDER
+        ..DefaultSettings::PLAIN
     };
     let sgd = |rate: f32, final_rate: f32| DefaultSettings {
         learning_rate: rate,

@@ -1,55 +1,15 @@
 //! The defaults that need manifest version 16. Like those of version 14, reading a job file never sets them.
 
-use super::JobSpec;
+use super::{JobSpec, WrittenJob};
 use crate::data::TokenizerSpec;
 use crate::family::TextFeatures;
 use crate::spec::AdaptiveClip;
 
-impl JobSpec {
+impl WrittenJob {
     /// Whether the job may get settings that need manifest version 16.
     #[must_use]
     pub fn allows_version_16(&self) -> bool {
         !self.version_limit().predates_release_0_7()
-    }
-
-    /// Returns the value that `data.text_marks` has after [`Self::resolve_defaults`]. An evaluation gets no default, because
-    /// it reads texts as its models did.
-    pub(in crate::spec) fn resolved_text_marks(&self) -> Option<bool> {
-        // A split without a secret depends on the tokens, which must then stay those of the earlier job.
-        let keeps_tokens =
-            self.inherits_split() && self.splits_records() && !self.data.secret_split;
-        let is_new_training = !self.only_evaluates() && self.continuation.is_none();
-        let is_open = self.gets_defaults_of_version_14() && self.allows_version_16();
-        let is_default =
-            is_open && is_new_training && !keeps_tokens && self.data.may_have_text_marks();
-        self.data.text_marks.or(is_default.then_some(true))
-    }
-
-    /// Returns the default of `model.text_features`. In edition 1, a job that states `model.embedding_norm` has already described
-    /// its head's input.
-    pub(in crate::spec) fn default_text_features(&self) -> Option<TextFeatures> {
-        let has_words = matches!(self.data.text.as_ref()?.tokenizer, TokenizerSpec::File { .. });
-        let is_open = self.chooses_head_input()
-            && (self.open.is_independent || self.model.embedding_norm().is_none());
-        let is_new_head = self.model.state_shape().is_some() && !self.only_evaluates();
-        (has_words && is_open && is_new_head && self.allows_version_16())
-            .then(TextFeatures::default)
-    }
-
-    /// Returns the default of `privacy.adaptive_clip` without noise. A custom network's gradients can have any scale, whereas
-    /// the other families standardise their inputs and labels.
-    pub(in crate::spec) fn default_widening(&self) -> Option<AdaptiveClip> {
-        super::networks::whole_network(self)?;
-        let is_open = self.open.is_independent && self.open.clip_norm && self.allows_version_16();
-        let sums_gradients = self.training.local.is_none() && !self.only_evaluates();
-        (is_open && sums_gradients && !self.privacy.mode.is_private()).then(AdaptiveClip::widening)
-    }
-
-    /// Sets `model.text_features`, unless the job states it or cannot have it.
-    pub(super) fn fill_text_features(&mut self, features: Option<TextFeatures>) {
-        if let Some(own) = self.model.text_features_mut() {
-            *own = own.or(features);
-        }
     }
 
     /// Removes the traits of a pinned chat format that need manifest version 16 and that the job can do without. Returns what
@@ -68,19 +28,63 @@ impl JobSpec {
     }
 }
 
-/// Lets a private training job count unusable files. Without noise, earlier versions count them as malformed rows.
-pub(super) fn count_unusable_files(job: &mut JobSpec) {
-    let is_private_training = job.privacy.mode.is_private() && !job.only_evaluates();
-    if job.allows_version_16()
-        && is_private_training
-        && job.counts_rows()
-        && job.data.may_read_files()
-    {
-        job.training.count_unusable_files.get_or_insert(true);
-    }
+/// Returns the resolved value of `data.text_marks`. An evaluation gets no default, because
+/// it reads texts as its models did.
+pub(in crate::spec) fn text_marks(job: &JobSpec, written: &WrittenJob) -> Option<bool> {
+    // A split without a secret depends on the tokens, which must then stay those of the earlier job.
+    let keeps_tokens = written.inherits_split() && job.splits_records() && !job.data.secret_split;
+    let is_new_training = !job.only_evaluates() && job.continuation.is_none();
+    let is_open = written.gets_defaults_of_version_14() && written.allows_version_16();
+    let is_default = is_open && is_new_training && !keeps_tokens && job.data.may_have_text_marks();
+    job.data.text_marks.or(is_default.then_some(true))
 }
 
-/// Lets the tables of a private job with training and held-out records change.
-pub(super) fn allow_refreshes(job: &mut JobSpec) {
-    job.data.refreshable |= job.allows_version_16() && job.has_two_parts();
+/// Returns the default of `model.text_features`. In edition 1, a job that states `model.embedding_norm` has already described
+/// its head's input.
+pub(in crate::spec) fn default_text_features(
+    job: &JobSpec,
+    written: &WrittenJob,
+) -> Option<TextFeatures> {
+    let has_words = matches!(job.data.text.as_ref()?.tokenizer, TokenizerSpec::File { .. });
+    let is_open = written.chooses_head_input()
+        && (written.is_independent() || written.model.embedding_norm().is_none());
+    let is_new_head = job.model.state_shape().is_some() && !job.only_evaluates();
+    (has_words && is_open && is_new_head && written.allows_version_16()).then(TextFeatures::default)
+}
+
+/// Returns the default of `privacy.adaptive_clip` without noise. A custom network's gradients can have any scale, whereas
+/// the other families standardise their inputs and labels.
+pub(in crate::spec) fn default_widening(
+    job: &JobSpec,
+    written: &WrittenJob,
+) -> Option<AdaptiveClip> {
+    super::networks::whole_network(job)?;
+    let is_open = written.is_independent()
+        && written.stated.clip_norm.is_none()
+        && written.allows_version_16();
+    let sums_gradients = job.training.local.is_none() && !job.only_evaluates();
+    (is_open && sums_gradients && !job.privacy.mode.is_private()).then(AdaptiveClip::widening)
+}
+
+/// Sets the omitted settings on which the steps and the noise depend.
+pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
+    let features = default_text_features(job, written);
+    if let Some(own) = job.model.text_features_mut() {
+        *own = own.or(features);
+    }
+    job.data.refreshable |= written.allows_version_16() && job.has_two_parts();
+    job.privacy.adaptive_clip = job.privacy.adaptive_clip.or(default_widening(job, written));
+}
+
+/// Sets the omitted settings that depend on the final rounds.
+pub(super) fn fill_dependent(job: &mut JobSpec, written: &WrittenJob) {
+    if !written.allows_version_16() {
+        return;
+    }
+    job.fill_recount();
+    // Without noise, earlier versions count unusable files as malformed rows.
+    let is_private_training = job.privacy.mode.is_private() && !job.only_evaluates();
+    if is_private_training && job.counts_rows() && job.data.may_read_files() {
+        job.training.count_unusable_files.get_or_insert(true);
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests that omitted settings are derived from the agencies' declared record counts and that explicit ones are kept.
 
 use super::*;
+use crate::Version;
 use crate::manifest::Manifest;
 use crate::plan::Plan;
 use crate::plan::tests::JOB;
@@ -14,29 +15,30 @@ fn minimal_job() -> String {
     format!("{before}[privacy]\n{PRIVACY}[secure_aggregation]{thresholds}")
 }
 
-fn job_with(training: &str, privacy: &str) -> JobSpec {
+fn job_with(training: &str, privacy: &str) -> WrittenJob {
     let sections = format!("[training]\n{training}\n[privacy]\n{privacy}");
     let text = minimal_job().replace("[privacy]\n", &sections);
-    JobSpec::from_toml(&text).unwrap()
+    WrittenJob::from_toml(&text).unwrap()
+}
+
+fn describe(job: &WrittenJob, declared: &[u64]) -> Option<String> {
+    job.describe_defaults(&job.resolve(declared))
 }
 
 #[test]
 fn job_needs_only_mode_epsilon_and_delta() {
-    let spec = JobSpec::from_toml(&minimal_job()).unwrap();
-    // `open` marks the settings that the job file omits and whose defaults are not derived yet.
-    assert!(spec.open.any());
-    // The specification has valid values even before its defaults are derived.
+    let spec = WrittenJob::from_toml(&minimal_job()).unwrap();
+    assert!(spec.has_omissions());
     spec.validate().unwrap();
-    let (few, many) =
-        (spec.with_resolved_defaults(&[300; 5]), spec.with_resolved_defaults(&[20_000; 5]));
-    assert!(!few.open.any() && few.training.rounds < many.training.rounds, "{few:?}");
+    let (few, many) = (spec.resolve(&[300; 5]), spec.resolve(&[20_000; 5]));
+    assert!(few.training.rounds < many.training.rounds, "{few:?}");
     assert!(few.training.learning_rate < many.training.learning_rate);
     assert!(few.privacy.sampling_rate > many.privacy.sampling_rate);
     for spec in [few, many] {
         Plan::expected(&spec, &[300; 5], false).unwrap();
         let file = toml::to_string(&spec).unwrap();
         assert_eq!(
-            JobSpec::from_toml(&file).unwrap().with_resolved_defaults(&[7; 5]),
+            WrittenJob::from_toml(&file).unwrap().resolve(&[7; 5]),
             spec,
             "resolved settings must not change again"
         );
@@ -45,8 +47,7 @@ fn job_needs_only_mode_epsilon_and_delta() {
 
 #[test]
 fn explicit_settings_are_kept_and_defaults_adapt() {
-    let resolve =
-        |training, privacy| job_with(training, privacy).with_resolved_defaults(&[2000; 5]);
+    let resolve = |training, privacy| job_with(training, privacy).resolve(&[2000; 5]);
     let all_defaults = resolve("", "");
     let rounds = resolve("rounds = 7", "");
     assert_eq!(rounds.training.rounds, 7);
@@ -62,15 +63,14 @@ fn explicit_settings_are_kept_and_defaults_adapt() {
     assert!(adam.training.learning_rate < 0.1, "{:?}", adam.training);
     let mut shorter = job_with("", "");
     shorter.choose_rounds(9);
-    assert_eq!(shorter.with_resolved_defaults(&[2000; 5]).training.rounds, 9);
+    assert_eq!(shorter.resolve(&[2000; 5]).training.rounds, 9);
 }
 
 #[test]
 fn momentum_is_the_default_only_without_noise() {
     let noiseless = minimal_job().replace(PRIVACY, "mode = \"none\"\n");
     let momentum_and_rate = |text: &str| {
-        let training =
-            JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
+        let training = WrittenJob::from_toml(text).unwrap().resolve(&[20_000; 5]).training;
         (training.momentum, training.learning_rate)
     };
     assert_eq!(
@@ -97,34 +97,30 @@ fn manifest_may_not_omit_derived_settings() {
 #[test]
 fn rewritten_job_file_keeps_omitted_settings_omitted() {
     let spec = job_with("seed = 4", "");
-    let reparsed = JobSpec::from_toml(&spec.to_toml().unwrap()).unwrap();
+    let reparsed = WrittenJob::from_toml(&spec.to_toml().unwrap()).unwrap();
     for records in [300, 20_000] {
-        assert_eq!(
-            reparsed.with_resolved_defaults(&[records; 5]),
-            spec.with_resolved_defaults(&[records; 5])
-        );
+        assert_eq!(reparsed.resolve(&[records; 5]), spec.resolve(&[records; 5]));
     }
-    let mut copied = reparsed.clone();
-    copied.take_open_from(&spec.with_resolved_defaults(&[300; 5]));
-    assert_eq!(copied, spec.with_resolved_defaults(&[300; 5]));
-    let description = spec.clone().resolve_defaults(&[300; 5]).unwrap();
+    let copied = reparsed.complete_from(&spec.resolve(&[300; 5]));
+    assert_eq!(copied, spec.resolve(&[300; 5]));
+    let description = describe(&spec, &[300; 5]).unwrap();
     assert!(
         description.contains("rounds = ") && description.contains("clip_norm = "),
         "{description}"
     );
-    assert_eq!(JobSpec::from_toml(JOB).unwrap().resolve_defaults(&[300; 5]), None);
+    assert_eq!(describe(&WrittenJob::from_toml(JOB).unwrap(), &[300; 5]), None);
 }
 
 #[test]
 fn tree_defaults_round_trip_and_capacity_follows_rounds() {
     let text = minimal_job().replace("family = \"mlp\"\nhidden = [4]", "family = \"trees\"");
-    let mut spec = JobSpec::from_toml(&text).unwrap();
+    let mut spec = WrittenJob::from_toml(&text).unwrap();
     let file = spec.to_toml().unwrap();
     assert!(!file.contains("trees = "), "{file}");
-    assert_eq!(JobSpec::from_toml(&file).unwrap(), spec);
+    assert_eq!(WrittenJob::from_toml(&file).unwrap().outline(), spec.outline());
     // The model's capacity (its maximum number of trees) must grow to cover the additional round.
-    spec.choose_rounds(spec.training.rounds + 1);
-    spec.resolve_defaults(&[1000; 5]);
+    spec.choose_rounds(spec.outline().training.rounds + 1);
+    let spec = spec.resolve(&[1000; 5]);
     Plan::expected(&spec, &[1000; 5], false).unwrap();
     assert_eq!(spec.privacy.sampling_rate, 1.0);
 }
@@ -132,7 +128,7 @@ fn tree_defaults_round_trip_and_capacity_follows_rounds() {
 #[test]
 fn parse_errors_do_not_demand_optional_settings() {
     let text = minimal_job().replace("hidden = [4]\n", "").replace("delta = 1e-6", "delta = 2.0");
-    let error = JobSpec::from_toml(&text).unwrap_err().to_string();
+    let error = WrittenJob::from_toml(&text).unwrap_err().to_string();
     assert!(error.contains("missing field `hidden`") && error.contains("delta"), "{error}");
     assert!(!error.contains("rounds") && !error.contains("clip_norm"), "{error}");
 }
@@ -161,9 +157,9 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
             {more}"#,
             "0".repeat(64)
         );
-        JobSpec::from_toml(&text).unwrap()
+        WrittenJob::from_toml(&text).unwrap()
     };
-    let resolved = |job: JobSpec| job.with_resolved_defaults(&[1000; 3]);
+    let resolved = |job: WrittenJob| job.resolve(&[1000; 3]);
     let scaled = resolved(head(""));
     assert_eq!((head("").model.embedding_norm(), scaled.model.embedding_norm()), (None, Some(4.0)));
     assert_eq!(resolved(head("[training]\nlearning_rate = 1.0")).model.embedding_norm(), None);
@@ -171,7 +167,7 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     // Without calibration rounds, a narrow clip would leave the probabilities too extreme.
     let uncalibrated = resolved(head("[evaluation]\nevery = 5\nkeep = \"best\""));
     assert_eq!((scaled.privacy.clip_norm, uncalibrated.privacy.clip_norm), (1.0, 4.0));
-    let listed = |more: &str| head(more).resolve_defaults(&[1000; 3]).unwrap().contains("centring");
+    let listed = |more: &str| describe(&head(more), &[1000; 3]).unwrap().contains("centring");
     assert!(listed("") && !listed("[training]\ncentring_rounds = 2"));
 
     let centring = |more: &str| resolved(head(more)).training.centring_rounds;
@@ -201,7 +197,7 @@ fn a_head_is_scaled_unless_its_steps_are_set_or_something_older_needs_the_plain_
     }
 }
 
-pub(super) fn text_head(classes: usize, more: &str) -> JobSpec {
+pub(super) fn text_head(classes: usize, more: &str) -> WrittenJob {
     let classes: Vec<String> = (0..classes).map(|class| class.to_string()).collect();
     let hash = "0".repeat(64);
     let text = format!(
@@ -224,12 +220,12 @@ pub(super) fn text_head(classes: usize, more: &str) -> JobSpec {
         lora = {{ rank = 1, alpha = 1.0, targets = ["query"], layers = 0 }}
         {more}"#
     );
-    JobSpec::from_toml(&text).unwrap()
+    WrittenJob::from_toml(&text).unwrap()
 }
 
 #[test]
 fn only_new_heads_get_text_features_and_later_stages_keep_their_inputs() {
-    let resolved = |job: JobSpec| job.with_resolved_defaults(&[3000; 3]);
+    let resolved = |job: WrittenJob| job.resolve(&[3000; 3]);
     let new = resolved(text_head(3, ""));
     assert_eq!(new.model.parameters(8, 3), Some(3 * (8 + 1024 + 1)));
     for explicit in ["embedding_norm = 4.0", "[training]\nlearning_rate = 1.0"] {
@@ -261,7 +257,7 @@ fn only_new_heads_get_text_features_and_later_stages_keep_their_inputs() {
 #[test]
 fn text_features_of_many_classes_take_fewer_and_larger_rounds() {
     let schedule = |classes, records| {
-        let job = text_head(classes, "").with_resolved_defaults(&[records; 3]);
+        let job = text_head(classes, "").resolve(&[records; 3]);
         (job.training.rounds, job.privacy.sampling_rate)
     };
     assert_eq!(schedule(5, 3000), (400, 0.22));

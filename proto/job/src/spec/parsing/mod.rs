@@ -5,26 +5,33 @@ use serde::de::DeserializeOwned;
 
 use tributary_secagg::MAX_ROSTER;
 
+use super::written::ExplicitKeys;
 use super::{
     DataSpec, ErrorCollector, JobSpec, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
-    TrainingSpec, check_agencies, defaults, derived_defaults::DefaultSettings,
+    TrainingSpec, WrittenJob, check_agencies,
 };
 
-impl JobSpec {
-    /// Parses TOML, fills in defaults, and validates the job.
+impl WrittenJob {
+    /// Parses and validates a job file.
     ///
     /// # Errors
     /// Reports every error in the file.
     pub fn from_toml(text: &str) -> Result<Self, SpecError> {
-        tributary_settings::via_json::parse::<Self>(text)
-            .map_err(add_validation_errors)?
-            .with_defaults(&defaults::ExplicitKeys::parse(text))
+        let parsed = tributary_settings::via_json::parse(text).map_err(add_validation_errors)?;
+        let written = Self::from_file(parsed, &ExplicitKeys::parse(text));
+        written.validate()?;
+        Ok(written)
     }
+}
 
-    fn with_defaults(mut self, given: &defaults::ExplicitKeys<'_>) -> Result<Self, SpecError> {
-        defaults::fill(&mut self, given);
-        self.validate()?;
-        Ok(self)
+impl JobSpec {
+    /// Parses and validates a complete job file, such as a stored one. Of a file that omits settings, it returns the
+    /// [outline](WrittenJob::outline); to run such a job, use [`WrittenJob::resolve`].
+    ///
+    /// # Errors
+    /// Reports every error in the file.
+    pub fn from_toml(text: &str) -> Result<Self, SpecError> {
+        Ok(WrittenJob::from_toml(text)?.outline())
     }
 }
 
@@ -34,9 +41,9 @@ fn add_validation_errors(parse_error: tributary_settings::SettingsError) -> Spec
     let tributary_settings::SettingsError { mistakes, repaired: repaired_file } = parse_error;
     let mut errors = ErrorCollector::new(mistakes);
     let text = toml::to_string(&repaired_file).unwrap_or_default();
-    let given = defaults::ExplicitKeys::parse(&text);
+    let given = ExplicitKeys::parse(&text);
     if let Ok(spec) = tributary_settings::via_json::from_table::<JobSpec>(&repaired_file) {
-        errors.check(spec.with_defaults(&given).map(drop));
+        errors.check(WrittenJob::from_file(spec, &given).validate());
     } else {
         for result in [
             parse_section(&repaired_file, "agencies")
@@ -51,17 +58,24 @@ fn add_validation_errors(parse_error: tributary_settings::SettingsError) -> Spec
                 .filter(|model: &ModelSpec| model.family().forest().is_none())
                 .map(|model| model.validate()),
             parse_section(&repaired_file, "training").map(|mut training: TrainingSpec| {
-                given
-                    .omitted_settings(&ModelSpec::None)
-                    .fill_training(&mut training, &DefaultSettings::PLACEHOLDER);
+                // An omitted setting is no mistake, so any valid value stands in for it.
+                if given.lacks("training", "rounds") {
+                    training.rounds = 1;
+                }
+                if given.lacks("training", "learning_rate") {
+                    training.learning_rate = 1.0;
+                }
                 training.validate()
             }),
             parse_section(&repaired_file, "privacy")
                 .filter(|privacy: &PrivacySpec| privacy.mode.is_private())
                 .map(|mut privacy| {
-                    given
-                        .omitted_settings(&ModelSpec::None)
-                        .fill_privacy(&mut privacy, &DefaultSettings::PLACEHOLDER);
+                    if given.lacks("privacy", "clip_norm") {
+                        privacy.clip_norm = 1.0;
+                    }
+                    if given.lacks("privacy", "sampling_rate") {
+                        privacy.sampling_rate = 1.0;
+                    }
                     privacy.validate()
                 }),
             parse_section(&repaired_file, "secure_aggregation")

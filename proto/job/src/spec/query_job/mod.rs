@@ -11,8 +11,8 @@ use tributary_ledger::canonical_json;
 use super::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
 use super::privacy::default_statistics_noise;
 use super::{
-    DataSpec, ErrorCollector, JobSpec, MAX_DESCRIPTION_CHARS, ModelSpec, OmittedSettings,
-    PrivacyMode, PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec, printable,
+    DataSpec, ErrorCollector, JobSpec, MAX_DESCRIPTION_CHARS, ModelSpec, PrivacyMode, PrivacySpec,
+    SecureAggregationSpec, SpecError, TrainingSpec, printable,
 };
 use crate::Wording;
 use crate::period::{self, Period};
@@ -77,7 +77,6 @@ impl JobSpec {
             base_stages: Vec::new(),
             passes: None,
             defaults: None,
-            open: OmittedSettings::default(),
         };
         spec.validate()?;
         Ok(spec)

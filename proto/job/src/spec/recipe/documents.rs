@@ -3,7 +3,8 @@
 //! It uses only the job's settings, the cards and the declared counts, which are public.
 
 use crate::data::text_length::{CHARACTERS_PER_TOKEN, TextKind, windows_per_unit};
-use crate::spec::JobSpec;
+use crate::spec::derived_defaults::fifteen;
+use crate::spec::{JobSpec, WrittenJob};
 
 /// The learning rate as a share of that for short texts. A base already predicts prose well, so large steps do more harm than good.
 const RATE_SHARE: f64 = 0.3;
@@ -22,7 +23,7 @@ const MIN_WEIGHT_LIMIT: u64 = 256;
 
 /// What is publicly known about a job's documents.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::spec) struct Corpus {
+pub(super) struct Corpus {
     /// The tokens that a round may read of one text, as a multiple of the context of short texts.
     length: f64,
     /// The mean weight of a record under the default limit, or under the job's if that is lower.
@@ -32,18 +33,17 @@ pub(in crate::spec) struct Corpus {
 }
 
 impl Corpus {
-    /// Returns `None` unless the job trains on long plain texts with noise. Call it before `data.max_windows_per_text` gets
-    /// its default, which is large for a small table of short texts too.
-    pub(in crate::spec) fn from_job(job: &JobSpec) -> Option<Self> {
-        let data = &job.data;
-        let texts_per_unit = windows_per_unit(1, data.person_column.is_some());
-        let windows = data.max_windows_per_text.unwrap_or(1).div_ceil(texts_per_unit);
-        let tokens = f64::from(windows) * f64::from(data.text.as_ref()?.context);
-        let length = tokens / f64::from(TextKind::Document.short_context());
-        (job.privacy.mode.is_private() && data.has_documents() && length >= 2.0).then_some(Self {
+    /// Returns `None` unless the job gets the recipe for documents.
+    pub(super) fn new(job: &JobSpec, written: &WrittenJob, declared: &[u64]) -> Option<Self> {
+        let length = document_length(written)?;
+        let limit = job.training.max_agency_weight.unwrap_or(u64::MAX);
+        let total = |limit: u64| {
+            declared.iter().map(|count| limit.min(*count) as f64).sum::<f64>().max(1.0)
+        };
+        Some(Self {
             length,
-            balanced_weight: 1.0,
-            actual_weight: 1.0,
+            balanced_weight: total(limit.min(default_weight_limit(declared))) / total(u64::MAX),
+            actual_weight: total(limit) / total(u64::MAX),
         })
     }
 
@@ -60,41 +60,49 @@ impl Corpus {
     }
 }
 
-impl JobSpec {
+impl WrittenJob {
     /// Gives a job with `passes` the windows and the recipe for texts whose public length is `characters`, if they are long
-    /// and the job has left its windows open. Call it before [`Self::resolve_defaults`].
+    /// and the job has left its windows open.
     pub fn apply_text_length(&mut self, characters: u32) {
         let Some(text) = &self.data.text else { return };
         let windows = characters.div_ceil(CHARACTERS_PER_TOKEN).div_ceil(text.context.max(1));
         let is_open = self.data.max_windows_per_text.is_none()
-            && self.resolved_windows_per_text(&[]).is_some();
-        if is_open && super::passes(self).is_some() && TextKind::Document.is_long(characters) {
+            && fifteen::windows_per_text(&self.outline(), self, &[]).is_some();
+        if is_open && self.recipe().is_some() && TextKind::Document.is_long(characters) {
             self.data.max_windows_per_text =
                 Some(windows_per_unit(windows, self.data.person_column.is_some()));
-            self.open.corpus = Corpus::from_job(self);
         }
     }
 }
 
-/// Sets the default of `training.max_agency_weight` if an agency exceeds it, and records the weights for the other defaults.
-pub(in crate::spec) fn weight_agencies(job: &mut JobSpec, declared: &[u64]) {
+/// Returns the tokens that a round may read of one text, as a multiple of the context of short texts, if the recipe trains on
+/// long plain texts with noise. The default of `data.max_windows_per_text` does not count, because it is large for a small table
+/// of short texts too.
+pub(in crate::spec) fn document_length(written: &WrittenJob) -> Option<f64> {
+    let data = &written.data;
+    let texts_per_unit = windows_per_unit(1, data.person_column.is_some());
+    let windows = data.max_windows_per_text.or(written.older_software.lifted_windows);
+    let windows = windows.unwrap_or(1).div_ceil(texts_per_unit);
+    let tokens = f64::from(windows) * f64::from(data.text.as_ref()?.context);
+    let length = tokens / f64::from(TextKind::Document.short_context());
+    let trains = written.recipe().is_some() && !written.only_evaluates();
+    (trains && written.is_private() && data.has_documents() && length >= 2.0).then_some(length)
+}
+
+/// Sets the default of `training.max_agency_weight` for documents, if an agency exceeds it.
+pub(in crate::spec) fn weight_agencies(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
+    let limit = default_weight_limit(declared);
+    let is_exceeded = declared.iter().any(|count| *count > limit);
+    if is_exceeded && written.allows_version_16() && document_length(written).is_some() {
+        job.training.max_agency_weight.get_or_insert(limit);
+    }
+}
+
+fn default_weight_limit(declared: &[u64]) -> u64 {
     let mut counts = declared.to_vec();
     counts.sort_unstable();
-    let (Some(corpus), Some(median)) = (job.open.corpus, counts.get(counts.len() / 2)) else {
-        return;
-    };
-    let default = median.saturating_mul(MAX_WEIGHT_IN_MEDIANS).max(MIN_WEIGHT_LIMIT);
-    if job.allows_version_16() && counts.iter().any(|count| *count > default) {
-        job.training.max_agency_weight.get_or_insert(default);
-    }
-    let limit = job.training.max_agency_weight.unwrap_or(u64::MAX);
-    let total =
-        |limit: u64| counts.iter().map(|count| limit.min(*count) as f64).sum::<f64>().max(1.0);
-    job.open.corpus = Some(Corpus {
-        balanced_weight: total(limit.min(default)) / total(u64::MAX),
-        actual_weight: total(limit) / total(u64::MAX),
-        ..corpus
-    });
+    let median = counts.get(counts.len() / 2).copied().unwrap_or(0);
+    median.saturating_mul(MAX_WEIGHT_IN_MEDIANS).max(MIN_WEIGHT_LIMIT)
 }
 
 #[cfg(test)]
@@ -105,7 +113,7 @@ mod tests {
     const UNEQUAL: [u64; 9] = [2330, 963, 844, 239, 134, 92, 80, 52, 39];
 
     /// A private job on a base as wide as the reference, with these keys in `[data]` and `[training]`.
-    fn parse(context: u32, data: &str, training: &str) -> JobSpec {
+    fn parse(context: u32, data: &str, training: &str) -> WrittenJob {
         let job = include_str!("../../family/transformers/llama-8b.toml")
             .replace("[data.text]", &format!("passes = 'auto'\n[data]\n{data}\n[data.text]"))
             .replace("context = 2048", &format!("context = {context}"))
@@ -117,12 +125,12 @@ mod tests {
             .replace("rank = 8", "rank = 1")
             .replace("width = 4096", "width = 128");
         // An aggregator receives the job without its open settings.
-        JobSpec::from_toml(&JobSpec::from_toml(&job).unwrap().to_toml().unwrap()).unwrap()
+        WrittenJob::from_toml(&WrittenJob::from_toml(&job).unwrap().to_toml().unwrap()).unwrap()
     }
 
     /// Returns the passes, the rounds, the learning rate and the limit on weights.
-    fn resolve(job: &JobSpec, declared: &[u64]) -> (f64, u32, f32, Option<u64>) {
-        let JobSpec { training, privacy, .. } = job.with_resolved_defaults(declared);
+    fn resolve(job: &WrittenJob, declared: &[u64]) -> (f64, u32, f32, Option<u64>) {
+        let JobSpec { training, privacy, .. } = job.resolve(declared);
         let passes = (f64::from(training.rounds) * privacy.sampling_rate).round();
         (passes, training.rounds, training.learning_rate, training.max_agency_weight)
     }
@@ -154,8 +162,8 @@ mod tests {
         ] {
             let mut job = parse(256, data, "");
             job.apply_text_length(characters);
-            let expected = parse(256, expected, "").with_resolved_defaults(&UNEQUAL);
-            assert_eq!(job.with_resolved_defaults(&UNEQUAL), expected);
+            let expected = parse(256, expected, "").resolve(&UNEQUAL);
+            assert_eq!(job.resolve(&UNEQUAL), expected);
         }
     }
 
@@ -164,7 +172,7 @@ mod tests {
         let windows = "max_windows_per_text = 8";
         let unlimited = parse(512, windows, "max_agency_weight = 9999");
         assert_eq!(resolve(&unlimited, &UNEQUAL), (4.0, 31, 0.000_28, Some(9999)));
-        assert_eq!(Version::minimum_for(&unlimited), Version::SIXTEEN);
+        assert_eq!(Version::minimum_for(&unlimited.outline()), Version::SIXTEEN);
         let mut older = parse(512, windows, "");
         older.limit_version(Version::OF_RELEASE_0_6);
         assert_eq!(resolve(&older, &UNEQUAL), (4.0, 31, 0.000_28, None));

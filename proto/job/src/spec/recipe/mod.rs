@@ -9,9 +9,13 @@ mod documents;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::documents::{Corpus, weight_agencies};
-use super::derived_defaults::{CLIP_NORM, DefaultSettings, concentrated_mu, round_to_two_digits};
-use super::{JobSpec, ModelSpec, OptimiserKind, SpecError, require};
+use self::documents::Corpus;
+pub(super) use self::documents::{document_length, weight_agencies};
+use super::derived_defaults::passes::{self, share_of_round};
+use super::derived_defaults::{
+    CLIP_NORM, DefaultSettings, concentrated_mu, round_to_two_digits, total_records,
+};
+use super::{Edition, JobSpec, ModelSpec, OptimiserKind, WrittenJob};
 use crate::family::LoraSpec;
 
 /// The largest default rank, at which the constants below were measured.
@@ -57,9 +61,6 @@ const MIN_ROUNDS: f64 = 20.0;
 /// The texts in a round, and the most rounds, without noise.
 const NOISELESS_BATCH: f64 = 16.0;
 const MAX_NOISELESS_ROUNDS: f64 = 200.0;
-
-/// The most passes that a job file may ask for.
-const MAX_PASSES: f64 = 1000.0;
 
 /// How often a job reads each training record, on average.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -137,24 +138,30 @@ pub fn local_learning_rate(model: &ModelSpec) -> f32 {
     round_to_two_digits(NOISELESS_RATE * BaseSize::from_model(model).rate_factor()) as f32
 }
 
-/// Returns the defaults of a job whose agencies declare `records` records in total. Each follows the job's explicit settings.
-pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> DefaultSettings {
-    let records = (records as f64).max(1.0);
+/// Returns the defaults of a job whose agencies declare these records. Each follows the job's explicit settings.
+pub(super) fn default_settings(
+    job: &JobSpec,
+    written: &WrittenJob,
+    passes: Passes,
+    declared: &[u64],
+) -> DefaultSettings {
+    let records = (total_records(declared) as f64).max(1.0);
+    let corpus = Corpus::new(job, written, declared);
     let is_private = job.privacy.mode.is_private();
-    let weight = job.open.corpus.map_or(1.0, |corpus| corpus.balanced_weight);
+    let weight = corpus.map_or(1.0, |corpus| corpus.balanced_weight);
     let signal = (weight * records * mu(job) / REFERENCE_SIGNAL).min(1.0);
-    let (rounds, sampling_rate) = schedule(job, passes, records, signal);
-    let is_adam = job.open.lacks_optimiser() || job.training.has_second_moment();
+    let (rounds, sampling_rate) = schedule(job, written, passes, declared, signal);
+    let is_adam = written.derives_optimiser() || job.training.has_second_moment();
     let momentum = if is_private { 0.5 } else { 0.9 };
     let clip_norm = if is_private { PRIVATE_CLIP_NORM } else { CLIP_NORM };
     let rate = if is_private {
         // The noise in the adapters grows with the rate times the square root of the rounds, and a weak signal repays less.
         let share = (signal * PRIVATE_ROUNDS / rounds.max(MIN_ROUNDS)).sqrt().min(1.5);
-        let share = share * job.open.corpus.map_or(1.0, Corpus::rate_share);
+        let share = share * corpus.map_or(1.0, Corpus::rate_share);
         let adam = PRIVATE_RATE * share * BaseSize::from_model(&job.model).rate_factor();
         // Adam divides each entry by about the noise of a round's mean gradient, and its momentum does not lengthen a step.
-        let noise = TYPICAL_NOISE * job.open.explicit_clip_norm(job).unwrap_or(clip_norm);
-        let weighted = records * job.open.corpus.map_or(1.0, |corpus| corpus.actual_weight);
+        let noise = TYPICAL_NOISE * written.stated.clip_norm.unwrap_or(clip_norm);
+        let weighted = records * corpus.map_or(1.0, |corpus| corpus.actual_weight);
         let sgd = adam * (1.0 - f64::from(momentum)) * sampling_rate * weighted / noise;
         if is_adam { adam } else { sgd }
     } else if is_adam {
@@ -164,7 +171,8 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
     };
     // The first full steps overshoot, and a job of a few rounds ends before it has recovered.
     let rate = round_to_two_digits(rate * (rounds / MIN_ROUNDS).min(1.0)) as f32;
-    let first_rate = if job.open.learning_rate() { rate } else { job.training.learning_rate };
+    let first_rate =
+        if written.stated.learning_rate.is_none() { rate } else { job.training.learning_rate };
     let final_rate = round_to_two_digits(f64::from(first_rate * FINAL_RATE_FRACTION)) as f32;
     DefaultSettings {
         rounds: rounds as u32,
@@ -178,40 +186,46 @@ pub(super) fn default_settings(job: &JobSpec, passes: Passes, records: u64) -> D
 }
 
 /// Returns the rounds and the sampling rate. A number of passes is their product, whereas `auto` yields to both.
-fn schedule(job: &JobSpec, passes: Passes, records: f64, signal: f64) -> (f64, f64) {
+fn schedule(
+    job: &JobSpec,
+    written: &WrittenJob,
+    passes: Passes,
+    declared: &[u64],
+    signal: f64,
+) -> (f64, f64) {
+    let corpus = Corpus::new(job, written, declared);
+    let records = if written.edition() >= Edition::Third {
+        job.training.weighted_records(declared).max(1.0)
+    } else {
+        (total_records(declared) as f64).max(1.0)
+    };
     let is_private = job.privacy.mode.is_private();
     let count = match passes {
         Passes::Count(count) => count,
         Passes::Derived(_) if is_private => {
             let passes = private_passes(records, mu(job));
-            job.open.corpus.map_or(passes, |corpus| corpus.shorten_passes(passes))
+            corpus.map_or(passes, |corpus| corpus.shorten_passes(passes))
         }
         // A small table gets more passes, so that its rounds have as many texts as a large one's.
         Passes::Derived(_) => (MIN_ROUNDS * NOISELESS_BATCH / records).clamp(2.0, MIN_ROUNDS),
     };
     let usual_rounds = if is_private {
-        let most = if job.open.corpus.is_some() { documents::ROUNDS } else { PRIVATE_ROUNDS };
+        let most = if corpus.is_some() { documents::ROUNDS } else { PRIVATE_ROUNDS };
         most * signal.sqrt()
     } else {
         (count * records / NOISELESS_BATCH).min(MAX_NOISELESS_ROUNDS)
     };
     let usual_rounds = usual_rounds.max(MIN_ROUNDS).max(count).ceil();
-    let explicit_rounds = job.open.explicit_rounds(job).map(f64::from);
-    let sampling_rate = job.open.explicit_sampling_rate(job);
-    match (passes, explicit_rounds, sampling_rate) {
-        (Passes::Count(_), None, Some(rate)) => ((count / rate).round().max(1.0), rate),
-        (Passes::Count(_), Some(rounds), None) => (rounds, share_of_round(count, rounds)),
-        _ => (
-            explicit_rounds.unwrap_or(usual_rounds),
-            sampling_rate.unwrap_or_else(|| share_of_round(count, usual_rounds)),
-        ),
+    if let Passes::Count(count) = passes {
+        return passes::schedule_for_count(written, count, usual_rounds);
     }
-}
-
-fn share_of_round(passes: f64, rounds: f64) -> f64 {
-    let rate = (passes / rounds.max(1.0)).min(1.0);
-    // Four significant digits keep the product with the rounds close to the passes.
-    format!("{rate:.3e}").parse().unwrap_or(rate)
+    let reads = if corpus.is_some() { passes::DOCUMENT_READS } else { passes::ADAPTER_READS };
+    let limit = passes::limit(job, written, declared, reads);
+    let sampling_rate = share_of_round(count.min(limit), usual_rounds);
+    (
+        written.stated.rounds.map_or(usual_rounds, f64::from),
+        written.stated.sampling_rate.unwrap_or(sampling_rate),
+    )
 }
 
 /// Sampling amplifies privacy fully only if a round has much noise, and few passes at a large mu have little. More passes
@@ -227,61 +241,31 @@ fn mu(job: &JobSpec) -> f64 {
     if mu.is_finite() { mu.max(1e-3) } else { 1.0 }
 }
 
-/// Returns the job's `passes` if the recipe applies. A draft keeps `auto` when it is edited into another kind of job.
-pub(super) fn passes(job: &JobSpec) -> Option<Passes> {
-    job.passes.filter(|_| job.model.tunes_language_model() && job.training.local.is_none())
-}
-
-/// Checks a number of passes by itself. Other settings are derived from it, so their errors would mislead.
-pub(super) fn check_count(job: &JobSpec) -> Result<(), SpecError> {
-    let Some(Passes::Count(count)) = job.passes else { return Ok(()) };
-    let problem = "must be \"auto\", or above 0 and at most 1,000";
-    require(count > 0.0 && count <= MAX_PASSES, "passes", problem)?;
-    let problem = "applies only to a pretrained language model without training.local: remove it, and set training.rounds";
-    require(passes(job).is_some(), "passes", problem)
-}
-
-/// Checks that the job makes the number of passes that it states.
-pub(super) fn check_schedule(job: &JobSpec) -> Result<(), SpecError> {
-    let Some(Passes::Count(count)) = job.passes else { return Ok(()) };
-    let planned = f64::from(job.training.rounds) * job.privacy.sampling_rate;
-    // Whole rounds cannot give every number of passes.
-    let is_planned = (planned - count).abs() <= 0.5 * job.privacy.sampling_rate + 1e-3 * count;
-    require(
-        is_planned || job.only_evaluates(),
-        "passes",
-        format!(
-            "is {count}, but {} rounds at a sampling rate of {} make {planned:.1} passes: set it to \"auto\", or change \
-             training.rounds or privacy.sampling_rate",
-            job.training.rounds, job.privacy.sampling_rate
-        ),
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::Plan;
+    use crate::spec::SpecError;
 
     const JOB: &str = include_str!("../../family/transformers/llama-8b.toml");
     const DECLARED: [u64; 3] = [3000, 3000, 4000];
 
     /// A private job with `passes`, and with these keys in `[training]` and `[privacy]`.
-    fn parse(passes: &str, training: &str, privacy: &str) -> Result<JobSpec, SpecError> {
+    fn parse(passes: &str, training: &str, privacy: &str) -> Result<WrittenJob, SpecError> {
         let short_texts = JOB.replace("context = 2048", "context = 256");
         let mut job: toml::Table = short_texts.replace("rank = 8", "rank = 1").parse().unwrap();
         let privacy = format!("mode = 'record'\nepsilon = 8.0\ndelta = 1e-6\n{privacy}");
         let given = format!("{passes}\n[training]\n{training}\n[privacy]\n{privacy}");
         job.extend(given.parse::<toml::Table>().unwrap());
-        JobSpec::from_toml(&job.to_string())
+        WrittenJob::from_toml(&job.to_string())
     }
 
     /// Resolves the job as an aggregator does, which receives it without its open settings.
     fn resolved(passes: &str, training: &str, privacy: &str) -> JobSpec {
         let local = parse(&format!("passes = {passes}"), training, privacy).unwrap();
-        let submitted = JobSpec::from_toml(&local.to_toml().unwrap()).unwrap();
-        let job = submitted.with_resolved_defaults(&DECLARED);
-        assert_eq!(job, local.with_resolved_defaults(&DECLARED));
+        let submitted = WrittenJob::from_toml(&local.to_toml().unwrap()).unwrap();
+        let job = submitted.resolve(&DECLARED);
+        assert_eq!(job, local.resolve(&DECLARED));
         assert_eq!(job.passes, None);
         job
     }
@@ -332,16 +316,16 @@ mod tests {
         job.extend(
             "passes = 'auto'\n[training]\n[privacy]\nmode = 'none'".parse::<toml::Table>().unwrap(),
         );
-        let job = JobSpec::from_toml(&job.to_string()).unwrap();
+        let job = WrittenJob::from_toml(&job.to_string()).unwrap();
         for (records, expected) in [(10, (20, 1.0)), (64, (20, 0.25)), (800, (100, 0.02))] {
-            let job = job.with_resolved_defaults(&[records]);
+            let job = job.resolve(&[records]);
             assert_eq!((job.training.rounds, job.privacy.sampling_rate), expected, "{records}");
         }
     }
 
     #[test]
     fn a_job_without_passes_keeps_its_single_pass() {
-        let job = parse("", "", "").unwrap().with_resolved_defaults(&DECLARED);
+        let job = parse("", "", "").unwrap().resolve(&DECLARED);
         assert_eq!((job.training.rounds, job.privacy.sampling_rate), (39, 0.026));
         assert_eq!((job.training.learning_rate, job.privacy.clip_norm), (0.01, 0.05));
     }
@@ -351,7 +335,7 @@ mod tests {
         let local = "local = { epochs = 1, batch_size = 4, learning_rate = 0.1 }";
         let mut job: toml::Table = JOB.parse().unwrap();
         job.extend(format!("passes = 'auto'\n[training]\n{local}").parse::<toml::Table>().unwrap());
-        let job = JobSpec::from_toml(&job.to_string()).unwrap().with_resolved_defaults(&DECLARED);
+        let job = WrittenJob::from_toml(&job.to_string()).unwrap().resolve(&DECLARED);
         assert_eq!((job.passes, job.training.rounds, job.training.learning_rate), (None, 30, 1.0));
     }
 
@@ -366,11 +350,12 @@ mod tests {
     #[test]
     fn following_the_warning_about_training_alone_removes_it() {
         let warning = |agencies: usize, epsilon: f64, training: &str| {
-            let mut job = parse("passes = 'auto'", training, "").unwrap();
+            let file = parse("passes = 'auto'", training, "").unwrap().to_toml().unwrap();
+            let file = file.replace("epsilon = 8.0", &format!("epsilon = {epsilon:?}"));
+            let mut job = WrittenJob::from_toml(&file).unwrap();
             job.agencies = (0..agencies).map(|number| format!("a{number}")).collect();
-            job.privacy.epsilon = Some(epsilon);
             let declared = vec![2000; agencies];
-            job.resolve_defaults(&declared);
+            let job = job.resolve(&declared);
             Plan::expected(&job, &declared, false).unwrap().learning_warning(&job)
         };
         let few = warning(6, 8.0, "").unwrap();

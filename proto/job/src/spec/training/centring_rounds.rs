@@ -23,9 +23,8 @@ pub(crate) fn default_rounds(spec: &JobSpec) -> Option<u32> {
 /// Checks `training.centring_rounds` against the rest of the job.
 pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     let field = "training.centring_rounds";
-    // The rounds and the embeddings' norm are unknown until the defaults have been chosen.
     let rounds = spec.training.centring_rounds.unwrap_or(0);
-    if rounds == 0 || spec.gets_defaults_of_version_14() {
+    if rounds == 0 {
         return Ok(());
     }
     check_support(spec)

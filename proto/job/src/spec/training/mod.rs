@@ -29,7 +29,7 @@ pub struct TrainingSpec {
     /// Number of final rounds, included in `rounds`, that recalibrate the model instead of training it. They fit a
     /// scale and a shift of its scores, so that predicted probabilities or values are correct on average, and have the
     /// same privacy cost as other rounds. The default is `rounds / 8`, clamped to between 3 and 12, in a private job
-    /// that has a label and at least 12 rounds, has `defaults = 2` or omits `privacy.clip_norm`, and
+    /// that has a label and at least 12 rounds, has `defaults = 2` or 3 or omits `privacy.clip_norm`, and
     /// uses neither fairness attribution nor
     /// the tree method `random`. Otherwise the default is 0. Needs manifest version 13.
     #[serde(skip_serializing_if = "is_default")]
@@ -43,7 +43,7 @@ pub struct TrainingSpec {
     pub tail_rounds: Option<u32>,
     /// Number of first rounds, included in `rounds`, that measure the mean embedding of a private classifier on a frozen
     /// encoder or on a column of vectors. Later rounds subtract it before clipping, so that noise harms the model less.
-    /// The default is 4 % of the rounds, in a job that has `defaults = 2` or sets neither the clip norm nor the optimiser's
+    /// The default is 4 % of the rounds, in a job that has `defaults = 2` or 3 or sets neither the clip norm nor the optimiser's
     /// settings, and has at least 12 rounds besides the calibration rounds.
     /// With early stopping it is less than `evaluation.every`. 0 turns it off. Needs manifest version 14.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,7 +60,7 @@ pub struct TrainingSpec {
     pub count_unusable_files: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
     /// has neither `server` nor `local`, the optimiser, momentum and final learning rate also get derived defaults. Without
-    /// `defaults = 2`, they do so only if the job omits all four.
+    /// `defaults = 2` or 3, they do so only if the job omits all four.
     #[schemars(default = "no_schema_default")]
     pub learning_rate: f32,
     /// Learning rate of the last training round before any calibration rounds. The rate changes linearly from

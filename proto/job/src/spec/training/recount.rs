@@ -15,7 +15,7 @@ impl JobSpec {
 
     /// Sets the default, once the number of rounds is final.
     pub(crate) fn fill_recount(&mut self) {
-        if self.allows_version_16() && self.can_recount() && self.training.rounds >= MIN_ROUNDS {
+        if self.can_recount() && self.training.rounds >= MIN_ROUNDS {
             self.training.recount.get_or_insert(true);
         }
     }

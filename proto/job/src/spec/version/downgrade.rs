@@ -4,7 +4,9 @@
 
 use super::feature::Feature;
 use super::{fifteen, fourteen, seventeen, sixteen, thirteen, twelve};
-use crate::spec::{JobSpec, PLACEHOLDER_RECORDS};
+use crate::spec::derived_defaults::sixteen::{default_text_features, default_widening, text_marks};
+use crate::spec::recipe::document_length;
+use crate::spec::{JobSpec, PLACEHOLDER_RECORDS, WrittenJob};
 use crate::version::Version;
 
 /// Software that must be able to read a job.
@@ -23,8 +25,8 @@ pub(super) struct Generation {
     pub(super) version: Version,
     pub(super) features: &'static [Feature],
     /// Removes the optional uses of the version from the second job, which is a copy of the first with a lower
-    /// [`JobSpec::version_limit`]. Returns what the job loses, as clauses.
-    fall_back: fn(&JobSpec, &mut JobSpec) -> Vec<String>,
+    /// [`WrittenJob::version_limit`]. Returns what the job loses, as clauses.
+    fall_back: fn(&WrittenJob, &mut WrittenJob) -> Vec<String>,
     /// Whether those losses deserve a warning.
     is_warning: bool,
     /// What those messages say about the software.
@@ -99,10 +101,9 @@ pub(super) static GENERATIONS: [Generation; 6] = [
     },
 ];
 
-impl JobSpec {
+impl WrittenJob {
     /// Gives up the defaults and optional settings that one of the `parties` lacks, and returns messages about what the job
     /// loses, each with whether it is a warning. `list` joins the parties' names.
-    /// Call it before [`Self::resolve_defaults`].
     ///
     /// A job whose own settings need a version waits for the older agencies anyway, and so keeps that version's defaults.
     pub fn downgrade(
@@ -121,7 +122,7 @@ impl JobSpec {
             let mut limited = self.clone();
             limited.limit_version(Version::shared_with(row.version.number() - 1));
             let losses = (row.fall_back)(self, &mut limited);
-            if Version::minimum_for(&limited) >= row.version
+            if Version::minimum_for(&limited.outline()) >= row.version
                 && older.iter().all(|party| party.can_be_awaited)
             {
                 break;
@@ -140,7 +141,8 @@ impl JobSpec {
 
 /// Returns a clause on the defaults of manifest version 13 that `after` lacks, if `before` has any.
 #[must_use]
-pub fn describe_lost_defaults(before: &JobSpec, after: &JobSpec) -> Option<String> {
+pub fn describe_lost_defaults(before: &WrittenJob, after: &WrittenJob) -> Option<String> {
+    let (before, after) = (&before.outline(), &after.outline());
     let method = |spec: &JobSpec| spec.model.family().forest().map(|trees| trees.method);
     let trees = (method(before) != method(after))
         .then_some("grows trees with model.method = \"random\", which are usually less accurate");
@@ -151,75 +153,76 @@ pub fn describe_lost_defaults(before: &JobSpec, after: &JobSpec) -> Option<Strin
     (!losses.is_empty()).then(|| format!("the job {}", losses.join(", and ")))
 }
 
-fn assume_unchanged_tables(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
-    let would_recount = || {
-        before.with_resolved_defaults(&[PLACEHOLDER_RECORDS]).training.recount
-            != job.training.recount
-    };
+fn assume_unchanged_tables(before: &WrittenJob, job: &mut WrittenJob) -> Vec<String> {
+    let job = job.outline();
+    let would_recount =
+        || before.resolve(&[PLACEHOLDER_RECORDS]).training.recount != job.training.recount;
     if job.needs_unchanged_tables(Version::OF_RELEASE_0_6) {
         vec![
             "a job with an evaluation needs unchanged tables: ask agencies not to refresh them"
                 .to_owned(),
         ]
-    } else if before.open.any() && would_recount() {
+    } else if before.has_omissions() && would_recount() {
         vec!["the job does not notice if tables lose their records while it runs".to_owned()]
     } else {
         Vec::new()
     }
 }
 
-fn omit_text_features(before: &JobSpec) -> Vec<String> {
+fn omit_text_features(before: &WrittenJob) -> Vec<String> {
     let loss = "the classifier reads neither hashed words nor label names, and may be several points less accurate";
-    Vec::from_iter(before.default_text_features().map(|_| loss.to_owned()))
+    Vec::from_iter(default_text_features(&before.outline(), before).map(|_| loss.to_owned()))
 }
 
-fn omit_unusable_files(before: &JobSpec) -> Vec<String> {
+fn omit_unusable_files(before: &WrittenJob) -> Vec<String> {
     let is_lost = before.data.may_read_files()
-        && before.with_resolved_defaults(&[PLACEHOLDER_RECORDS]).training.count_unusable_files
-            != before.training.count_unusable_files;
+        && before.resolve(&[PLACEHOLDER_RECORDS]).training.count_unusable_files
+            != before.outline().training.count_unusable_files;
     Vec::from_iter(
         is_lost.then(|| "the job does not count the files that agencies cannot use".to_owned()),
     )
 }
 
-fn ignore_text_marks(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+fn ignore_text_marks(before: &WrittenJob, job: &mut WrittenJob) -> Vec<String> {
     // An evaluation has the setting from its model, whereas a training job that asks for it waits.
     if job.only_evaluates() || !job.data.honours_text_marks() {
         job.data.text_marks = None;
     }
-    let is_lost = before.resolved_text_marks() == Some(true) && job.data.text_marks.is_none();
+    let is_lost =
+        text_marks(&before.outline(), before) == Some(true) && job.data.text_marks.is_none();
     let marks = is_lost.then_some(
         "the job ignores any weights of messages, and reads the names of special tokens as plain text",
     );
     marks.into_iter().chain(job.unpin_chat_traits()).map(str::to_owned).collect()
 }
 
-fn omit_unlisted_labels(job: &mut JobSpec) -> Vec<String> {
+fn omit_unlisted_labels(job: &mut WrittenJob) -> Vec<String> {
     let loss =
         "rows whose label is none of the model's classes are left out, and do not count as errors";
     Vec::from_iter(std::mem::take(&mut job.data.score_unlisted).then(|| loss.to_owned()))
 }
 
-fn keep_clip_norm(before: &JobSpec) -> Vec<String> {
+fn keep_clip_norm(before: &WrittenJob) -> Vec<String> {
     let loss = "gradients are clipped at 10 even without noise, which may bias the model: set a larger privacy.clip_norm";
-    Vec::from_iter(before.default_widening().map(|_| loss.to_owned()))
+    Vec::from_iter(default_widening(&before.outline(), before).map(|_| loss.to_owned()))
 }
 
-fn weight_all_records(before: &JobSpec) -> Vec<String> {
-    let is_lost = before.open.corpus.is_some() && before.allows_version_16();
+fn weight_all_records(before: &WrittenJob) -> Vec<String> {
+    let is_lost = document_length(before).is_some() && before.allows_version_16();
     let loss =
         "the job cannot limit the weight of a large agency, and smaller agencies may gain less";
     Vec::from_iter(is_lost.then(|| loss.to_owned()))
 }
 
-fn lift_limit_of_persons(job: &mut JobSpec) -> Vec<String> {
+fn lift_limit_of_persons(job: &mut WrittenJob) -> Vec<String> {
     let limit = job.data.max_windows_per_text.take_if(|_| job.data.person_column.is_some());
+    job.older_software.lifted_windows = limit.or(job.older_software.lifted_windows);
     Vec::from_iter(limit.map(|windows| {
         format!("a round uses up to {} windows of a person instead of {windows}, and may take far longer", job.data.windows_per_text())
     }))
 }
 
-fn omit_base_details(_: &JobSpec, job: &mut JobSpec) -> Vec<String> {
+fn omit_base_details(_: &WrittenJob, job: &mut WrittenJob) -> Vec<String> {
     job.from_round = None;
     let unpinned = job.unpin_version_15().map(|loss| format!("the job {loss}"));
     let base = std::mem::take(&mut job.base_stages).pop().filter(|_| !job.only_evaluates());
@@ -232,30 +235,28 @@ fn omit_base_details(_: &JobSpec, job: &mut JobSpec) -> Vec<String> {
     unpinned.into_iter().chain(cost).collect()
 }
 
-fn omit_row_account(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
-    let preferred = before.with_resolved_defaults(&[PLACEHOLDER_RECORDS]);
+fn omit_row_account(before: &WrittenJob, job: &mut WrittenJob) -> Vec<String> {
+    let preferred = before.resolve(&[PLACEHOLDER_RECORDS]);
     if Version::minimum_for(&preferred) < Version::FOURTEEN {
         return Vec::new();
     }
-    let first_rows = job.first_rows_warning().map(|text| format!(". {text}")).unwrap_or_default();
+    let first_rows =
+        job.outline().first_rows_warning().map(|text| format!(". {text}")).unwrap_or_default();
     vec![format!(
         "the job does not measure what its privacy limits change, and its evaluation has more noise{first_rows}"
     )]
 }
 
 /// Also states how attempts are charged before version 13, so that the submitter sees the plan that runs.
-fn use_earlier_training(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
-    if job.open.any() {
-        job.limit_defaults_to(Version::TWELVE.number());
-    }
+fn use_earlier_training(before: &WrittenJob, job: &mut WrittenJob) -> Vec<String> {
     job.secure_aggregation.keep_attempts_of_version_12();
     Vec::from_iter(describe_lost_defaults(before, job))
 }
 
-fn share_budget_with_evaluations(before: &JobSpec, job: &mut JobSpec) -> Vec<String> {
-    if job.open.any() {
+fn share_budget_with_evaluations(before: &WrittenJob, job: &mut WrittenJob) -> Vec<String> {
+    if job.has_omissions() {
         job.assume_sequential_composition();
     }
     let loss = "evaluations share the budget with training and have more noise";
-    Vec::from_iter((*job != *before).then(|| loss.to_owned()))
+    Vec::from_iter((job.outline() != before.outline()).then(|| loss.to_owned()))
 }

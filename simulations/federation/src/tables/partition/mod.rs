@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use tributary_data::source::Format;
 use tributary_data::{Assets, Classes};
-use tributary_job::JobSpec;
 use tributary_job::spec::{DataSpec, LabelValues, MAX_SIMULATED_AGENCIES, SecureAggregationSpec};
+use tributary_job::{JobSpec, WrittenJob};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 use crate::error::SimulationError;
@@ -123,7 +123,7 @@ impl PartitionSection {
     ///
     /// # Errors
     /// If the number is out of range.
-    pub fn name_agencies(&self, job: &mut JobSpec) -> Result<(), String> {
+    pub fn name_agencies(&self, job: &mut WrittenJob) -> Result<(), String> {
         let Some(count) = self.agencies else { return Ok(()) };
         if !(3..=MAX_SIMULATED_AGENCIES).contains(&count) {
             return Err(format!(

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_job::WrittenJob;
 use tributary_job::spec::LabelSpec;
 
 use super::*;
@@ -320,14 +321,14 @@ fn spellings_of_one_label_share_a_partition_key() {
 #[test]
 fn default_secure_aggregation_thresholds_follow_the_new_agency_count() {
     let section: PartitionSection = toml::from_str("table = \"t.csv\"\nagencies = 200").unwrap();
-    let mut spec = job(5);
+    let mut spec = WrittenJob::from(job(5));
     let explicit_thresholds = spec.secure_aggregation.clone();
     section.name_agencies(&mut spec).unwrap();
     assert_eq!(
         spec.secure_aggregation, explicit_thresholds,
         "thresholds that the job sets explicitly are kept"
     );
-    spec = job(5);
+    spec = job(5).into();
     spec.secure_aggregation = SecureAggregationSpec::for_agencies(5);
     section.name_agencies(&mut spec).unwrap();
     assert_eq!(spec.secure_aggregation, SecureAggregationSpec::for_agencies(200));
@@ -337,9 +338,10 @@ fn default_secure_aggregation_thresholds_follow_the_new_agency_count() {
 fn validation_errors_name_the_field_and_its_constraint() {
     let read = |text: &str| {
         let section = toml::from_str::<PartitionSection>(&format!("table = \"t.csv\"\n{text}"));
-        let mut job = job(3);
+        let mut job = WrittenJob::from(job(3));
         let section = section.map_err(|e| e.to_string())?;
         section.name_agencies(&mut job)?;
+        let job = job.outline();
         section
             .resolve(&job, Path::new("/x"), TableFormat::default(), 1)
             .map(|partition| (partition, job))

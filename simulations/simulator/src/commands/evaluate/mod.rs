@@ -20,7 +20,7 @@ use tributary_federation::rounds::{self, Setup};
 use tributary_federation::tables::data::declared_records;
 use tributary_federation::tables::partition::TestRecords;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_messages::{note, warning};
 use tributary_scenario_loader::scenario::{DataSource, Scenario, load_job};
 
@@ -86,7 +86,7 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
 ///
 /// # Errors
 /// If the model is unavailable, or the job is invalid.
-pub fn pin(text: &str) -> Result<JobSpec> {
+pub fn pin(text: &str) -> Result<WrittenJob> {
     let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
     let path = folder.path().join(JOB);
     write(&path, text)?;

@@ -117,7 +117,7 @@ impl<'a> Tables<'a> {
             let pooled = self.scratch.join(POOLED_TABLE).display().to_string();
             anyhow::Error::msg(error.to_string().replace(&pooled, &self.name))
         })?;
-        load_job(&out.join(JOB)).map_err(without_job_path)
+        Ok(load_job(&out.join(JOB)).map_err(without_job_path)?.outline())
     }
 
     /// Returns the text of a job's scenario in the folder `out`. The records are read as the simulation that trained the

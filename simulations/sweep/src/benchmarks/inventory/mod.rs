@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tributary_federation::error::SimulationError;
 use tributary_federation::trainers::TrainerKind;
-use tributary_job::JobSpec;
+use tributary_job::WrittenJob;
 use tributary_job::spec::{ModelSpec, TokenizerSpec};
 use tributary_model_files::provenance::sha256;
 use tributary_results::results_folder::{Contents, WrittenFiles};
@@ -90,7 +90,7 @@ pub fn run(
     let (sweep, cells) =
         built_in::load(&written, ("inventory", &data), files, (seeds, options.quick))?;
     let runner = Runner::new(&sweep, &written, trainer)?;
-    let agencies = Agencies::new(&data, &job, &runner)?;
+    let agencies = Agencies::new(&data, &job.outline(), &runner)?;
     let training_files = job.agencies.iter().map(|agency| data.train(agency));
     // The inputs of the cache keys that version 0.1.0 computed, so that results cached by that version are reused.
     // `LegacyKeys` describes the three elements.
@@ -130,8 +130,9 @@ fn job(
     prepared: &TableStatistics,
     encoder: &Path,
     out: &WrittenFiles,
-) -> Result<JobSpec, SimulationError> {
-    let job = JobSpec::from_toml(include_str!("../../../../scenarios/public/inventory-job.toml"));
+) -> Result<WrittenJob, SimulationError> {
+    let job =
+        WrittenJob::from_toml(include_str!("../../../../scenarios/public/inventory-job.toml"));
     let mut job = job.map_err(SimulationError::settings)?;
     job.agencies.clone_from(&prepared.agencies);
     let copy_asset = |name: &str| {

@@ -210,8 +210,10 @@ pub fn run(
     let (mut runs, mut failure) = (Vec::new(), None);
     for (sweep, cells) in &sweeps {
         let is_wanted = |epsilon: f64| !options.quick || epsilon == 1.0;
-        let cells: Vec<_> =
-            cells.iter().filter(|cell| cell.job.privacy.epsilon.is_none_or(is_wanted)).collect();
+        let cells: Vec<_> = cells
+            .iter()
+            .filter(|sweep_cell| sweep_cell.cell.job.privacy.epsilon.is_none_or(is_wanted))
+            .collect();
         let runner = Runner::new(sweep, &written, trainer)?;
         let (finished, failed) =
             runner.run(&cells, options.jobs, (on_status, &|_| ()), |cell, run, on_status| {

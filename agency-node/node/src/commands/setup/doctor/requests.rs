@@ -9,7 +9,7 @@ use tributary_job::catalogue::{DatasetCard, Purpose};
 use tributary_job::period::Period;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::{DEFAULT_DELTA, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};
-use tributary_job::{Job, JobSpec, Manifest, RosterEntry, Version};
+use tributary_job::{Job, JobSpec, Manifest, RosterEntry, Version, WrittenJob};
 use tributary_secagg::{Identity, VerifyingKey, hash};
 
 use crate::budget_ledger::ProtectedUnit;
@@ -51,7 +51,7 @@ impl DefaultRequests<'_> {
             fields.insert("person".to_owned(), serde_json::json!({"column": column, "records": 1}));
         }
         let query = QuerySpec { methods: Methods::Version14, ..serde_json::from_value(query)? };
-        self.offered(JobSpec::from_query(query, self.dataset, &self.names(), DEFAULT_DELTA)?)
+        self.offered(JobSpec::from_query(query, self.dataset, &self.names(), DEFAULT_DELTA)?.into())
     }
 
     /// Returns what the dataset is for, according to its card.
@@ -90,7 +90,7 @@ impl DefaultRequests<'_> {
         if let Some(person) = self.person() {
             set(&mut file, "data.person_column", person.as_str().into());
         }
-        let mut spec = JobSpec::from_toml(&file.to_string())?;
+        let mut spec = WrittenJob::from_toml(&file.to_string())?;
         if self.policy.publish_limits {
             let thresholds = &mut spec.secure_aggregation;
             thresholds.min_survivors = thresholds.min_survivors.max(self.policy.min_survivors);
@@ -171,7 +171,7 @@ impl DefaultRequests<'_> {
         self.agencies.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    fn offered(&self, mut spec: JobSpec) -> anyhow::Result<Job> {
+    fn offered(&self, mut spec: WrittenJob) -> anyhow::Result<Job> {
         if let Some(period) = self.period {
             spec = spec.in_periods(&[period])?;
         }
@@ -185,7 +185,7 @@ impl DefaultRequests<'_> {
         let unreviewed = policy.approval.unreviewed_colluders(self.pinned);
         spec.secure_aggregation.tolerate(unreviewed, agencies);
         let declared = vec![self.declared_records; self.agencies.len()];
-        spec.resolve_defaults(&declared);
+        let mut spec = spec.resolve(&declared);
         let version = Version::newest_for(&spec, &declared, false);
         spec.secure_aggregation = spec.secure_aggregation.for_version(version);
         let entry = |(agency, key): &(String, VerifyingKey)| RosterEntry {

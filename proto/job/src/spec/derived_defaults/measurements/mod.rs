@@ -10,10 +10,10 @@
 
 use tributary_dp::account::AccountTerms;
 
-use super::JobSpec;
+use super::{JobSpec, WrittenJob};
 use crate::spec::fairness::ATTRIBUTION_NOISE_FACTOR;
 use crate::spec::schedule::Schedule;
-use crate::spec::version::{has_holdout_split, has_target_epsilon};
+use crate::spec::version::has_holdout_split;
 use crate::version::Version;
 
 /// Share of the privacy budget for feature means and variances. Withholding this share from training raises the
@@ -51,97 +51,57 @@ const MIN_EPSILON: f64 = 0.001;
 /// of `STATISTICS_SHARE` goes to training.
 const MIN_STATISTICS_NOISE: f64 = 20.0;
 
-/// Which of the measurements' noise multipliers the job file omits.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct OpenNoise {
-    /// Whether the statistics round's noise is open. False for trees, whose statistics round has its own default.
-    statistics: bool,
-    pub(super) evaluation: bool,
-    fairness: bool,
-    /// Whether the job may get a manifest version before 12, under which the privacy costs of evaluation and training
-    /// add up.
-    pub(super) composes_sequentially: bool,
+/// Chooses the open noise multipliers once the number of training rounds is known.
+pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
+    // The statistics round of trees has its own default.
+    let derives_statistics =
+        written.stated.statistics_noise.is_none() && job.model.family().forest().is_none();
+    let open = HeldOutRounds {
+        evaluation: written.derives_evaluation_noise(),
+        fairness: written.derives_fairness_noise(),
+    };
+    let is_open = derives_statistics || open.evaluation || open.fairness;
+    let Some(budget) = is_open.then(|| budget(job)).flatten() else { return };
+    let attempts = f64::from(job.secure_aggregation.max_attempts);
+    if derives_statistics && let Some(noise) = noise_for(attempts, STATISTICS_SHARE * budget, 2) {
+        // Rows are worth counting precisely where units are few: persons, or the texts of a job without statistics.
+        let has_few_units = job.data.person_column.is_some() || !job.needs_statistics();
+        let floor = if job.counts_rows() && has_few_units { 1.0 } else { MIN_STATISTICS_NOISE };
+        job.privacy.statistics_noise_multiplier = noise.max(floor);
+    }
+    let has_attribution = job.fairness.as_ref().is_some_and(|section| section.attribution);
+    if has_attribution {
+        // `fairness.noise_multiplier` sets the noise of the fairness, direction and attribution rounds. The last
+        // two read training records, so their costs add to that of training.
+        let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
+        open.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
+    }
+    let rest = HeldOutRounds { fairness: open.fairness && !has_attribution, ..open };
+    let budget_per_kind = if has_holdout_split(job) && !written.older_software.composes_sequentially
+    {
+        // From edition 2 on, stating the noise of one kind of round does not enlarge the other's share.
+        let fairness = job.fairness.is_some() && !has_attribution;
+        let usual = if written.is_independent() {
+            HeldOutRounds { evaluation: true, fairness }
+        } else {
+            rest
+        };
+        rest.held_out_budget(job, budget).min(usual.held_out_budget(job, budget))
+    } else {
+        COMPETING_SHARE * budget
+    };
+    rest.set_evaluation(job, noise_for(evaluation_attempts(job), budget_per_kind, 3));
+    rest.set_fairness(job, noise_for(attempts, budget_per_kind, 3));
 }
 
-impl OpenNoise {
-    /// Finds the noise multipliers that a job file omits. `lacks` reports whether the file omits a (section, key).
-    /// Without a target epsilon there is no budget to divide, and the sections keep their fixed defaults.
-    pub(super) fn new(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
-        let is_open = |section, key| has_target_epsilon(job) && lacks(section, key);
-        Self {
-            statistics: job.model.family().forest().is_none()
-                && is_open("privacy", "statistics_noise_multiplier"),
-            evaluation: job.evaluation.is_some() && is_open("evaluation", "noise_multiplier"),
-            fairness: job.fairness.is_some() && is_open("fairness", "noise_multiplier"),
-            composes_sequentially: false,
-        }
-    }
+/// The kinds of rounds on held-out records among which a budget is divided.
+#[derive(Debug, Clone, Copy)]
+struct HeldOutRounds {
+    evaluation: bool,
+    fairness: bool,
+}
 
-    /// Whether the evaluation or fairness noise is open. Those defaults depend on the number of training rounds or on
-    /// the manifest version that the agencies' software supports.
-    pub(super) fn is_pending(self) -> bool {
-        self.evaluation || self.fairness
-    }
-
-    /// Removes the settings that still await defaults from a job file.
-    pub(super) fn leave_out(self, file: &mut toml::Table) {
-        for (is_open, section, key) in [
-            (self.statistics, "privacy", "statistics_noise_multiplier"),
-            (self.evaluation, "evaluation", "noise_multiplier"),
-            (self.fairness, "fairness", "noise_multiplier"),
-        ] {
-            if let Some(section) = super::section(file, section).filter(|_| is_open) {
-                section.remove(key);
-            }
-        }
-    }
-
-    /// Copies the open settings from the resolved job that was run.
-    pub(super) fn take_from(self, job: &mut JobSpec, resolved: &JobSpec) {
-        if self.statistics {
-            job.privacy.statistics_noise_multiplier = resolved.privacy.statistics_noise_multiplier;
-        }
-        self.set_evaluation(job, resolved.evaluation.map(|section| section.noise_multiplier));
-        self.set_fairness(job, resolved.fairness.as_ref().map(|section| section.noise_multiplier));
-    }
-
-    /// Chooses the open noise multipliers once the number of training rounds is known.
-    pub(super) fn fill(self, job: &mut JobSpec) {
-        let is_open = self.statistics || self.is_pending();
-        let Some(budget) = is_open.then(|| budget(job)).flatten() else { return };
-        let attempts = f64::from(job.secure_aggregation.max_attempts);
-        if self.statistics
-            && let Some(noise) = noise_for(attempts, STATISTICS_SHARE * budget, 2)
-        {
-            // Rows are worth counting precisely where units are few: persons, or the texts of a job without statistics.
-            let has_few_units = job.data.person_column.is_some() || !job.needs_statistics();
-            let floor = if job.counts_rows() && has_few_units { 1.0 } else { MIN_STATISTICS_NOISE };
-            job.privacy.statistics_noise_multiplier = noise.max(floor);
-        }
-        let has_attribution = job.fairness.as_ref().is_some_and(|section| section.attribution);
-        if has_attribution {
-            // `fairness.noise_multiplier` sets the noise of the fairness, direction and attribution rounds. The last
-            // two read training records, so their costs add to that of training.
-            let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
-            self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
-        }
-        let rest = Self { fairness: self.fairness && !has_attribution, ..self };
-        let budget_per_kind = if has_holdout_split(job) && !self.composes_sequentially {
-            // In edition 2, stating the noise of one kind of round does not enlarge the other's share.
-            let fairness = job.fairness.is_some() && !has_attribution;
-            let usual = if job.open.is_independent {
-                Self { evaluation: true, fairness, ..self }
-            } else {
-                rest
-            };
-            rest.held_out_budget(job, budget).min(usual.held_out_budget(job, budget))
-        } else {
-            COMPETING_SHARE * budget
-        };
-        rest.set_evaluation(job, noise_for(evaluation_attempts(job), budget_per_kind, 3));
-        rest.set_fairness(job, noise_for(attempts, budget_per_kind, 3));
-    }
-
+impl HeldOutRounds {
     /// Returns the budget of each kind of round on held-out records whose noise is open: an equal part of the budget
     /// that remains after the other rounds on those records. Training gets a share of it only if the parts are not
     /// charged separately. The result is not positive if nothing remains.

@@ -17,11 +17,15 @@ fn job(epsilon: f64, sections: &str) -> JobSpec {
     JobSpec::from_toml(&job_toml(epsilon, sections)).unwrap()
 }
 
+fn written(epsilon: f64, sections: &str) -> WrittenJob {
+    WrittenJob::from_toml(&job_toml(epsilon, sections)).unwrap()
+}
+
 /// Resolves the defaults of a job whose records have a key.
 fn keyed(text: &str, records: u64) -> JobSpec {
-    let mut job = JobSpec::from_toml(text).unwrap();
+    let mut job = WrittenJob::from_toml(text).unwrap();
     job.data.key_column = Some("id".into());
-    job.with_resolved_defaults(&[records; 5])
+    job.resolve(&[records; 5])
 }
 
 fn with_fairness(evaluation: &str, settings: &str) -> String {
@@ -81,7 +85,7 @@ fn rounds_on_held_out_records_use_most_of_the_budget_without_raising_the_trainin
 fn without_a_key_the_rounds_on_held_out_records_take_a_quarter_of_the_budget() {
     for epsilon in [0.1, 2.0] {
         for sections in [EVALUATION, &with_fairness(EVALUATION_EVERY_ROUND, "")] {
-            let job = job(epsilon, sections).with_resolved_defaults(&[1000; 5]);
+            let job = written(epsilon, sections).resolve(&[1000; 5]);
             let share = budget_share(&job, &[Operation::Evaluation, Operation::Fairness]);
             assert!((0.24..=0.25).contains(&share), "{epsilon}, {sections}: {share}");
             assert!(plan(&job).epsilon().unwrap().unwrap().epsilon <= epsilon);
@@ -156,10 +160,9 @@ fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
     let mut manifest = serde_json::to_value(job(0.5, EVALUATION)).unwrap();
     manifest["privacy"].as_object_mut().unwrap().remove("statistics_noise_multiplier");
     manifest["evaluation"].as_object_mut().unwrap().remove("noise_multiplier");
-    for job in
-        [JobSpec::from_toml(&without_target).unwrap(), serde_json::from_value(manifest).unwrap()]
-    {
-        let job = job.with_resolved_defaults(&[1000; 5]);
+    let stored: JobSpec = serde_json::from_value(manifest).unwrap();
+    for job in [WrittenJob::from_toml(&without_target).unwrap(), stored.into()] {
+        let job = job.resolve(&[1000; 5]);
         assert_eq!(job.privacy.statistics_noise_multiplier, 20.0);
         assert_eq!(job.evaluation.unwrap().noise_multiplier, 10.0);
     }
@@ -167,9 +170,9 @@ fn fixed_defaults_apply_to_manifests_and_to_jobs_without_a_target_epsilon() {
 
 #[test]
 fn evaluations_leave_most_of_the_budget_to_training_under_older_manifest_versions() {
-    let mut job = job(0.5, EVALUATION_EVERY_ROUND);
+    let mut job = written(0.5, EVALUATION_EVERY_ROUND);
     job.assume_sequential_composition();
-    let job = job.with_resolved_defaults(&[1000; 5]);
+    let job = job.resolve(&[1000; 5]);
     let share = budget_share(&job, &[Operation::Evaluation]);
     // The share is at most `COMPETING_SHARE` (0.1).
     assert!((0.098..=0.1).contains(&share), "{share}");
@@ -188,25 +191,24 @@ fn evaluations_leave_most_of_the_budget_to_training_under_older_manifest_version
 #[test]
 fn defaults_follow_a_changed_epsilon_and_changed_rounds() {
     let sections = with_fairness(EVALUATION_EVERY_ROUND, "");
-    let file = job(2.0, &sections).to_toml().unwrap();
+    let file = written(2.0, &sections).to_toml().unwrap();
     let changed = JobSpec::from_toml(&file.replace("epsilon = 2.0", "epsilon = 0.3")).unwrap();
     assert_eq!(changed, job(0.3, &sections));
-    let mut longer = job(2.0, &sections);
+    let mut longer = written(2.0, &sections);
     longer.choose_rounds(200);
     let written = job_toml(2.0, &sections).replace("rounds = 10", "rounds = 200");
-    assert_eq!(longer, JobSpec::from_toml(&written).unwrap());
+    assert_eq!(longer.outline(), JobSpec::from_toml(&written).unwrap());
 }
 
 #[test]
 fn omitted_noise_is_copied_from_a_previously_resolved_job() {
     let sections = with_fairness(EVALUATION, "");
-    let (mut file, mut resolved) = (job(1.0, &sections), job(1.0, &sections));
+    let (file, mut resolved) = (written(1.0, &sections), job(1.0, &sections));
     resolved.privacy.statistics_noise_multiplier = 20.0;
     resolved.evaluation.as_mut().unwrap().noise_multiplier = 10.0;
     resolved.fairness.as_mut().unwrap().noise_multiplier = 10.0;
-    assert_ne!(file, resolved);
-    file.take_open_from(&resolved);
-    assert_eq!(file, resolved);
+    assert_ne!(file.outline(), resolved);
+    assert_eq!(file.complete_from(&resolved), resolved);
 }
 
 #[test]

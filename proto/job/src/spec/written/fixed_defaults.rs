@@ -5,37 +5,33 @@
 
 use toml::de::DeTable;
 
-use super::derived_defaults::{CLIP_NORM, DefaultSettings, OmittedSettings, SAMPLING_RATE};
-use super::{JobSpec, ModelSpec, PLACEHOLDER_RECORDS, SecureAggregationSpec};
+use super::Edition;
+use crate::spec::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
+use crate::spec::{JobSpec, PrivacyMode, SecureAggregationSpec};
 
 /// Placeholder delta for mode `none`, which does not use it.
 const DELTA: f64 = 1e-6;
 
 /// The keys that a job file sets explicitly.
-pub(super) struct ExplicitKeys<'a>(DeTable<'a>);
+pub(in crate::spec) struct ExplicitKeys<'a>(DeTable<'a>);
 
 impl<'a> ExplicitKeys<'a> {
     /// Collects the keys; empty if the text is not valid TOML.
-    pub(super) fn parse(text: &'a str) -> Self {
+    pub(in crate::spec) fn parse(text: &'a str) -> Self {
         Self(DeTable::parse(text).map(|file| file.into_inner()).unwrap_or_default())
     }
 
-    fn lacks(&self, section: &str, key: &str) -> bool {
+    pub(in crate::spec) fn lacks(&self, section: &str, key: &str) -> bool {
         self.0.get(section).is_none_or(|section| section.get_ref().get(key).is_none())
-    }
-
-    /// Returns the omitted settings whose defaults depend on the model and the record counts.
-    pub(super) fn omitted_settings(&self, model: &ModelSpec) -> OmittedSettings {
-        OmittedSettings::from_model(model, |section, key| self.lacks(section, key))
     }
 }
 
 /// Fills in defaults for the settings that the file omits.
 pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
     let has_survivor_floor = spec.privacy.mode.is_private()
-        && spec.privacy.mode != super::PrivacyMode::Central
+        && spec.privacy.mode != PrivacyMode::Central
         && !spec.is_query();
-    let is_independent = spec.has_independent_defaults();
+    let is_independent = Edition::from_setting(spec.defaults) >= Edition::Second;
     let (agencies, thresholds) = (spec.agencies.len(), &mut spec.secure_aggregation);
     if !given.0.contains_key("secure_aggregation") {
         *thresholds = SecureAggregationSpec::for_agencies(agencies);
@@ -59,20 +55,16 @@ pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
     if lacks("delta") && !privacy.mode.is_private() {
         privacy.delta = DELTA;
     }
-    if spec.query.is_some() {
-        let (clip_norm, sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
-        let defaults = DefaultSettings { clip_norm, sampling_rate, ..DefaultSettings::PLACEHOLDER };
-        return given.omitted_settings(&spec.model).fill_privacy(privacy, &defaults);
+    if spec.query.is_some() && lacks("clip_norm") {
+        privacy.clip_norm = CLIP_NORM;
     }
-    // `open` marks the omitted settings whose defaults depend on the record counts. These settings get provisional
-    // values here, and their final values in `JobSpec::resolve_defaults`.
-    spec.open = OmittedSettings::from_job(spec, |section, key| given.lacks(section, key));
-    spec.fill_open(PLACEHOLDER_RECORDS.saturating_mul(agencies as u64));
+    if spec.query.is_some() && lacks("sampling_rate") {
+        privacy.sampling_rate = SAMPLING_RATE;
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::PrivacyMode;
     use super::*;
     use crate::manifest::Manifest;
     use crate::plan::tests::{JOB, manifest, plan};

@@ -2,24 +2,26 @@
 
 use tributary_value::matching::fold;
 
-use super::JobSpec;
+use super::WrittenJob;
 
-impl JobSpec {
+impl WrittenJob {
     /// Gives a job that trains and holds out records the key that all its agencies have confirmed. `confirmed` returns an
     /// agency's key. A job that protects persons can only get its person column, one that inherits its split only the
     /// earlier job's key, and no job gets a column whose values it uses.
     ///
     /// Returns the agencies that lack the job's key, or else the most common one.
     pub fn choose_key<'a>(&mut self, confirmed: impl Fn(&str) -> Option<&'a str>) -> Vec<String> {
-        let earlier = self.open.earlier_key.filter(|_| self.data.key_column.is_none());
-        let is_open = self.splits_records()
+        let job = self.outline();
+        let earlier =
+            self.predecessor.key_column.as_deref().filter(|_| self.data.key_column.is_none());
+        let is_open = job.splits_records()
             && !self.only_evaluates()
             && self.allows_version_16()
             && (earlier.is_some() || !self.inherits_split());
         if !is_open && self.data.key_column.is_none() {
             return Vec::new();
         }
-        let keeps_split = |key: &&str| earlier.is_none_or(|hash| hash == hash_name(key));
+        let keeps_split = |key: &&str| earlier.is_none_or(|column| column == *key);
         let keys: Vec<_> =
             self.agencies.iter().map(|agency| confirmed(agency).filter(keeps_split)).collect();
         let count = |key: &&str| keys.iter().filter(|other| **other == Some(*key)).count();
@@ -30,7 +32,7 @@ impl JobSpec {
         };
         let lacking = self.agencies.iter().zip(&keys).filter(|(_, own)| **own != Some(key));
         let lacking: Vec<String> = lacking.map(|(agency, _)| agency.clone()).collect();
-        let uses_values = self
+        let uses_values = job
             .columns_read()
             .iter()
             .any(|read| !read.is_person_id && read.matches_key(&fold(key)));
@@ -46,8 +48,4 @@ impl JobSpec {
         let person = self.data.person_column.clone();
         self.choose_key(|agency| person.as_deref().or(described(agency)));
     }
-}
-
-pub(super) fn hash_name(column: &str) -> [u8; 32] {
-    tributary_secagg::hash("tributary/key-column/v1", &[column.as_bytes()]).0
 }
