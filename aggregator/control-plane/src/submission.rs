@@ -88,6 +88,7 @@ pub(crate) async fn submit_with_tensors(
     submitter: &str,
     actor: &Actor,
 ) -> Result<Submission, OperationError> {
+    let own_share = spec.min_weight_share();
     let Preview { spec, plan, default_notes, notes, refusals } =
         preview(store, spec, from_job, submitter).await?;
     if !refusals.is_empty() {
@@ -109,7 +110,7 @@ pub(crate) async fn submit_with_tensors(
         Some(interrupted) => store.min_weight_share(interrupted).await?,
         None => None,
     };
-    if let Some(share) = spec.training.min_weight_share.or(inherited_share) {
+    if let Some(share) = own_share.or(inherited_share) {
         store.put_min_weight_share(&id, share).await?;
     }
     store.submit(&id, &spec.name, &text, submitter, unix_now(), from_job).await?;
@@ -177,11 +178,10 @@ pub async fn preview(
     }
     default_notes.extend(older_software::downgrade(&mut written, &versions));
     // The job could not keep the earlier job's split without settings that the client does not know.
-    let follows_version_16 =
-        parent.as_ref().is_some_and(|parent| parent.version().allows_changing_tables());
-    if (written.data.secret_split && !spec.allows_version_15())
-        || (follows_version_16 && !spec.allows_version_16())
-    {
+    let follows_newer_job = parent.as_ref().is_some_and(|parent| {
+        parent.version().allows_changing_tables() && parent.version() > spec.version_limit()
+    });
+    if (written.data.secret_split && !spec.allows_version_15()) || follows_newer_job {
         let problem =
             "this client could not read the job's model: upgrade it to the aggregator's release";
         return Err(OperationError::Refused(problem.to_owned()));

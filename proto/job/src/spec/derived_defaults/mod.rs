@@ -12,6 +12,7 @@ pub(super) mod heads;
 mod measurements;
 mod networks;
 pub(super) mod passes;
+mod seventeen;
 pub(super) mod sixteen;
 mod tree_sizes;
 mod trees;
@@ -79,6 +80,7 @@ impl WrittenJob {
             fourteen::fill(&mut job, self);
             fifteen::fill(&mut job, self, declared);
             sixteen::fill(&mut job, self);
+            seventeen::fill(&mut job, self);
         }
         recipe::weight_agencies(&mut job, self, declared);
         fill_required(&mut job, self, declared);

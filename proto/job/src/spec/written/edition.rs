@@ -13,7 +13,7 @@ pub enum Edition {
     First,
     /// A default depends on the values of other settings, and not on whether the file states them.
     Second,
-    /// Passes fall as the records grow, and a switch that is stated as `false` stays off.
+    /// Passes fall as the records grow, rounds need two thirds of the weight, and a switch that is stated as `false` stays off.
     Third,
 }
 
