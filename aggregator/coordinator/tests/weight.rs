@@ -7,7 +7,7 @@ use tributary_coordinator::{Event, Refusal, TurnReadiness};
 use tributary_secagg::{NodeIndex, NodeMessage};
 use tributary_wire::reasons::HoldCause;
 use tributary_wire::reasons::released::parse_refusal;
-use tributary_wire::session::ReportCode;
+use tributary_wire::session::{RefusalDetail, ReportCode};
 
 use crate::common::{Federation, TIMEOUTS};
 
@@ -206,4 +206,22 @@ fn going_on_is_not_offered_to_too_few_agencies() {
     f.disconnect(1);
     wait(&mut f);
     assert!(f.coordinator.is_held() && f.coordinator.missing_weight().is_none());
+}
+
+#[test]
+fn a_small_agency_that_refreshes_its_records_is_awaited_for_the_training_timeout() {
+    for returns in [true, false] {
+        let (mut f, mut reason) = (running([100; 5]), parse_refusal("not-approved"));
+        reason.detail = Some(RefusalDetail::Preparing);
+        f.queue_event(Event::Refused(NodeIndex(0), Refusal::NotYet, reason));
+        (0..4).for_each(|_| f.advance_clock(TIMEOUTS.step));
+        assert_eq!(f.coordinator.progress().round, 1);
+        if returns {
+            f.queue_event(Event::Accepted(NodeIndex(0)));
+            assert_completes_with_a(&mut f);
+        } else {
+            wait(&mut f);
+            assert!(matches!(f.finished, Some((true, _))) && rounds_without_a(&f) > 0);
+        }
+    }
 }

@@ -8,6 +8,7 @@ use tributary_secagg::{Evidence, Fault, NodeIndex, NodeSet};
 use tributary_wire::reasons::{AgencyRefusal, EndReason, RefusalReason};
 use tributary_wire::session::{RefusalDetail, ReportCode};
 
+use super::refresh::RefreshWait;
 use super::{Coordinator, Stage};
 use crate::event::{DurableUpdate, Effect, Now, Refusal, Resume};
 use crate::record::{AgencyEntry, KIND_AGENCY};
@@ -28,6 +29,7 @@ pub(super) struct Member {
     pub(super) resume: Resume,
     /// The reason why the agency defers the job.
     pub(super) deferral: Option<RefusalReason>,
+    pub(super) refresh: RefreshWait,
     /// The agency's reason for being busy. A busy agency has a session, but counts as disconnected until this job is
     /// offered to it again.
     pub(super) busy: Option<RefusalReason>,
@@ -123,6 +125,7 @@ impl Coordinator {
             return;
         }
         member.accepted = true;
+        member.refresh = RefreshWait::Unused;
         member.deferral = None;
         self.absence.has_approvals |= self.absence.deferring.remove(&node);
         match &self.stage {
@@ -337,6 +340,7 @@ impl Coordinator {
         }
         effects.push(Effect::Note(format!("{name} defers the job: {reason}")));
         member.deferral = Some(reason);
+        self.update_refresh_waits(now);
         match &self.stage {
             Stage::Keying { .. } => self.on_left_keying(now, node, effects),
             Stage::Running(_) => self.leave_attempt(now, node, effects),

@@ -28,6 +28,7 @@ mod lost_records;
 mod members;
 mod pauses;
 mod recovery;
+mod refresh;
 mod retries;
 mod rounds;
 mod status;

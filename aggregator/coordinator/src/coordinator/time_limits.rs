@@ -67,6 +67,7 @@ impl Coordinator {
         if self.hold.is_patient && self.lacks_consent() {
             self.begin_hold(now, &self.with_deferrals("it needs a new approval"), effects);
         }
+        self.update_refresh_waits(now);
         self.hold_if_weight_is_missing(now, effects);
         self.begin_without_excused(now, effects);
         self.check_absent_nodes(now, effects);

@@ -107,9 +107,11 @@ impl Coordinator {
         })
     }
 
-    /// Whether these agencies are enough for an attempt, in number and in weight.
+    /// Whether these agencies are enough for an attempt, in number and in weight, and no other is about to return.
     pub(super) fn are_enough(&self, nodes: &NodeSet) -> bool {
-        nodes.len() >= usize::from(self.job.plan().thresholds.u_min) && self.weight.is_met_by(nodes)
+        nodes.len() >= usize::from(self.job.plan().thresholds.u_min)
+            && self.weight.is_met_by(nodes)
+            && !self.awaits_refresh()
     }
 
     /// Holds a job that has waited for weight for one protocol step. A node's restart thus notifies nobody.
@@ -148,6 +150,7 @@ impl Coordinator {
         effects: &mut Vec<Effect>,
     ) {
         let (can_repeat, u_min) = (self.has_extra_attempts(), self.job.plan().thresholds.u_min);
+        let awaits_refresh = self.awaits_refresh();
         let Stage::Running(attempt) = &mut self.stage else { return };
         let dropouts = attempt.dropped.union(&attempt.late);
         let remaining = attempt.cohort.difference(&dropouts);
@@ -157,6 +160,8 @@ impl Coordinator {
             // Even a lasting failure must not end a job that a user could let go on.
             (attempt.is_underweight, attempt.has_lasting_failure) = (true, false);
             self.weight.dropouts = dropouts;
+            attempt.round.cancel()
+        } else if awaits_refresh && can_repeat && !attempt.upload_granted {
             attempt.round.cancel()
         } else {
             proceed(&mut attempt.round)
