@@ -25,7 +25,7 @@ pub(super) fn fit_job(
         job: &scenario.written.to_toml().map_err(problem)?,
         stated,
         declared: &tables.declared_records(job.privacy.mode),
-        tables: &tables.sizes(&job),
+        tables: &tables.measure(&job),
     };
     let fit = timed.fit(hours).map_err(problem)?;
     let fitted = edit::apply(draft, &fit.settings, &[]).map_err(problem)?;

@@ -255,7 +255,7 @@ impl DataDir {
 
 impl Tables {
     /// Measures the agencies' training tables for a job.
-    pub fn sizes(&self, spec: &tributary_job::JobSpec) -> Vec<tributary_job::plan::TableSize> {
+    pub fn measure(&self, spec: &JobSpec) -> Vec<tributary_job::plan::TableSize> {
         let silos = self.silos.iter().zip(self.declared_records(spec.privacy.mode));
         silos.map(|((_, data), declared)| data.table_size(&spec.data, declared)).collect()
     }

@@ -230,7 +230,7 @@ fn prepare(
     Ok(PreparedTables {
         data,
         declared,
-        sizes: tables.sizes(&job),
+        sizes: tables.measure(&job),
         test: tables.test,
         remarks,
         findings,
