@@ -262,7 +262,7 @@ async fn mistyped_dataset_is_an_error_with_a_suggestion() {
 async fn a_model_inherits_from_the_job_that_trained_its_base() {
     let (_dir, store) = store().await;
     let encoder = add_job_with_rounds(&store, "encoder", None, &[&["north", "east"]]).await;
-    let mut spec =
+    let spec =
         JobSpec { base_stages: encoder.stages().unwrap(), ..JobSpec::from_toml(JOB).unwrap() };
     let text = spec.to_full_toml().unwrap();
     let head = add_submitted_job(&store, &text, "head", None, &[&["east"]]).await;
