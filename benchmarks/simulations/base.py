@@ -9,7 +9,7 @@ import json
 import random
 from array import array
 from pathlib import Path
-from typing import Iterator
+from typing import Any, Iterator
 
 from .cells import CONTEXT, HEADS, INNER, LAYERS, TOKENS, WIDTH
 
@@ -33,32 +33,34 @@ CONFIG = {
 PLACES = ("embeddings.position", "embeddings.token_type")
 
 
-def shapes() -> Iterator[tuple[str, list[int]]]:
+def shapes(config: dict[str, Any]) -> Iterator[tuple[str, list[int]]]:
     """Every tensor's name and shape."""
-    for part, rows in (("word", TOKENS), ("position", CONTEXT), ("token_type", 2)):
-        yield f"embeddings.{part}_embeddings.weight", [rows, WIDTH]
+    width, inner = config["hidden_size"], config["intermediate_size"]
+    tokens, positions = config["vocab_size"], config["max_position_embeddings"]
+    for part, rows in (("word", tokens), ("position", positions), ("token_type", 2)):
+        yield f"embeddings.{part}_embeddings.weight", [rows, width]
     norms = ["embeddings"]
-    for layer in range(LAYERS):
+    for layer in range(config["num_hidden_layers"]):
         block = f"encoder.layer.{layer}"
-        maps = {f"attention.self.{part}": (WIDTH, WIDTH) for part in ("query", "key", "value")}
-        maps["attention.output.dense"] = (WIDTH, WIDTH)
-        maps["intermediate.dense"] = (INNER, WIDTH)
-        maps["output.dense"] = (WIDTH, INNER)
+        maps = {f"attention.self.{part}": (width, width) for part in ("query", "key", "value")}
+        maps["attention.output.dense"] = (width, width)
+        maps["intermediate.dense"] = (inner, width)
+        maps["output.dense"] = (width, inner)
         for part, (outputs, inputs) in maps.items():
             yield f"{block}.{part}.weight", [outputs, inputs]
             yield f"{block}.{part}.bias", [outputs]
         norms += [f"{block}.attention.output", f"{block}.output"]
     for norm in norms:
-        yield f"{norm}.LayerNorm.weight", [WIDTH]
-        yield f"{norm}.LayerNorm.bias", [WIDTH]
+        yield f"{norm}.LayerNorm.weight", [width]
+        yield f"{norm}.LayerNorm.bias", [width]
 
 
-def write(folder: Path) -> None:
+def write(folder: Path, config: dict[str, Any] = CONFIG) -> None:
     """Leaves `model.safetensors` and `config.json`."""
     dice = random.Random(3)
     header: dict[str, object] = {}
     values = array("f")
-    for name, shape in shapes():
+    for name, shape in shapes(config):
         begin = 4 * len(values)
         if len(shape) == 2:
             bound = shape[1] ** -0.5
@@ -75,4 +77,4 @@ def write(folder: Path) -> None:
     text += b" " * (-len(text) % 8)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "model.safetensors").write_bytes(len(text).to_bytes(8, "little") + text + values.tobytes())
-    (folder / "config.json").write_text(json.dumps(CONFIG, indent=2) + "\n")
+    (folder / "config.json").write_text(json.dumps(config, indent=2) + "\n")

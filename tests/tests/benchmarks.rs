@@ -225,6 +225,13 @@ fn queries_and_large_models_are_timed_at_real_daemons() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn nodes_with_many_records_are_measured() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    scripts.run("scale.py PROGRAMS --scale 0.001 --against PROGRAMS", "0 after a restart");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn simulated_rounds_are_compared_with_flower_and_pfl() {
     let peers = root().join("target/bench/simulations/peers");
     let line = format!(

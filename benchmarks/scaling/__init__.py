@@ -1,0 +1,1 @@
+"""The parts of ``scale.py``. The tests of prepared records use its federation and inputs too."""
