@@ -16,5 +16,6 @@ mod missing_weight;
 mod network;
 mod objects;
 mod outage;
+mod prepared;
 mod running_node;
 mod store;
