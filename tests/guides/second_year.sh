@@ -31,6 +31,10 @@ PYTHON
   ! grep 'very many rows' release/model-card.md || fail 'the card misreads the rows of the other period'
   prints 'visits@1.*superseded' tributary model list
   tributary node model export visits@2 --data-dir va --wait --out delivered/
+  prints "only the job's periods are read .2026" tributary node model compare visits@2 --data-dir va
+  tributary node model compare visits@2 --data-dir va --json > period.json
+  tributary node model compare visits@2 va.csv --data-dir va --json > all.json
+  ! cmp -s period.json all.json || fail 'the comparison has read both periods'
   # The period has 4,500 of the 9,000 patients, and the noise has a standard deviation below 50.
   prints '^4[0-9]{3}[,.]' tributary query --study "$study" --periods 2026 --format csv 'SELECT COUNT(*) FROM visits'
 }

@@ -102,9 +102,9 @@ pub fn add_calibration(report: &mut Report, subject: &Subject) -> Result<(), Sim
     }
     shifts.retain(|name, _| name.starts_with(CALIBRATION));
     add_checks(report, shifts, Some(MIN_CALIBRATION_SHIFT));
-    let rates =
+    let mut rates =
         WrittenJob::from_toml(include_str!("rates.toml")).map_err(SimulationError::settings)?;
-    let rates = JobSpec { agencies: subject.job().agencies.clone(), ..rates };
+    rates.agencies.clone_from(&subject.job().agencies);
     let mut shifts = Shifts::new();
     measure(rates.resolve(subject.declared()), subject, report.seed, &mut shifts)?;
     let shifts = shifts.into_iter().map(|(name, shift)| (format!("rates.{name}"), shift));

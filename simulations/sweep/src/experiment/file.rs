@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(cells.iter().map(|cell| cell.cell.seed).collect::<Vec<_>>(), [5, 3]);
         assert!(Arc::ptr_eq(&cells[0].source, &cells[1].source));
         assert_eq!(cells[0].conditions.faults.len(), 1);
-        assert_ne!(cells[0].job.training.seed, cells[1].job.training.seed);
+        assert_ne!(cells[0].cell.job.training.seed, cells[1].cell.job.training.seed);
     }
 
     #[test]

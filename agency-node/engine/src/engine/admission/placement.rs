@@ -95,7 +95,7 @@ mod tests {
     use crate::fixtures::{Federation, JOB, policy};
     use crate::policy::Policy;
 
-    /// Returns a federation with a job on a million declared pictures, which take 268 MiB on disk or 496 MiB in memory. The
+    /// Returns a federation with a job on a million declared pictures, which take 496 MiB on disk or in memory. The
     /// job needs about 260 MiB of memory besides.
     fn with_pictures(max_memory_mib: u64, prepared_limit_mib: Option<u64>) -> Federation {
         let model = "family = 'cnn'\nimage = { height = 8, width = 8, channels = 1 }\nchannels = [2]\nkernel = 3";
@@ -149,9 +149,9 @@ mod tests {
         for (memory_mib, store_mib, expected) in [
             (2000, None, [memory, memory]),
             (2000, Some(200), [memory, memory]),
-            (2000, Some(300), [disk, memory]),
-            (600, Some(600), [disk, disk]),
-            (600, Some(300), [disk, Err(RefusalCode::Busy)]),
+            (2000, Some(500), [disk, memory]),
+            (600, Some(1000), [disk, disk]),
+            (600, Some(500), [disk, Err(RefusalCode::Busy)]),
             (600, Some(200), [Err(RefusalCode::PolicyOperation); 2]),
         ] {
             let mut federation = with_pictures(memory_mib, store_mib);
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn after_a_restart_the_store_goes_to_the_job_that_needs_it() {
-        let mut federation = with_pictures(1100, Some(600));
+        let mut federation = with_pictures(1100, Some(1000));
         assert_eq!(offer(&mut federation, "01"), Ok(Placement::Disk));
         let smaller = federation.job.clone();
         federation.change(|manifest| manifest.roster[0].declared_records = 2_000_000);
