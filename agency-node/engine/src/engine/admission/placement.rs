@@ -79,7 +79,7 @@ impl EngineSetup {
     }
 
     /// Estimates a job's memory at this node, from this agency's declared count.
-    pub(super) fn memory_mib(&self, job: &Job, placement: Placement) -> u64 {
+    pub(in crate::engine) fn memory_mib(&self, job: &Job, placement: Placement) -> u64 {
         let table = TableSize::upper_bound(job.declared_by(&self.agency));
         resources::placed_memory_mib(job, &table, placement, &self.policy)
     }

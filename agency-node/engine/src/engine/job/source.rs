@@ -26,6 +26,10 @@ impl Engine {
         basis: &ApprovalBasis,
         out: &mut Vec<Output>,
     ) -> Option<SignedStatement> {
+        // A restored job that waits for memory has read nothing yet. Its statement follows the load, before any round.
+        if job.dataset_version.is_empty() {
+            return None;
+        }
         let spec = job.job.spec();
         let (approval, study, until) = match basis {
             ApprovalBasis::Policy | ApprovalBasis::Automatic => (ApprovalKind::Policy, None, None),

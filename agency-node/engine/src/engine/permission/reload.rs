@@ -71,12 +71,16 @@ impl Engine {
 
     /// Starts the load of a job after a restart. If a training job's table cannot be loaded yet, the job waits for it.
     pub(in crate::engine) fn load_restored(&self, job: &mut ActiveJob) -> Result<(), Deferral> {
+        let (is_query, limit) = (job.job.spec().is_query(), self.setup.policy.max_memory_mib);
+        // The store may have become too small for records that do not fit into memory.
+        if !is_query && self.setup.memory_mib(&job.job, job.placement) > limit {
+            return Ok(());
+        }
         // A query's columns were checked against the dataset card when it was accepted, and are checked again before
         // each of its rounds.
         let planned =
             self.plan_load((job.job.clone(), job.periods.clone()), job.placement, Vec::new())?;
-        let (load, is_query) =
-            (planned.start(&self.setup, JobInput::Unloaded), job.job.spec().is_query());
+        let load = planned.start(&self.setup, JobInput::Unloaded);
         if !is_query && !load.has_ended() {
             job.input = JobInput::Loading(load, None);
         } else if let Err(problem) = job.adopt_load(&self.setup, load) {
