@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
-use tributary_coordinator::record::{KIND_END, KIND_ROUND};
+use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_coordinator::{Event, Refusal, TurnReadiness};
 use tributary_secagg::{NodeIndex, NodeMessage};
 use tributary_wire::reasons::HoldCause;
@@ -216,6 +216,7 @@ fn a_small_agency_that_refreshes_its_records_is_awaited_for_the_training_timeout
         f.queue_event(Event::Refused(NodeIndex(0), Refusal::NotYet, reason));
         (0..4).for_each(|_| f.advance_clock(TIMEOUTS.step));
         assert_eq!(f.coordinator.progress().round, 1);
+        assert!(f.entries(KIND_ABORT)[0].to_string().contains("records are being prepared"));
         if returns {
             f.queue_event(Event::Accepted(NodeIndex(0)));
             assert_completes_with_a(&mut f);

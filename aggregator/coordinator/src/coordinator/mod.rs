@@ -129,8 +129,8 @@ struct Attempt {
     first_report: Option<String>,
     /// Whether a node gave up for a reason that waiting does not remove.
     has_lasting_failure: bool,
-    /// Whether the attempt was cancelled because too little of the job's weight remained.
-    is_underweight: bool,
+    /// Why the coordinator itself has cancelled the attempt, if it has. The names of the dropouts complete the text.
+    cancelled_because: Option<&'static str>,
     /// Nodes that left, gave up or were evicted. They receive no more messages of this attempt.
     dropped: NodeSet,
     /// Nodes that left or gave up after the upload grant.

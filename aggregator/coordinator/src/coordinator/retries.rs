@@ -174,13 +174,11 @@ impl Coordinator {
         self.retries.has_lasting_failure |= attempt.has_lasting_failure;
         self.attempt_policy.record_abort(attempt.kind, attempt.upload_granted);
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
-        let abort = if attempt.is_underweight {
-            format!(
-                "too little weight remained without {}",
-                self.names(&self.weight.dropouts).join(", ")
-            )
-        } else {
-            abort.to_string()
+        let abort = match attempt.cancelled_because {
+            Some(why) => {
+                format!("{why} {}", self.names(&attempt.dropped.union(&attempt.late)).join(", "))
+            }
+            None => abort.to_string(),
         };
         let entry = self.abort_entry(&attempt, abort.clone());
         effects.push(Effect::Note(format!(

@@ -159,7 +159,7 @@ impl Coordinator {
             is_stored_as_unpaid: false,
             first_report: None,
             has_lasting_failure: false,
-            is_underweight: false,
+            cancelled_because: None,
             dropped: NodeSet::new(roster_size),
             left_after_grant: NodeSet::new(roster_size),
             late: NodeSet::new(roster_size),

@@ -158,10 +158,13 @@ impl Coordinator {
             remaining.len() >= usize::from(u_min) && !self.weight.is_met_by(&remaining);
         let outputs = if lacks_only_weight && can_repeat && !attempt.upload_granted {
             // Even a lasting failure must not end a job that a user could let go on.
-            (attempt.is_underweight, attempt.has_lasting_failure) = (true, false);
+            attempt.has_lasting_failure = false;
+            attempt.cancelled_because = Some("too little weight remained without");
             self.weight.dropouts = dropouts;
             attempt.round.cancel()
         } else if awaits_refresh && can_repeat && !attempt.upload_granted {
+            attempt.cancelled_because =
+                Some("records are being prepared, so the attempt did not go on without");
             attempt.round.cancel()
         } else {
             proceed(&mut attempt.round)

@@ -29,7 +29,7 @@ pub fn mean_weight_share(
 #[must_use]
 pub fn describe_weight_share(share: f64) -> String {
     format!(
-        "On average, agencies with {:.1} % of the job's weight took part in a round.",
+        "On average, agencies with {:.1} % of the job's weight took part in a round. Rounds of earlier jobs are not counted.",
         100.0 * share
     )
 }
