@@ -158,7 +158,7 @@ fn note_about_many_agencies_with_older_software_fits_the_text_length_limit() {
     job.agencies = (0..100).map(|i| format!("agency-{i}")).collect();
     let versions = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
     let notes = downgrade(&mut job, &versions);
-    assert_eq!(notes.len(), 4, "{notes:?}");
+    assert_eq!(notes.len(), 3, "{notes:?}");
     for note in to_lines(&notes) {
         assert!(note.contains("agency-7 and 92 more"), "{note}");
         assert!(note.len() <= tributary_wire::limits::MAX_TEXT_CHARS, "{note}");

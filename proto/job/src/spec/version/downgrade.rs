@@ -122,7 +122,9 @@ impl WrittenJob {
             let mut limited = self.clone();
             limited.limit_version(Version::shared_with(row.version.number() - 1));
             let losses = (row.fall_back)(self, &mut limited);
-            if Version::minimum_for(&limited.outline()) >= row.version
+            // An agency that has merely not connected must not cost the defaults that the newer rows have kept.
+            let needs = if row.is_assumed { limited.outline() } else { self.outline() };
+            if Version::minimum_for(&needs) >= row.version
                 && older.iter().all(|party| party.can_be_awaited)
             {
                 break;
