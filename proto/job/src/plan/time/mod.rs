@@ -18,9 +18,12 @@ pub const SHORT_TEXT_TOKENS: u32 = 32;
 /// The time to score a row with one model, relative to the time for its gradient.
 const SCORING_COST: f64 = 0.5;
 
-/// Seconds to start a trainer and try it out, and to hash and load one byte of a base.
+/// Seconds to start a trainer, and to hash and load one byte of a base.
 const START_SECONDS: f64 = 1.0;
 const SECONDS_PER_BASE_BYTE: f64 = 5e-9;
+
+/// The threads of a small node, each of which computes rows of full length in the trial before a job.
+const TRIAL_THREADS: f64 = 2.0;
 
 /// Seconds of a round's messages, signatures and durable writes.
 const SECONDS_PER_ROUND: f64 = 0.03;
@@ -69,12 +72,13 @@ impl<'a> JobTime<'a> {
         self.preparation_seconds(table) + self.seconds_of(table, |_| true)
     }
 
-    /// Returns the seconds to load the model, read the records and compute their frozen features for the first time.
+    /// Returns the seconds to load and try the model, read the records and compute their frozen features for the first time.
     #[must_use]
     pub fn preparation_seconds(&self, table: &TableSize) -> f64 {
         let base_bytes = self.spec.model.family().memory(&self.spec.data).frozen as f64;
         let (rows, row) = (self.plan.stored_rows(self.spec, table) as f64, self.row(table));
         START_SECONDS
+            + self.trial_seconds()
             + SECONDS_PER_BASE_BYTE * base_bytes
             + rows * (row.reading + self.kept_share(table) * row.frozen)
     }
@@ -143,6 +147,13 @@ impl<'a> JobTime<'a> {
             Some((_, table)) => table.clone(),
             None => TableSize::upper_bound(declared.iter().copied().max().unwrap_or(0)),
         }
+    }
+
+    /// Each thread scores one row and trains on one, and also on a unit of two rows if the job has such units.
+    fn trial_seconds(&self) -> f64 {
+        let row = self.row(&TableSize::upper_bound(0));
+        let trained = if self.plan.main().rows_per_unit(self.spec) > 1 { 3.0 } else { 1.0 };
+        TRIAL_THREADS * (trained + SCORING_COST) * (row.frozen + row.gradient)
     }
 
     fn seconds_of(&self, table: &TableSize, is_counted: fn(Operation) -> bool) -> f64 {
