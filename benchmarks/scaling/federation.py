@@ -76,7 +76,7 @@ class Agencies(Federation):
     def install(self, source: Source, counts: Sequence[int], base: Path | None = None) -> None:
         """Starts the aggregator and sets up the nodes, each of which declares its number of records."""
         self.source, self.base = source, base
-        self.run(f"aggregator init --data-dir aggregator --listen {self.address} --host 127.0.0.1")
+        self.run_aggregator(f"init --data-dir aggregator --listen {self.address} --host 127.0.0.1")
         self.environment["GLIBC_TUNABLES"] = ONE_HEAP
         self.serve("aggregator", "aggregator")
         self.environment["GLIBC_TUNABLES"] = NODE_HEAP
@@ -84,7 +84,7 @@ class Agencies(Federation):
         (self.folder / "notes.card.toml").write_text(source.codebook)
         (self.folder / "visits.card.toml").write_text(inputs.LABEL_CODEBOOK)
         codebooks = "--codebook notes.card.toml --codebook visits.card.toml"
-        self.run(f"aggregator invite --data-dir aggregator --researcher ada --out . {codebooks}", *self.names)
+        self.run_aggregator(f"invite --data-dir aggregator --researcher ada --out . {codebooks}", *self.names)
         self.run("connect --invitation ada.invitation")
         for name, count in zip(self.names, counts, strict=True):
             self.install_node(name, count)
@@ -133,6 +133,9 @@ class Agencies(Federation):
     def run(self, line: str, *arguments: object) -> str:
         """Runs `tributary` with the words of `line` and further arguments, and returns its standard output."""
         return self.call("tributary", *line.split(), *arguments)[0]
+
+    def run_aggregator(self, line: str, *arguments: object) -> str:
+        return self.call("tributary", "aggregator", *line.split(), *arguments)[0]
 
     def run_at(self, name: str, line: str, *arguments: object) -> str:
         return self.run(f"node {line}", *arguments, "--data-dir", name)

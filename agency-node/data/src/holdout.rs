@@ -18,14 +18,7 @@ use crate::source::Row;
 const RECORDS_PER_PARTITION: usize = 3 << 19;
 
 /// The key of a secret split.
-#[derive(Clone)]
 pub(crate) struct SplitSecret(Context);
-
-impl std::fmt::Debug for SplitSecret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("<redacted>")
-    }
-}
 
 impl SplitSecret {
     /// Derives the key from a node's secret.

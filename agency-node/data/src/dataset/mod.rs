@@ -215,8 +215,9 @@ impl Dataset {
         if self.is_language_model {
             self.window_hashes();
         }
-        if has_holdout {
-            self.split_keys();
+        if has_holdout && !self.is_empty() {
+            // The first call computes the keys of all records.
+            self.is_held_out(0, 0.0);
         }
     }
 

@@ -17,13 +17,9 @@ impl Dataset {
     /// Keys the split with a node's secret, if the job has `data.secret_split`.
     #[must_use]
     pub fn with_split_secret(mut self, secret: &[u8]) -> Self {
-        self.set_split_secret(SplitSecret::new(secret));
-        self
-    }
-
-    pub(crate) fn set_split_secret(&mut self, secret: SplitSecret) {
-        self.split_secret = self.split_secret.is_some().then_some(secret);
+        self.split_secret = self.split_secret.map(|_| SplitSecret::new(secret));
         self.split_keys.take();
+        self
     }
 
     /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
@@ -47,7 +43,7 @@ impl Dataset {
         let row = row as usize;
         // From manifest version 2 on, duplicate records are numbered, so that they are held out independently.
         if version.numbers_equal_records() || self.persons.is_some() {
-            let keys = self.split_keys();
+            let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
             return is_held_out(keys[row], share);
         }
         let mut content = Vec::new();
@@ -62,7 +58,7 @@ impl Dataset {
     /// # Panics
     /// If there is no such record or text.
     pub fn sort_by_content(&self, units: &mut [u32]) {
-        let keys = self.split_keys();
+        let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
         let split_key = |unit: u32| keys[self.rows_of_unit(unit as usize).start];
         let content = |unit: u32| {
             let mut content = Vec::new();
@@ -80,15 +76,12 @@ impl Dataset {
     ///
     /// The hash must stay private, because anyone who knows it can check a guess of the table's content.
     pub fn split_keys_hash(&self) -> Vec<u8> {
-        let mut keys = self.split_keys().to_vec();
+        let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
+        let mut keys = keys.clone();
         keys.sort_unstable();
         let mut context = Context::new(&SHA256);
         keys.iter().for_each(|split_key| context.update(&split_key.to_le_bytes()));
         context.finish().as_ref().to_vec()
-    }
-
-    pub(super) fn split_keys(&self) -> &[u32] {
-        self.split_keys.get_or_init(|| self.compute_split_keys())
     }
 
     fn compute_split_keys(&self) -> Vec<u32> {

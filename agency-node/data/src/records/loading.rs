@@ -7,11 +7,20 @@ use tributary_job::spec::DataSpec;
 
 use super::Records;
 use crate::dataset::StoreFactory;
-use crate::holdout::SplitSecret;
 use crate::periods::PeriodFilter;
 use crate::source::{Row, Table};
 use crate::table::bad_rows::ReadMode;
 use crate::{Assets, DataError, Dataset, Skipped};
+
+/// The secret from which a node derives its split.
+#[derive(Clone)]
+pub(super) struct NodeSecret(std::sync::Arc<[u8]>);
+
+impl std::fmt::Debug for NodeSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("<redacted>")
+    }
+}
 
 impl Records {
     /// Returns the records of a job at a node: those of its `periods`, if the dataset has any, and split with the node's
@@ -24,7 +33,7 @@ impl Records {
         periods: Option<&PeriodFilter>,
         secret: &[u8],
     ) -> Result<Self, DataError> {
-        Ok(Self { split_secret: Some(SplitSecret::new(secret)), ..self.in_periods(periods)? })
+        Ok(Self { split_secret: Some(NodeSecret(secret.into())), ..self.in_periods(periods)? })
     }
 
     /// Loads the records for a job. Invalid records are counted in `Skipped` instead of causing an error.
@@ -83,7 +92,7 @@ impl Records {
 
     fn split(&self, mut data: Dataset) -> Dataset {
         if let Some(secret) = &self.split_secret {
-            data.set_split_secret(secret.clone());
+            data = data.with_split_secret(&secret.0);
         }
         data
     }

@@ -29,9 +29,9 @@ use tributary_job::spec::DataSpec;
 pub use self::changes::{Extent, FormatChanges};
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
+use self::loading::NodeSecret;
 pub use self::non_records::examine_rows;
 pub use self::registration::{Registration, RegistrationError};
-use crate::holdout::SplitSecret;
 use crate::mapping::{CardRules, MappedTable, Mapping};
 use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, compute_sums};
@@ -89,7 +89,7 @@ pub struct Records {
     /// See [`ReadOptions::omitted_files`]. It is empty for jobs.
     omitted_files: BTreeSet<u64>,
     /// The key of the held-out split, or `None` for that of simulations.
-    split_secret: Option<SplitSecret>,
+    split_secret: Option<NodeSecret>,
 }
 
 impl Records {

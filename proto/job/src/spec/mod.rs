@@ -468,3 +468,9 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
     }
     errors.into_result()
 }
+
+/// Whether the training noise is calibrated to a target epsilon.
+pub(crate) fn has_target_epsilon(spec: &JobSpec) -> bool {
+    let privacy = &spec.privacy;
+    privacy.mode.is_private() && privacy.epsilon.is_some() && privacy.noise_multiplier.is_none()
+}

@@ -17,7 +17,7 @@ mod unchanged_table;
 use tributary_data::periods::PeriodFilter;
 use tributary_dp::DpError;
 use tributary_job::{Job, Manifest, ModelState, Placement, Plan};
-use tributary_secagg::{Fault, Limits, NodeConfig, NodeEpoch, NodeIndex, ResultQc};
+use tributary_secagg::{Fault, Limits, NodeConfig, NodeEpoch, NodeIndex, ResultQc, RoundStart};
 use tributary_wire::session::{RefusalCode, ReportCode};
 
 use self::checkpoints::CheckpointHistory;
@@ -31,13 +31,19 @@ use self::source::SignedStatement;
 use self::start::InitialState;
 use self::transfer::Transfer;
 use self::unchanged_table::TableDigests;
-use super::loading::{JobInput, Load, with_tensors};
-use super::permission::PendingStart;
-use super::{DatasetSource, EngineSetup, Output, Secret, StoredJob, report};
+use super::loading::{JobInput, Load, Task, resolve_participation, with_tensors};
+use super::{EngineSetup, Output, Secret, StoredJob, report};
 use crate::budget_ledger::{ContinuedJob, JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{BlockingConditions, Deferral};
 use crate::engine::error::{RestoreError, TransferError};
 use crate::policy::Refusal;
+
+/// An attempt that the aggregator has announced, and that this node has not joined yet.
+pub(super) struct PendingStart {
+    pub(super) start: RoundStart,
+    /// The inspection of the source. It is `None` during a load, after which the source is inspected again.
+    pub(super) inspection: Option<Task<()>>,
+}
 
 /// A job in progress.
 pub struct ActiveJob {
@@ -337,30 +343,6 @@ impl ActiveJob {
         out.push(report(self.hash(), round, attempt, code));
         self.abandon_round();
     }
-}
-
-/// Returns this agency's roster index and the job's dataset.
-pub(super) fn resolve_participation<'a>(
-    setup: &'a EngineSetup,
-    job: &Job,
-) -> Result<(NodeIndex, &'a DatasetSource), Refusal> {
-    let (manifest, spec) = (job.manifest(), job.spec());
-    let not_in_roster = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
-    let own_index = manifest
-        .index_of(&setup.agency)
-        .ok_or_else(|| not_in_roster("this agency is not listed in the job's roster"))?;
-    if job.roster().members.get(usize::from(own_index)) != Some(&setup.identity.verifying_key()) {
-        return Err(not_in_roster("the job's roster lists this agency with another signing key"));
-    }
-    let source = setup.datasets.get(&spec.dataset).ok_or_else(|| {
-        Refusal::new(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset))
-    })?;
-    let declared = manifest.roster.get(usize::from(own_index)).map(|r| r.declared_records);
-    if declared != Some(source.declared_records) {
-        let text = "the declared records in the job's roster differ from the count registered at this node";
-        return Err(Refusal::new(RefusalCode::SchemaMismatch, text));
-    }
-    Ok((NodeIndex(own_index), source))
 }
 
 /// Returns a job's maximum cost, or `None` if it has no noise.

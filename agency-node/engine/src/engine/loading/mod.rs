@@ -18,6 +18,7 @@ use tributary_job::analyses::Table;
 use tributary_job::plan::{JobTime, TableSize};
 use tributary_job::{Job, Placement};
 use tributary_model_files::tensor_file;
+use tributary_secagg::NodeIndex;
 use tributary_training::Trainer;
 use tributary_wire::session::RefusalCode;
 use zeroize::Zeroizing;
@@ -32,7 +33,6 @@ pub use self::task::Spawner;
 pub(super) use self::task::Task;
 use super::admission::deferral::Deferral;
 use super::cache_fill::CacheFill;
-use super::job::resolve_participation;
 use super::{Engine, EngineSetup, Now};
 use crate::policy::Refusal;
 
@@ -215,4 +215,28 @@ pub(super) fn with_tensors(setup: &EngineSetup, job: Job) -> Result<Job, Deferra
     })?;
     let attached = tensor_file::attach(job, Some(&bytes));
     Ok(attached.map_err(|error| Refusal::new(RefusalCode::BadManifest, error.to_string()))?)
+}
+
+/// Returns this agency's roster index and the job's dataset.
+pub(super) fn resolve_participation<'a>(
+    setup: &'a EngineSetup,
+    job: &Job,
+) -> Result<(NodeIndex, &'a DatasetSource), Refusal> {
+    let (manifest, spec) = (job.manifest(), job.spec());
+    let not_in_roster = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
+    let own_index = manifest
+        .index_of(&setup.agency)
+        .ok_or_else(|| not_in_roster("this agency is not listed in the job's roster"))?;
+    if job.roster().members.get(usize::from(own_index)) != Some(&setup.identity.verifying_key()) {
+        return Err(not_in_roster("the job's roster lists this agency with another signing key"));
+    }
+    let source = setup.datasets.get(&spec.dataset).ok_or_else(|| {
+        Refusal::new(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset))
+    })?;
+    let declared = manifest.roster.get(usize::from(own_index)).map(|r| r.declared_records);
+    if declared != Some(source.declared_records) {
+        let text = "the declared records in the job's roster differ from the count registered at this node";
+        return Err(Refusal::new(RefusalCode::SchemaMismatch, text));
+    }
+    Ok((NodeIndex(own_index), source))
 }

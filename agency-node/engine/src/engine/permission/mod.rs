@@ -13,7 +13,6 @@ use tributary_secagg::ServerMessage;
 use tributary_secagg::messages::Kind;
 use tributary_wire::session::{RefusalCode, RefusalDetail, ReportCode, ToNode};
 
-pub(super) use self::round_start::PendingStart;
 use super::job::ActiveJob;
 use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
 use crate::audit::{self, Event};

@@ -3,15 +3,9 @@
 use tributary_secagg::RoundStart;
 use tributary_wire::session::ReportCode;
 
+use crate::engine::job::PendingStart;
 use crate::engine::loading::Task;
 use crate::engine::{ActiveJob, Engine, Now, Output, Recency};
-
-/// An attempt that the aggregator has announced, and that this node has not joined yet.
-pub(in crate::engine) struct PendingStart {
-    start: RoundStart,
-    /// The inspection of the source. It is `None` during a load, after which the source is inspected again.
-    inspection: Option<Task<()>>,
-}
 
 impl Engine {
     pub(in crate::engine) fn handle_round_start(

@@ -167,7 +167,7 @@ fn over_memory(
     // Older nodes judge a job by the largest agency's need.
     let judges_own_need = |entry: &&Entry| {
         capacity.is_some()
-            || entry.report.manifest_version > tributary_job::Version::SIXTEEN.number()
+            || entry.report.manifest_version > tributary_job::Version::OF_RELEASE_0_7.number()
     };
     let declared =
         entry.filter(judges_own_need).map_or(largest, |entry| entry.report.declared_records);

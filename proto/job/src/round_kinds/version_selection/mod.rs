@@ -4,7 +4,8 @@
 
 use crate::operation::Operation;
 use crate::plan::{MAX_RECORDS_PER_NODE, Plan};
-use crate::spec::version::{has_holdout_split, has_target_epsilon, needs};
+use crate::spec::has_target_epsilon;
+use crate::spec::version::{has_holdout_split, needs};
 use crate::spec::{JobSpec, ModelSpec, TextSpec};
 use crate::version::Version;
 

@@ -8,8 +8,8 @@ use tributary_dp::Unit;
 use super::{JobSpec, ModelSpec, WrittenJob};
 use crate::data::DEFAULT_EMBEDDING_NORM;
 use crate::family::trees::{BUCKETS, Method};
+use crate::spec::has_target_epsilon;
 use crate::spec::training::{centring_rounds, tail_rounds};
-use crate::spec::version::has_target_epsilon;
 
 /// A job with at least this many default calibration rounds gives some of them to its final tail rounds.
 const AMPLE_CALIBRATION_ROUNDS: u32 = 10;

@@ -18,17 +18,11 @@ mod tree_sizes;
 mod trees;
 
 use super::training::calibration;
+pub(super) use super::written::{CLIP_NORM, SAMPLING_RATE};
 use super::{JobSpec, ModelSpec, OptimiserKind, PLACEHOLDER_RECORDS, WrittenJob, recipe};
 use crate::family::trees::Method;
 pub(crate) use measurements::concentrated_mu;
 pub use measurements::epsilon_per_evaluation;
-
-/// The default clip norm in privacy mode `none`. It is large enough to clip few records, and small enough for fine
-/// quantisation.
-pub(super) const CLIP_NORM: f64 = 10.0;
-
-/// The default sampling rate in mode `none`. Without noise, sampling only makes gradients less accurate.
-pub(super) const SAMPLING_RATE: f64 = 1.0;
 
 /// The default hyperparameters of a job.
 #[derive(Debug, Clone, Copy, PartialEq)]

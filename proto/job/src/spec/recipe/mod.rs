@@ -6,15 +6,13 @@
 
 mod documents;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-
 use self::documents::Corpus;
 pub(super) use self::documents::{document_length, weight_agencies};
 use super::derived_defaults::passes::{self, share_of_round};
 use super::derived_defaults::{
     CLIP_NORM, DefaultSettings, concentrated_mu, round_to_two_digits, total_records,
 };
+pub use super::written::{Auto, Passes};
 use super::{Edition, JobSpec, ModelSpec, OptimiserKind, WrittenJob};
 use crate::family::LoraSpec;
 
@@ -61,24 +59,6 @@ const MIN_ROUNDS: f64 = 20.0;
 /// The texts in a round, and the most rounds, without noise.
 const NOISELESS_BATCH: f64 = 16.0;
 const MAX_NOISELESS_ROUNDS: f64 = 200.0;
-
-/// How often a job reads each training record, on average.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "a number of passes, or \"auto\"")]
-pub enum Passes {
-    /// This many times.
-    Count(f64),
-    /// As often as suits the records and the epsilon.
-    Derived(Auto),
-}
-
-/// The word `auto`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Auto {
-    /// The recipe decides.
-    Auto,
-}
 
 /// The dimensions of a base on which the size of a step depends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

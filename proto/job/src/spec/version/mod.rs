@@ -99,12 +99,6 @@ pub(crate) fn needs(spec: &JobSpec, version: Version) -> bool {
     features(spec).any(|(since, _)| since == version)
 }
 
-/// Whether the training noise is calibrated to a target epsilon.
-pub(crate) fn has_target_epsilon(spec: &JobSpec) -> bool {
-    let privacy = &spec.privacy;
-    privacy.mode.is_private() && privacy.epsilon.is_some() && privacy.noise_multiplier.is_none()
-}
-
 /// Whether the label is one-versus-rest.
 fn is_one_versus_rest(spec: &JobSpec) -> bool {
     matches!(spec.data.label.values, LabelValues::Binary { negative: None, .. })

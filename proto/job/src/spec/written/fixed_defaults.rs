@@ -6,8 +6,14 @@
 use toml::de::DeTable;
 
 use super::Edition;
-use crate::spec::derived_defaults::{CLIP_NORM, SAMPLING_RATE};
 use crate::spec::{JobSpec, PrivacyMode, SecureAggregationSpec};
+
+/// The default clip norm in privacy mode `none`. It is large enough to clip few records, and small enough for fine
+/// quantisation.
+pub(in crate::spec) const CLIP_NORM: f64 = 10.0;
+
+/// The default sampling rate in mode `none`. Without noise, sampling only makes gradients less accurate.
+pub(in crate::spec) const SAMPLING_RATE: f64 = 1.0;
 
 /// Placeholder delta for mode `none`, which does not use it.
 const DELTA: f64 = 1e-6;

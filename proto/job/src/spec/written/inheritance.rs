@@ -4,19 +4,6 @@ use super::WrittenJob;
 use crate::spec::derived_defaults::{DefaultSettings, fill_steps};
 use crate::spec::{DataSpec, JobSpec, ModelSpec};
 
-/// What an earlier job has decided for the job that builds on its model.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(in crate::spec) struct Predecessor {
-    /// Whether it trained a head, whose inputs must stay as they are.
-    pub has_head: bool,
-    /// Whether it trained trees, whose folds must stay as they are.
-    pub has_trees: bool,
-    /// Whether it has decided how records are held out. By default, the job in `from_job` has.
-    has_split: Option<bool>,
-    /// Its `data.key_column`.
-    pub(super) key_column: Option<String>,
-}
-
 impl WrittenJob {
     pub(in crate::spec) fn inherits_split(&self) -> bool {
         self.predecessor.has_split.unwrap_or(self.from_job.is_some())

@@ -8,16 +8,16 @@ mod file;
 mod fixed_defaults;
 mod inheritance;
 mod key;
+mod passes;
 mod stated;
 
 pub use self::edition::Edition;
-pub(super) use self::fixed_defaults::ExplicitKeys;
-use self::inheritance::Predecessor;
+pub(super) use self::fixed_defaults::{CLIP_NORM, ExplicitKeys, SAMPLING_RATE};
+pub use self::passes::{Auto, Passes};
 use self::stated::StatedSettings;
 use super::card::CardSpec;
 use super::evaluation::EvaluationSpec;
 use super::fairness::{FairnessSpec, RepairSpec};
-use super::recipe::Passes;
 use super::stage::{Continuation, Stage};
 use super::{
     DataSpec, JobSpec, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec,
@@ -83,6 +83,19 @@ pub(super) struct OlderSoftware {
     pub composes_sequentially: bool,
     /// A `data.max_windows_per_text` that the job had to give up. It still tells the recipe how long the texts are.
     pub lifted_windows: Option<u32>,
+}
+
+/// What an earlier job has decided for the job that builds on its model.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Predecessor {
+    /// Whether it trained a head, whose inputs must stay as they are.
+    pub has_head: bool,
+    /// Whether it trained trees, whose folds must stay as they are.
+    pub has_trees: bool,
+    /// Whether it has decided how records are held out. By default, the job in `from_job` has.
+    has_split: Option<bool>,
+    /// Its `data.key_column`.
+    key_column: Option<String>,
 }
 
 impl WrittenJob {

@@ -3,7 +3,7 @@
 use std::mem::take;
 
 use crate::family::trees::Method;
-use crate::spec::version::has_target_epsilon;
+use crate::spec::has_target_epsilon;
 use crate::spec::{JobSpec, ModelSpec, OptimiserKind};
 
 /// Each field is `None` if the file omits the setting. Settings that are optional in a resolved job too stay in their sections.
