@@ -7,7 +7,8 @@ use std::path::Path;
 
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::Normalisation;
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_model_files::release;
 
 use crate::error::InferenceError;
 use crate::source::{Source, read_dataset};
@@ -23,6 +24,11 @@ pub(crate) fn local_spec(data: &DataSpec) -> DataSpec {
         groups: Vec::new(),
         ..data.clone()
     }
+}
+
+/// Whether a job has trained the model's base, which an agency would not have without the federation.
+pub(crate) fn has_federated_base(model: &ModelSpec, assets: &Assets) -> bool {
+    release::has_federated_base(model, |sha256| assets.find("base model", sha256).ok())
 }
 
 /// Returns a hash of the inputs and labels of some rows.

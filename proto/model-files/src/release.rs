@@ -116,6 +116,17 @@ pub fn stages_of_weights(file: &Path) -> Result<Vec<Stage>, ReleaseError> {
     stages_on_card(folder, &job_hash, data.as_ref())
 }
 
+/// Whether a job has trained a model's base or its tensor file. `find` returns the path of the file with a SHA-256.
+pub fn has_federated_base(model: &ModelSpec, find: impl Fn(&str) -> Option<PathBuf>) -> bool {
+    let files = model.base_files().into_iter().flat_map(|base| base.files);
+    let weights = files.filter(|file| file.is_weights()).map(|file| file.sha256.as_str());
+    // Only a job's weights can lack their card.
+    let is_federated =
+        |file: PathBuf| !stages_of_weights(&file).is_ok_and(|stages| stages.is_empty());
+    model.tensor_file().is_some_and(|file| file.origin_job().is_some())
+        || weights.take(1).chain(model.base_sha256()).filter_map(find).any(is_federated)
+}
+
 fn stages_on_card(
     folder: &Path,
     job_hash: &str,

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use safetensors::SafeTensors;
 use safetensors::tensor::{Dtype, TensorView};
-use tributary_job::Job;
 use tributary_job::family::graph::TensorFile;
 use tributary_job::spec::ModelSpec;
+use tributary_job::{Job, ParameterLayout};
 
 use crate::export::metadata;
 use crate::hash::sha256;
@@ -103,6 +103,25 @@ pub fn attach(job: Job, bytes: Option<&[u8]>) -> Result<Job, TensorFileError> {
         values.insert(name, floats(file.tensor(name).map_err(damaged)?.data()).collect());
     }
     Ok(job.with_initial_values(&values))
+}
+
+/// Replaces the values in `parameters` by the starting values that `bytes`, the model's tensor file, has for them.
+///
+/// # Errors
+/// As [`check`].
+pub fn write_starting_values(
+    (model, layout): (&ModelSpec, &ParameterLayout),
+    bytes: &[u8],
+    parameters: &mut [f32],
+) -> Result<(), TensorFileError> {
+    let file = check(model, bytes)?;
+    for tensor in layout.tensors() {
+        if let Ok(carried) = file.tensor(&tensor.name) {
+            let own = parameters.iter_mut().skip(tensor.offset);
+            own.zip(floats(carried.data())).for_each(|(own, value)| *own = value);
+        }
+    }
+    Ok(())
 }
 
 /// Checks that each tensor in `bytes` equals, under any name, one of a job's `model` file or of its `frozen` tensor file.
@@ -202,6 +221,15 @@ mod tests {
         for bytes in damaged {
             assert!(check(&model_of(&bytes), &bytes).is_err(), "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn starting_values_replace_those_of_the_rule() {
+        let bytes = file("w", [1, 2], 0.5);
+        let (model, mut parameters) = (model_of(&bytes), [0.0; 2]);
+        let layout = ParameterLayout::from_model(&model, 2, 1);
+        write_starting_values((&model, &layout), &bytes, &mut parameters).unwrap();
+        assert_eq!(parameters, [0.5; 2]);
     }
 
     #[test]

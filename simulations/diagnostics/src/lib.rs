@@ -7,4 +7,3 @@ pub mod calibration;
 pub mod effects;
 pub mod parameters;
 pub mod personal;
-pub mod shortfall;

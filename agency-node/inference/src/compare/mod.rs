@@ -4,21 +4,22 @@
 
 mod report;
 mod rows;
+mod start;
 
 use std::path::Path;
 
 use tributary_data::Dataset;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::read_with_metadata;
-use tributary_training::alone::{self, Method, Model, Task};
+use tributary_training::alone::{Method, Task};
 use tributary_training::local::Source;
+use tributary_training::scoring::parts::Scores;
 
 pub use self::report::Comparison;
-use self::report::Scores;
 use crate::error::InferenceError;
 use crate::held_out::HeldOut;
 use crate::host::{Host, card_warning, read_table};
-use crate::learning::{load, local_spec};
+use crate::learning::{has_federated_base, load, local_spec};
 
 /// The seed of the training, which makes a comparison repeatable.
 const SEED: u64 = 1;
@@ -85,12 +86,11 @@ pub fn run(
             (own, is_copied, Some(separate))
         }
     };
-    let (mut test_rows, mut training_rows): (Vec<u32>, Vec<u32>) =
+    let (mut test_rows, training_rows): (Vec<u32>, Vec<u32>) =
         (0..own.len() as u32).partition(|row| is_tested[*row as usize]);
     if let Some(separate) = &separate {
         test_rows = (0..separate.len() as u32).collect();
     }
-    rows::remove_unlisted(&own, &model.data, &mut training_rows, &mut warnings);
     if training_rows.is_empty() || test_rows.is_empty() {
         let purpose = if test_rows.is_empty() { "testing" } else { "training" };
         let problem = format!("no record is left for {purpose}: name other records with --test");
@@ -101,27 +101,33 @@ pub fn run(
 
     on_status("scoring the shared model");
     let mut trainer = host.create_trainer(&model, &assets)?;
-    let shared = Model::Parameters(file.parameters, model.normalisation.clone());
-    let shared = Scores::measure(trainer.as_mut(), &shared, &model.data, test)?;
+    let released = (&file.parameters[..], &model.normalisation);
+    let shared = Scores::measure(trainer.as_mut(), released, &model.data, test)?;
     on_status("training alone");
-    let network = alone::network(&model.model).into_owned();
+    let start = start::find_carried((path, &model), &assets, SEED, &mut warnings)?;
+    let task = Task {
+        model: &model.model,
+        data: &model.data,
+        drops_base: has_federated_base(&model.model, &assets),
+        start: start.as_deref(),
+        seed: SEED,
+        method: Method::Best,
+    };
+    warnings.extend(task.warning().map(str::to_owned));
+    let network = task.network().into_owned();
     if network != model.model {
         trainer =
             host.create_trainer(&ModelDescription { model: network, ..model.clone() }, &assets)?;
     }
-    let task = Task {
-        model: &model.model,
-        data: &model.data,
-        start: None,
-        seed: SEED,
-        method: Method::Best,
-    };
     let candidates = task.train(trainer.as_mut(), &[training], None, &mut |state| {
         on_status(&format!("training alone: {:.1} passes", state.passes));
     })?;
     let best = candidates.first().ok_or_else(|| InferenceError::file(table, "gives no model"))?;
+    if !best.model.has_own_codes() {
+        warnings.extend(rows::describe_unlearned(training, &model.data));
+    }
     Ok(Comparison {
-        alone: Scores::measure(trainer.as_mut(), &best.model, &model.data, test)?,
+        alone: best.model.score(trainer.as_mut(), &model.data, test)?,
         alone_model: best.name,
         shared,
         records: [training, test].map(rows::count_records),

@@ -2,21 +2,11 @@
 
 use std::fmt;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tributary_job::spec::{DataSpec, LabelValues};
-use tributary_training::alone::Model;
-use tributary_training::local::Source;
 use tributary_training::scoring::classes::ClassScores;
-use tributary_training::{Evaluation, Trainer, TrainerError};
-
-use super::rows::group;
-
-/// The gain's standard error comes from its spread over this many independent parts of the test records.
-const PARTS: usize = 10;
-/// The 97.5 % quantile of Student's t for that number of parts.
-const T_95: f64 = 2.262;
-/// Minimum number of records, texts or persons for an interval.
-const MIN_INTERVAL_UNITS: usize = 50;
+use tributary_training::scoring::gain::{Gain, Verdict};
+use tributary_training::scoring::parts::Scores;
 
 /// The shared model against the agency's own.
 #[derive(Debug)]
@@ -33,68 +23,24 @@ pub struct Comparison {
     pub warnings: Vec<String>,
 }
 
-/// One model's scores on the test records.
-#[derive(Debug)]
-pub(super) struct Scores {
-    score: Option<f64>,
-    loss: Option<f64>,
-    classes: Option<ClassScores>,
-    /// The score on each part on which it is defined.
-    parts: Vec<f64>,
-}
-
-impl Scores {
-    pub fn measure(
-        trainer: &mut dyn Trainer,
-        model: &Model,
-        data: &DataSpec,
-        test: Source<'_>,
-    ) -> Result<Self, TrainerError> {
-        let score = |evaluation: Evaluation| {
-            if data.is_language_model() {
-                evaluation.log_loss.map(f64::exp).filter(|value| value.is_finite())
-            } else {
-                evaluation.primary_metric(data)
-            }
-        };
-        let (whole, decisions) = model.score(trainer, data, test)?;
-        let (units, mut parts) =
-            (group(test.rows, test.dataset.persons().or(test.dataset.texts())), Vec::new());
-        if units.len() >= MIN_INTERVAL_UNITS {
-            for part in 0..PARTS {
-                let rows: Vec<u32> =
-                    units[part..].iter().step_by(PARTS).copied().flatten().copied().collect();
-                parts.extend(score(model.score(trainer, data, Source { rows: &rows, ..test })?.0));
-            }
-        }
-        Ok(Self {
-            score: score(whole),
-            loss: whole.log_loss,
-            classes: ClassScores::new(&data.label, &decisions),
-            parts,
-        })
-    }
-
-    fn to_json(&self) -> Value {
-        json!({ "score": self.score, "loss": self.loss, "classes": self.classes })
-    }
-}
-
 impl Comparison {
     /// Returns what a command prints.
     pub fn format(&self, is_json: bool) -> String {
         if !is_json {
             return self.to_string();
         }
+        let to_json = |scores: &Scores| json!({ "score": self.score(scores), "loss": scores.whole.log_loss, "classes": self.score_classes(scores) });
+        let gain = self.gain();
         let report = json!({
             "records": { "training": self.records[0], "test": self.records[1] },
             "held_out": self.is_held_out,
             "metric": self.metric_name(),
-            "shared": self.shared.to_json(),
-            "alone": self.alone.to_json(),
+            "shared": to_json(&self.shared),
+            "alone": to_json(&self.alone),
             "alone_model": self.alone_model,
-            "gain": self.gain(),
-            "interval": self.interval(),
+            "gain": gain.map(|gain| gain.value),
+            "interval": gain.and_then(|gain| gain.interval),
+            "verdict": gain.map_or(Verdict::Undecided, |gain| gain.verdict),
             "warnings": self.warnings,
         });
         format!("{report:#}\n")
@@ -112,26 +58,26 @@ impl Comparison {
         }
     }
 
-    /// Returns by how much the shared model is better. Without a label, lower scores are better.
-    fn gain(&self) -> Option<f64> {
-        let (shared, alone) = (self.shared.score?, self.alone.score?);
-        Some(if self.data.has_label() { shared - alone } else { alone - shared })
+    fn score(&self, Scores { whole, .. }: &Scores) -> Option<f64> {
+        if self.data.is_language_model() {
+            whole.log_loss.map(f64::exp).filter(|value| value.is_finite())
+        } else {
+            whole.primary_metric(&self.data)
+        }
     }
 
-    /// Returns the gain's 95 % confidence interval, which covers the choice of test records.
-    fn interval(&self) -> Option<[f64; 2]> {
-        let differences: Vec<f64> = self
-            .shared
-            .parts
-            .iter()
-            .zip(&self.alone.parts)
-            .map(|(shared, alone)| shared - alone)
-            .collect();
-        let gain = self.gain().filter(|_| differences.len() == PARTS)?;
-        let mean = differences.iter().sum::<f64>() / PARTS as f64;
-        let squares: f64 = differences.iter().map(|difference| (difference - mean).powi(2)).sum();
-        let margin = T_95 * (squares / (PARTS * (PARTS - 1)) as f64).sqrt();
-        Some([gain - margin, gain + margin])
+    fn score_classes(&self, scores: &Scores) -> Option<ClassScores> {
+        ClassScores::new(&self.data.label, &scores.decisions)
+    }
+
+    /// Returns by how much the shared model's score is better.
+    fn gain(&self) -> Option<Gain> {
+        if !self.data.is_language_model() {
+            return Gain::in_primary_metric(&self.data, &self.shared, &self.alone);
+        }
+        let (gain, shared) = (Gain::in_loss(&self.shared, &self.alone)?, self.score(&self.shared)?);
+        let to_perplexity = |nats: f64| shared * nats.exp_m1();
+        Some(Gain::new(to_perplexity(gain.value), gain.interval.map(|all| all.map(to_perplexity))))
     }
 }
 
@@ -142,21 +88,23 @@ impl fmt::Display for Comparison {
             value.map_or("undefined".to_owned(), |value| format!("{value:.3}"))
         };
         let pair = |shared, alone| format!("{} shared, {} alone", number(shared), number(alone));
-        let verdict = match self.interval() {
-            Some([low, _]) if low > 0.0 => "the shared model is better",
-            Some([_, high]) if high < 0.0 => "training alone is better",
-            Some(_) => "chance can explain the difference",
-            None => "the test records are too few to rule out chance",
+        let gain = self.gain();
+        let interval = gain.and_then(|gain| gain.interval);
+        let verdict = match gain.map(|gain| gain.verdict) {
+            Some(Verdict::Better) => "the shared model is better",
+            Some(Verdict::Worse) => "training alone is better",
+            _ if interval.is_some() => "chance can explain the difference",
+            _ => "the test records are too few to rule out chance",
         };
         let interval =
-            self.interval().map(|[low, high]| format!(" (95 % interval {low:.3} to {high:.3})"));
+            interval.map(|[low, high]| format!(" (95 % interval {low:.3} to {high:.3})"));
         writeln!(
             f,
             "gain       {}{}: {verdict}",
-            number(self.gain()),
+            number(gain.map(|gain| gain.value)),
             interval.unwrap_or_default()
         )?;
-        writeln!(f, "{:10} {}", self.metric_name(), pair(shared.score, alone.score))?;
+        writeln!(f, "{:10} {}", self.metric_name(), pair(self.score(shared), self.score(alone)))?;
         let origin = if self.is_held_out {
             "that the shared model's jobs held out"
         } else {
@@ -164,12 +112,15 @@ impl fmt::Display for Comparison {
         };
         writeln!(f, "test       {test} records {origin}")?;
         writeln!(f, "alone      {alone_model}, trained on {training} records")?;
-        let (Some(shared), Some(alone)) = (&shared.classes, &alone.classes) else { return Ok(()) };
+        let (Some(shared), Some(alone)) = (&self.score_classes(shared), &self.score_classes(alone))
+        else {
+            return Ok(());
+        };
         writeln!(f, "macro-F1   {}", pair(Some(shared.macro_f1), Some(alone.macro_f1)))?;
         if shared.unlisted > 0 {
             writeln!(
                 f,
-                "unlisted   {} test records have none of the model's classes, and count as errors",
+                "unlisted   {} test records have none of the model's classes, and count as errors of the shared model",
                 shared.unlisted
             )?;
         }

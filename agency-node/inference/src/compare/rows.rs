@@ -1,10 +1,10 @@
-//! Chooses and groups the rows of a comparison.
+//! Chooses and counts the rows of a comparison.
 //!
 //! This module reads no files and needs no trainer.
 
 use std::collections::HashMap;
 
-use tributary_data::{Dataset, Persons};
+use tributary_data::Dataset;
 use tributary_job::spec::DataSpec;
 use tributary_training::local::Source;
 
@@ -41,28 +41,24 @@ pub(super) fn find_copied(own: &Dataset, test: &Dataset, warnings: &mut Vec<Stri
     is_copied
 }
 
-/// Removes the rows whose label is none of a classifier's classes, because no output could learn from them.
-pub(super) fn remove_unlisted(
-    dataset: &Dataset,
+/// Returns the warning that "alone" has not learned the labels that a classifier does not list, if the records have any.
+pub(super) fn describe_unlearned(
+    Source { dataset, rows }: Source<'_>,
     data: &DataSpec,
-    rows: &mut Vec<u32>,
-    warnings: &mut Vec<String>,
-) {
-    let (Some(classes), before) = (data.class_count(), rows.len()) else { return };
-    rows.retain(|row| (dataset.label(*row) as usize) < classes);
-    if rows.len() < before {
-        warnings.push(format!("{} training records were left out, because their labels are not among the model's classes.", before - rows.len()));
-    }
+) -> Option<String> {
+    let classes = data.class_count()?;
+    let count = rows.iter().filter(|row| dataset.label(**row) as usize >= classes).count();
+    (count > 0).then(|| {
+        format!(
+            "\"alone\" was trained without the {count} records whose labels are not among the model's classes, because a \
+             regression on all labels would not fit into the memory. For a fair comparison, use a sample of the table."
+        )
+    })
 }
 
 /// Counts records, and the windows of a text as one.
-pub(super) fn count_records(source: Source<'_>) -> usize {
-    source.dataset.texts().map_or(source.rows.len(), |texts| group(source.rows, Some(texts)).len())
-}
-
-/// Groups ascending rows by their person or text. Without `units`, each row is a group.
-pub(super) fn group<'a>(rows: &'a [u32], units: Option<&'a Persons>) -> Vec<&'a [u32]> {
-    let Some(units) = units else { return rows.chunks(1).collect() };
-    let groups = (0..units.len() as u32).map(|unit| units.all_rows_of(unit));
-    groups.filter(|group| group.iter().all(|row| rows.binary_search(row).is_ok())).collect()
+pub(super) fn count_records(Source { dataset, rows }: Source<'_>) -> usize {
+    let Some(texts) = dataset.texts() else { return rows.len() };
+    let windows = (0..texts.len() as u32).map(|text| texts.all_rows_of(text));
+    windows.filter(|windows| windows.iter().all(|row| rows.binary_search(row).is_ok())).count()
 }

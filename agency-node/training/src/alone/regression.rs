@@ -1,9 +1,10 @@
-//! Logistic regression with a ridge penalty, which cross-validation chooses.
+//! Logistic, linear and Poisson regression with a ridge penalty, which cross-validation chooses.
 //!
 //! This module needs no trainer. A *point* has the weights `[columns, outputs]` of the centred and scaled inputs, followed by
 //! the intercepts.
 
 use tributary_data::sparse::SparseRows;
+use tributary_job::model::label_scale::deviance;
 
 use super::lbfgs::{dot, minimise};
 use crate::built_in::design::{Design, add_scaled};
@@ -29,22 +30,35 @@ const SEARCH_TOLERANCE: f64 = 1e-3;
 const FINAL_TOLERANCE: f64 = 1e-4;
 /// The floor of probabilities, which avoids slow subnormal numbers.
 const MIN_PROBABILITY: f32 = 1e-12;
+/// The limit of the logarithm of an expected count, which keeps the loss of a long trial step finite.
+const MAX_LOG_COUNT: f32 = 30.0;
+
+/// A record's label, in the units of [training](tributary_data::Dataset::training_targets).
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    Class(usize),
+    Number(f32),
+    /// Its expectation is `exp(output + offset)`.
+    Count {
+        count: f32,
+        offset: f32,
+    },
+}
 
 /// What a regression knows of a record besides its inputs.
 pub(super) struct Example {
-    pub class: usize,
+    pub outcome: Outcome,
     pub weight: f32,
     /// The validation records are fold 0.
     pub fold: usize,
 }
 
-/// A fitted regression.
-pub(super) struct Fit {
+/// The parameters of a fitted regression.
+#[derive(Debug, Clone)]
+pub(super) struct Layer {
     /// `[outputs, inputs]`.
     pub weights: Vec<f32>,
     pub biases: Vec<f32>,
-    /// The mean loss on fold 0, of the fit without that fold.
-    pub validation_loss: f64,
 }
 
 /// The records of a regression, of which there must be some.
@@ -72,10 +86,11 @@ impl Regression {
         Self { design, examples, width, outputs, means, scale }
     }
 
-    /// Chooses the penalty, and fits all records except those of the fold `left_out`.
+    /// Chooses the penalty, and returns the fit without fold 0 and the fit on all records.
     ///
-    /// The criterion is the Brier score. The log loss would be dominated by the rare classes that a fold's fit has not seen.
-    pub fn fit(&self, left_out: Option<usize>) -> Fit {
+    /// The criterion is the squared error, which for classes is the Brier score. The log loss would be dominated by the rare
+    /// classes that a fold's fit has not seen.
+    pub fn fit(&self) -> [Layer; 2] {
         let mut folds: Vec<usize> = self.examples.iter().map(|example| example.fold).collect();
         folds.sort_unstable();
         let last_fold = folds.into_iter().take(ENOUGH_SCORED).max().unwrap_or(0);
@@ -91,7 +106,7 @@ impl Regression {
                     point,
                     looseness * SEARCH_TOLERANCE,
                 );
-                score += self.score(point, fold).0;
+                score += self.score(point, fold);
             }
             best_score = best_score.min(score);
             if score <= best_score + SLACK * (*first_score.get_or_insert(score) - best_score) {
@@ -101,19 +116,23 @@ impl Regression {
                 break;
             }
         }
-        let validation_loss = self.score(&point, 0).1;
+        let validated = self.to_layer(&point);
         minimise(
-            &|point| self.objective(point, PENALTIES[best], left_out),
+            &|point| self.objective(point, PENALTIES[best], None),
             &mut point,
             looseness * FINAL_TOLERANCE,
         );
+        [validated, self.to_layer(&point)]
+    }
+
+    fn to_layer(&self, point: &[f32]) -> Layer {
         let mut weights = vec![0.0; self.outputs * self.width];
         for (column, values) in self.design.columns.iter().zip(point.chunks(self.outputs)) {
             for (output, value) in values.iter().enumerate() {
                 weights[output * self.width + column] = self.scale * value;
             }
         }
-        Fit { weights, biases: self.biases(&point), validation_loss }
+        Layer { weights, biases: self.biases(point) }
     }
 
     /// Returns the biases for inputs that are not centred.
@@ -126,29 +145,16 @@ impl Regression {
         biases
     }
 
-    /// Returns each record's probabilities minus its label, `[records, outputs]`, and its loss.
+    /// Returns each record's predictions minus its label, `[records, outputs]`, and its loss.
     fn residuals(&self, point: &[f32]) -> (Vec<f32>, Vec<f32>) {
         let (mut residuals, biases) =
             (self.design.multiply(point, self.outputs), self.biases(point));
         let mut losses = Vec::with_capacity(self.examples.len());
-        for (row, &Example { class, .. }) in residuals.chunks_mut(self.outputs).zip(&self.examples)
-        {
+        for (row, example) in residuals.chunks_mut(self.outputs).zip(&self.examples) {
             row.iter_mut()
                 .zip(&biases)
                 .for_each(|(logit, bias)| *logit = self.scale * *logit + bias);
-            let probability = if let [logit] = &mut *row {
-                let sign = if class == 1 { 1.0 } else { -1.0 };
-                let probability = sigmoid(sign * *logit).max(MIN_PROBABILITY);
-                *logit = sign * (probability - 1.0);
-                probability
-            } else {
-                softmax(row);
-                row.iter_mut().for_each(|value| *value = value.max(MIN_PROBABILITY));
-                let probability = row[class];
-                row[class] -= 1.0;
-                probability
-            };
-            losses.push(-probability.ln());
+            losses.push(example.outcome.write_residuals(row));
         }
         (residuals, losses)
     }
@@ -182,18 +188,41 @@ impl Regression {
         (value + f64::from(squares) / 2.0, gradient)
     }
 
-    /// Returns a fold's summed Brier score and its mean loss.
-    fn score(&self, point: &[f32], fold: usize) -> (f64, f64) {
-        let (residuals, losses) = self.residuals(point);
-        let (mut brier, mut total, mut count) = (0.0, 0.0, 0_u32);
-        for ((row, loss), example) in residuals.chunks(self.outputs).zip(losses).zip(&self.examples)
-        {
-            if example.fold == fold {
-                brier += f64::from(example.weight * dot(row, row));
-                total += f64::from(loss);
-                count += 1;
+    /// Returns a fold's summed squared error.
+    fn score(&self, point: &[f32], fold: usize) -> f64 {
+        let (residuals, _) = self.residuals(point);
+        let rows = residuals.chunks(self.outputs).zip(&self.examples);
+        let scored = rows.filter(|(_, example)| example.fold == fold);
+        scored.map(|(row, example)| f64::from(example.weight * dot(row, row))).sum()
+    }
+}
+
+impl Outcome {
+    /// Replaces a record's outputs by the gradient of its loss, and returns that loss.
+    fn write_residuals(self, outputs: &mut [f32]) -> f32 {
+        match self {
+            Self::Class(class) if outputs.len() == 1 => {
+                let sign = if class == 1 { 1.0 } else { -1.0 };
+                let probability = sigmoid(sign * outputs[0]).max(MIN_PROBABILITY);
+                outputs[0] = sign * (probability - 1.0);
+                -probability.ln()
+            }
+            Self::Class(class) => {
+                softmax(outputs);
+                outputs.iter_mut().for_each(|value| *value = value.max(MIN_PROBABILITY));
+                let probability = outputs[class];
+                outputs[class] -= 1.0;
+                -probability.ln()
+            }
+            Self::Number(number) => {
+                outputs[0] -= number;
+                outputs[0].powi(2) / 2.0
+            }
+            Self::Count { count, offset } => {
+                let expected = (outputs[0] + offset).clamp(-MAX_LOG_COUNT, MAX_LOG_COUNT).exp();
+                outputs[0] = expected - count;
+                (deviance(count.into(), expected.into()) / 2.0) as f32
             }
         }
-        (brier, total / f64::from(count.max(1)))
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! They are a tenth of the records, or of the persons if those are known. No test record is among them.
 
+use tributary_job::spec::DataSpec;
+
 use super::Method;
 use crate::local::Source;
 
@@ -66,6 +68,34 @@ pub fn split(
     let split_dataset =
         |source: &Source<'_>| hold_out_every_tenth(source.rows, block_rows(source.rows.len()));
     person_splits.unwrap_or_else(|| sources.iter().map(split_dataset).collect())
+}
+
+/// Returns the splits without the rows whose label is none of a classifier's classes.
+pub(super) fn keep_listed(
+    sources: &[Source<'_>],
+    splits: &[ValidationSplit],
+    data: &DataSpec,
+) -> Vec<ValidationSplit> {
+    let mut splits = splits.to_vec();
+    let Some(classes) = data.class_count() else { return splits };
+    for (Source { dataset, .. }, (training, validation)) in sources.iter().zip(&mut splits) {
+        for rows in [training, validation] {
+            rows.retain(|row| (dataset.label(*row) as usize) < classes);
+        }
+    }
+    splits
+}
+
+/// Returns the training records and the validation records of the sources.
+pub(super) fn select<'a>(
+    sources: &[Source<'a>],
+    splits: &'a [ValidationSplit],
+) -> [Vec<Source<'a>>; 2] {
+    let sides = sources.iter().zip(splits).map(|(source, (training, validation))| {
+        (Source { rows: training, ..*source }, Source { rows: validation, ..*source })
+    });
+    let (training, validation) = sides.unzip();
+    [training, validation]
 }
 
 /// Returns a fold, counted from 1, for each training row. A person's rows, or else adjacent rows, share their fold.

@@ -7,14 +7,16 @@
 mod passes;
 mod validation;
 
-use tributary_data::Dataset;
-use tributary_job::JobSpec;
-use tributary_training::Evaluation;
-use tributary_training::alone::{self, Candidate, Method, Task};
-use tributary_training::local::Source;
-use tributary_training::scoring::classes::Decision;
+use std::path::PathBuf;
 
-use crate::shortfall;
+use tributary_data::{Dataset, TokenizerCache};
+use tributary_job::JobSpec;
+use tributary_model_files::release::has_federated_base;
+use tributary_training::Evaluation;
+use tributary_training::alone::{Candidate, Method, Task};
+use tributary_training::local::Source;
+use tributary_training::scoring::parts::Scores;
+
 use tributary_federation::error::SimulationError;
 use tributary_federation::parallel;
 use tributary_federation::tables::data::{Tables, all_rows};
@@ -29,7 +31,7 @@ pub use passes::Passes;
 pub enum BaselineModels {
     /// The job's own network, trained for a few passes. This isolates the cost of federation itself.
     SameNetwork,
-    /// Train both the job's network (to convergence) and boosted trees, and use the one with the lower validation loss.
+    /// Train a regression, the job's network (to convergence) and boosted trees, and let validation records choose.
     #[default]
     Best,
 }
@@ -41,10 +43,8 @@ pub struct BaselineResult {
     pub name: &'static str,
     /// Metrics on each test table.
     pub evaluations: Vec<Evaluation>,
-    /// Metrics on each of the [`shortfall::parts`] of the agency's own test table, if it has one.
-    parts: Vec<Evaluation>,
-    /// The best classifier's decisions on each test table.
-    decisions: Vec<Vec<Decision>>,
+    /// The best model's detailed scores on each test table; empty for the others.
+    scores: Vec<Scores>,
 }
 
 /// The models trained on the same records, best first.
@@ -57,34 +57,39 @@ pub struct Baselines {
     pub pooled: RankedBaselines,
     /// Models trained on each agency's own records, in roster order.
     pub silos: Vec<(String, RankedBaselines)>,
+    /// The warning that those models contain an earlier job's training, if that cannot be avoided.
+    pub warning: Option<&'static str>,
+}
+
+/// The initial parameters of a job's network, where they are not drawn from its seed.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Start<'a> {
+    /// Those of the release that the job continues. An agency alone would not have them.
+    pub released: Option<&'a [f32]>,
+    /// Those of the job's tensor file.
+    pub carried: Option<&'a [f32]>,
 }
 
 impl Baselines {
-    /// Returns the metrics of an agency's best model on that agency's own test rows, if it has any, and on each
-    /// of their [`shortfall::parts`].
-    pub fn on_own_test(&self, agency: usize) -> Option<(Evaluation, &[Evaluation])> {
-        let best = self.silos.get(agency)?.1.first()?;
-        Some((*best.evaluations.get(1)?, &best.parts))
+    /// Returns the scores of the best pooled model on the common test table.
+    pub fn pooled_on_test(&self) -> Option<&Scores> {
+        self.pooled.first()?.scores.first()
     }
 
-    /// Returns the decisions of an agency's best classifier on the common test table, if it has such a model.
-    pub fn decisions_on_test(&self, agency: usize) -> &[Decision] {
-        self.decisions(agency, 0).unwrap_or_default()
+    /// Returns the scores of an agency's best model on the common test table, if it has such a model.
+    pub fn on_test(&self, agency: usize) -> Option<&Scores> {
+        self.silos.get(agency)?.1.first()?.scores.first()
     }
 
-    /// As [`Baselines::decisions_on_test`], on that agency's own test rows.
-    pub fn decisions_on_own_test(&self, agency: usize) -> &[Decision] {
-        self.decisions(agency, 1).unwrap_or_default()
-    }
-
-    fn decisions(&self, agency: usize, table: usize) -> Option<&[Decision]> {
-        self.silos.get(agency)?.1.first()?.decisions.get(table).map(Vec::as_slice)
+    /// As [`Baselines::on_test`], on that agency's own test rows.
+    pub fn on_own_test(&self, agency: usize) -> Option<&Scores> {
+        self.silos.get(agency)?.1.first()?.scores.get(1)
     }
 }
 
 /// Trains all baselines deterministically, and evaluates them on the common test table. An agency's models are also
 /// evaluated on its entry of `own_tests`. `done` receives the number of completed baselines and their
-/// total number. `start` has the parameters that the job starts from, if it builds on a release.
+/// total number. `start` has the parameters that the job starts from, unless they are drawn from its seed.
 ///
 /// # Errors
 /// If a trainer fails.
@@ -92,7 +97,7 @@ pub fn run(
     job: &JobSpec,
     tables: &Tables,
     own_tests: &[Option<Dataset>],
-    start: Option<&[f32]>,
+    start: Start<'_>,
     kind: TrainerKind,
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
@@ -102,8 +107,7 @@ pub fn run(
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();
-    let baseline =
-        BaselineTrainer { job, kind, tables, start, method: Method::Best, has_own_tests: true };
+    let baseline = BaselineTrainer { job, kind, tables, start, method: Method::Best };
     let tests = |group: &[usize]| {
         let own = if let [agency] = group { own_tests.get(*agency) } else { None };
         [&tables.test].into_iter().chain(own.into_iter().flatten()).collect()
@@ -111,7 +115,8 @@ pub fn run(
     let mut ranked_by_group = baseline.train(&groups, tests, done)?.into_iter();
     let pooled = ranked_by_group.next().unwrap_or_default();
     let names = tables.silos.iter().map(|(name, _)| name.clone());
-    Ok(Baselines { pooled, silos: names.zip(ranked_by_group).collect() })
+    let warning = baseline.task(true).warning();
+    Ok(Baselines { pooled, silos: names.zip(ranked_by_group).collect(), warning })
 }
 
 /// Trains baselines on the records of each group of agencies, and evaluates each group's best model on every test
@@ -131,12 +136,8 @@ pub fn train(
         BaselineModels::SameNetwork => Method::Brief,
         BaselineModels::Best => Method::Best,
     };
-    let ranked_by_group =
-        BaselineTrainer { job, kind, tables, start: None, method, has_own_tests: false }.train(
-            groups,
-            |_| tests.to_vec(),
-            &|_, _| {},
-        )?;
+    let ranked_by_group = BaselineTrainer { job, kind, tables, start: Start::default(), method }
+        .train(groups, |_| tests.to_vec(), &|_, _| {})?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(ranked_by_group.into_iter().filter_map(best).collect())
 }
@@ -155,14 +156,8 @@ pub fn train_cyclic(
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-    let baseline = BaselineTrainer {
-        job,
-        kind,
-        tables,
-        start: None,
-        method: Method::Cyclic,
-        has_own_tests: false,
-    };
+    let baseline =
+        BaselineTrainer { job, kind, tables, start: Start::default(), method: Method::Cyclic };
     Ok(baseline
         .train_and_rank(&all_agencies, tests)?
         .into_iter()
@@ -174,11 +169,8 @@ struct BaselineTrainer<'a> {
     job: &'a JobSpec,
     kind: TrainerKind,
     tables: &'a Tables,
-    /// The network's initial parameters, unless they are drawn from the job's seed.
-    start: Option<&'a [f32]>,
+    start: Start<'a>,
     method: Method,
-    /// Whether a group's second test table is the agency's own.
-    has_own_tests: bool,
 }
 
 impl BaselineTrainer<'_> {
@@ -197,47 +189,66 @@ impl BaselineTrainer<'_> {
             .collect()
     }
 
+    /// Returns the task of one agency alone, which has no result of any job, or else that of the pooled records.
+    fn task(&self, is_alone: bool) -> Task<'_> {
+        let Self { job, tables, start, method, .. } = *self;
+        let find = |sha256: &str| tables.assets.find("base model", sha256).ok();
+        Task {
+            model: &job.model,
+            data: &job.data,
+            drops_base: is_alone && has_federated_base(&job.model, find),
+            start: start.released.filter(|_| !is_alone).or(start.carried),
+            seed: job.training.seed,
+            method,
+        }
+    }
+
     /// Trains all candidate models on the records of `agencies`, and ranks them.
     fn train_and_rank(
         &self,
         agencies: &[usize],
         tests: &[&Dataset],
     ) -> Result<RankedBaselines, SimulationError> {
-        let Self { job, tables, start, method, .. } = *self;
-        let datasets = agencies.iter().map(|index| &tables.silos[*index].1);
-        let rows: Vec<Vec<u32>> = datasets.clone().map(all_rows).collect();
+        let Self { job, tables, method, .. } = *self;
+        let is_alone = agencies.len() == 1;
+        let silos = agencies.iter().map(|index| &tables.silos[*index]);
+        let (mut paths, mut datasets): (Vec<_>, Vec<_>) =
+            silos.map(|(name, dataset)| (tables.data.train(name), dataset)).unzip();
+        // An agency alone has no reason to omit rare labels, or to limit the rows of a person.
+        let omits_rows = tables.data.unlisted_labels() > 0 || job.data.person_limit().is_some();
+        let whole: Vec<Dataset>;
+        if is_alone && method == Method::Best && omits_rows {
+            let _tokenizers = TokenizerCache::enable();
+            paths = tables.data.own_tables(&tables.silos[agencies[0]].0);
+            let load = |path: &PathBuf| tables.data.load_whole(path, &job.data);
+            whole = paths.iter().map(load).collect::<Result<_, _>>()?;
+            datasets = whole.iter().collect();
+        }
+        let rows: Vec<Vec<u32>> = datasets.iter().copied().map(all_rows).collect();
         let sources: Vec<_> =
-            datasets.zip(&rows).map(|(dataset, rows)| Source { dataset, rows }).collect();
-        let network = alone::network(&job.model);
-        let mut trainer = trainers::make(self.kind, (network.as_ref(), &job.data), &tables.assets)?;
-        let task =
-            Task { model: &job.model, data: &job.data, start, seed: job.training.seed, method };
-        let positions = person_positions(tables, agencies)?;
+            datasets.iter().zip(&rows).map(|(dataset, rows)| Source { dataset, rows }).collect();
+        let task = self.task(is_alone);
+        let mut trainer = trainers::make(self.kind, (&task.network(), &job.data), &tables.assets)?;
+        let positions = person_positions(&tables.data, &paths, &datasets)?;
         let candidates =
             task.train(trainer.as_mut(), &sources, positions.as_deref(), &mut |_| {})?;
         let mut results = Vec::new();
-        for Candidate { name, model, .. } in candidates {
-            let (mut evaluations, mut decisions, mut parts) = (Vec::new(), Vec::new(), Vec::new());
-            for dataset in tests {
-                let test = Source { dataset, rows: &all_rows(dataset) };
-                let (evaluation, decided) = model.score(trainer.as_mut(), &job.data, test)?;
-                evaluations.push(evaluation);
-                decisions.extend(results.is_empty().then_some(decided));
+        for Candidate { name, model } in candidates {
+            let score = |dataset: &&Dataset| {
+                model.score(
+                    trainer.as_mut(),
+                    &job.data,
+                    Source { dataset, rows: &all_rows(dataset) },
+                )
+            };
+            let mut scores = tests.iter().map(score).collect::<Result<Vec<_>, _>>()?;
+            let evaluations = scores.iter().map(|scores| scores.whole).collect();
+            if !results.is_empty() {
+                scores.clear();
             }
-            for (dataset, rows) in self.own_parts(tests) {
-                parts.push(
-                    model.score(trainer.as_mut(), &job.data, Source { dataset, rows: &rows })?.0,
-                );
-            }
-            results.push(BaselineResult { name, evaluations, parts, decisions });
+            results.push(BaselineResult { name, evaluations, scores });
         }
         Ok(results)
-    }
-
-    /// Returns the parts of the agency's own test table, each with that table.
-    fn own_parts<'t>(&self, tests: &[&'t Dataset]) -> Vec<(&'t Dataset, Vec<u32>)> {
-        let Some(&own) = tests.get(1).filter(|_| self.has_own_tests) else { return Vec::new() };
-        shortfall::parts(own).into_iter().map(|rows| (own, rows)).collect()
     }
 }
 
@@ -262,7 +273,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = synthetic.write(&job.agencies, DataDir::new(dir.path())).unwrap();
         let tables = data.load(&job.agencies, &job.data).unwrap();
-        let baselines = run(&job, &tables, &[], None, TrainerKind::Reference, &|_, _| {}).unwrap();
+        let baselines =
+            run(&job, &tables, &[], Start::default(), TrainerKind::Reference, &|_, _| {}).unwrap();
         // Retraining one agency's baseline reproduces its AUC, and gives one evaluation per test table.
         let tests = [&tables.test, &tables.test];
         let best = (TrainerKind::Reference, BaselineModels::Best);
@@ -272,7 +284,7 @@ mod tests {
         assert_eq!(retrained[0][1].auc, Some(auc(&baselines.silos[3].1)));
         let pooled = auc(&baselines.pooled);
         let names: Vec<_> = baselines.pooled.iter().map(|baseline| baseline.name).collect();
-        assert!(names.contains(&"boosted trees") && names.len() == 2, "{names:?}");
+        assert!(names.contains(&"boosted trees") && names.len() == 3, "{names:?}");
         assert!(pooled > 0.8, "{pooled}");
         let names: Vec<_> = baselines.silos.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["north", "east", "south", "west", "isle"]);

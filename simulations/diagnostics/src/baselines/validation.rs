@@ -1,35 +1,39 @@
 //! Finds the persons that only the scenario knows, so that a baseline's validation set keeps their rows together.
 
-use tributary_federation::error::SimulationError;
-use tributary_federation::tables::data::Tables;
+use std::path::PathBuf;
 
-/// Returns, for each row of these agencies, its person's *position*, a pseudo-random number between 0 and 1. Rows whose
-/// position is below the validation fraction are held out. Returns `None` if the scenario does not partition the data
-/// by person, or if the job has its own person column.
+use tributary_data::Dataset;
+use tributary_federation::error::SimulationError;
+use tributary_federation::tables::data::DataDir;
+
+/// Returns, for each row of the datasets that were read from `paths`, its person's *position*, a pseudo-random number between
+/// 0 and 1. Rows whose position is below the validation fraction are held out. Returns `None` if the scenario does not
+/// partition the data by person, or if the job has its own person column.
 pub(super) fn person_positions(
-    tables: &Tables,
-    agencies: &[usize],
+    folder: &DataDir,
+    paths: &[PathBuf],
+    datasets: &[&Dataset],
 ) -> Result<Option<Vec<Vec<f64>>>, SimulationError> {
-    let mut positions_by_agency = Vec::new();
-    for (agency, data) in agencies.iter().map(|index| &tables.silos[*index]) {
+    let mut positions_by_table = Vec::new();
+    for (path, data) in paths.iter().zip(datasets) {
         // Positions are unnecessary if the job identifies persons. They do not apply to a language model, where one
         // table row yields several records.
         if data.persons().is_some() || data.is_language_model() {
             return Ok(None);
         }
-        match tables.data.person_positions(agency)? {
-            Some(positions) if positions.len() == data.len() => positions_by_agency.push(positions),
+        match folder.person_positions(path)? {
+            Some(positions) if positions.len() == data.len() => positions_by_table.push(positions),
             _ => return Ok(None),
         }
     }
-    Ok(Some(positions_by_agency))
+    Ok(Some(positions_by_table))
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use tributary_federation::tables::data::{DataDir, all_rows};
+    use tributary_federation::tables::data::all_rows;
     use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
     use tributary_training::alone::{Method, split};
     use tributary_training::local::Source;
@@ -61,7 +65,9 @@ mod tests {
             // The person column comes from the job, or only from the scenario.
             for (data, spec) in [(&plain, &spec), (&partitioned_by_person, &spec_without_person)] {
                 let tables = data.load(&agencies, spec).unwrap();
-                let positions = person_positions(&tables, &[0, 1]).unwrap();
+                let (paths, datasets) =
+                    (["a", "b"].map(|name| data.train(name)), [0, 1].map(|at| &tables.silos[at].1));
+                let positions = person_positions(data, &paths, &datasets).unwrap();
                 let rows = [0, 1].map(|at| all_rows(&tables.silos[at].1));
                 let silos =
                     [0, 1].map(|at| Source { dataset: &tables.silos[at].1, rows: &rows[at] });

@@ -132,6 +132,27 @@ impl DataDir {
         self.root.join(agency).join("held-out.csv")
     }
 
+    /// Returns the path of an agency's training rows whose label the job does not list. It has the columns of
+    /// [`Self::train`].
+    pub(crate) fn unlisted(&self, agency: &str) -> PathBuf {
+        self.root.join(agency).join("unlisted.csv")
+    }
+
+    /// Returns the tables that an agency trains on alone: its training table and, if there are any, its unlisted rows.
+    pub fn own_tables(&self, agency: &str) -> Vec<PathBuf> {
+        let unlisted = (self.unlisted_labels > 0).then(|| self.unlisted(agency));
+        [self.train(agency)].into_iter().chain(unlisted).collect()
+    }
+
+    /// Reads one of these tables with all labels and all rows of a person. It may have no usable row.
+    ///
+    /// # Errors
+    /// As [`DataDir::load`].
+    pub fn load_whole(&self, path: &Path, spec: &DataSpec) -> Result<Dataset, SimulationError> {
+        let read = Dataset::load_tolerant(path, &for_testing(spec), &self.assets());
+        Ok(read.map_err(|e| TableFile::plain(path).explain_error(&e))?.0)
+    }
+
     /// Reads each agency's own test rows: its part of the common test table, or else the `test.csv` in its folder. An
     /// agency may have neither.
     ///
@@ -142,15 +163,12 @@ impl DataDir {
         agencies: &[String],
         spec: &DataSpec,
     ) -> Result<Vec<Option<Dataset>>, SimulationError> {
-        let (spec, assets, _tokenizers) =
-            (for_testing(spec), self.assets(), TokenizerCache::enable());
+        let _tokenizers = TokenizerCache::enable();
         let load = |agency: &String| {
             let paths = [self.held_out(agency), self.root.join(agency).join("test.csv")];
             let Some(path) = paths.into_iter().find(|path| path.is_file()) else { return Ok(None) };
             // An agency's few test rows may all be unusable, which is no error.
-            let read = Dataset::load_tolerant(&path, &spec, &assets);
-            let (data, _) = read.map_err(|e| TableFile::plain(&path).explain_error(&e))?;
-            Ok(Some(data).filter(|data| !data.is_empty()))
+            Ok(Some(self.load_whole(&path, spec)?).filter(|data| !data.is_empty()))
         };
         agencies.iter().map(load).collect()
     }
@@ -198,14 +216,14 @@ impl DataDir {
         load(&self.canaries(), spec, &self.assets())
     }
 
-    /// Returns, for each row of an agency's table, a number in `[0, 1)` hashed from its person identifier. For a row
+    /// Returns, for each row of one of these tables, a number in `[0, 1)` hashed from its person identifier. For a row
     /// without a valid identifier, the row index is hashed instead. Returns `None` if rows were not grouped by person.
     ///
     /// # Errors
     /// If the table cannot be read.
-    pub fn person_positions(&self, agency: &str) -> Result<Option<Vec<f64>>, SimulationError> {
+    pub fn person_positions(&self, table: &Path) -> Result<Option<Vec<f64>>, SimulationError> {
         let Some(column) = &self.person_column else { return Ok(None) };
-        let file = TableFile::plain(&self.train(agency));
+        let file = TableFile::plain(table);
         let mut reader = TextTable::open_columns(&file, &[column.as_str()])?;
         let (mut positions, mut scratch) = (Vec::new(), Vec::new());
         while let Some(row) = reader.next()? {

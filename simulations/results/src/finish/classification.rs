@@ -19,11 +19,12 @@ pub(super) fn measure(
     let (mut agencies, mut all_alone) = (Vec::new(), Vec::new());
     for (index, (entry, own)) in job.manifest().roster.iter().zip(on_own_tests).enumerate() {
         let (shared, alone) = if on_own_rows.is_some() {
-            (score(own), baselines.decisions_on_own_test(index))
+            (score(own), baselines.on_own_test(index))
         } else {
-            (test.clone(), baselines.decisions_on_test(index))
+            (test.clone(), baselines.on_test(index))
         };
         let Some(shared) = shared else { continue };
+        let alone = alone.map_or(&[][..], |alone| &alone.decisions);
         all_alone.extend_from_slice(alone);
         agencies.push(AgencyScores {
             agency: entry.agency.clone(),

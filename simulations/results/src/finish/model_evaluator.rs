@@ -4,12 +4,13 @@
 
 use tributary_data::language::masking::fingerprint;
 use tributary_data::{Assets, Dataset};
-use tributary_diagnostics::shortfall;
 use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{JobSpec, Normalisation};
+use tributary_training::local::Source;
 use tributary_training::scoring::classes::{Decision, decide};
-use tributary_training::scoring::evaluation::{CHUNK, evaluate, evaluate_in_parts, predict};
+use tributary_training::scoring::evaluation::{CHUNK, evaluate_in_parts, predict};
+use tributary_training::scoring::parts::Scores;
 use tributary_training::trainer::WINDOW_BATCH_SIZE;
 use tributary_training::{Evaluation, Trainer};
 
@@ -98,15 +99,15 @@ impl ModelEvaluator {
         Ok(predictions)
     }
 
-    /// Evaluates a model on each of the [`shortfall::parts`] of a table.
-    pub(super) fn measure_parts(
+    /// Scores a model on a table and on its parts.
+    pub(super) fn score(
         &mut self,
-        table: &Dataset,
-        (parameters, norm): Model<'_>,
-    ) -> Result<Vec<Evaluation>, SimulationError> {
-        let measure =
-            |rows: Vec<u32>| Ok(evaluate(self.trainer.as_mut(), parameters, table, &rows, norm)?);
-        shortfall::parts(table).into_iter().map(measure).collect()
+        data: &DataSpec,
+        dataset: &Dataset,
+        model: Model<'_>,
+    ) -> Result<Scores, SimulationError> {
+        let test = Source { dataset, rows: &all_rows(dataset) };
+        Ok(trainers::with_all_cores(|| Scores::measure(self.trainer.as_mut(), model, data, test))?)
     }
 
     /// Evaluates a model on any table, without caching. The result does not depend on the thread count.

@@ -22,6 +22,10 @@ pub fn section(summary: &Summary) -> Markup {
         let shared = if has_own_rows { site(agency)?.shared? } else { summary.quality() };
         Some(format_gain(summary, shared, alone(agency)?))
     };
+    let interval = |agency: &str| {
+        let [low, high] = summary.gains.get(agency)?.interval?;
+        Some(format!("{low:+.3} to {high:+.3}"))
+    };
     let has_classes = summary.calibration.as_ref().is_some_and(|found| found.means.len() > 1);
     // Among many classes, the largest gap is mostly chance.
     let shows_means = !has_classes || !summary.miscalibrated_sites().is_empty();
@@ -38,7 +42,7 @@ pub fn section(summary: &Summary) -> Markup {
     let three_decimals = |value: f64| format!("{value:.3}");
     let rounds =
         |agency: &str| format!("{} of {}", summary.rounds_survived(agency), summary.rounds);
-    let columns: [(Column<'_>, Vec<Option<String>>); 16] = [
+    let columns: [(Column<'_>, Vec<Option<String>>); 17] = [
         (Text("agency"), cells(&|agency| Some(agency.to_owned()))),
         (
             Number("declared records"),
@@ -64,6 +68,7 @@ pub fn section(summary: &Summary) -> Markup {
         (Text("best local model"), cells(&|agency| Some(model(agency)?.best.clone()))),
         (Number(&headings[1]), cells(&|agency| alone(agency).map(three_decimals))),
         (Number("gain from federation"), cells(&gain)),
+        (Number("its 95 % interval"), cells(&interval)),
         (
             Number("macro-F1 shared"),
             cells(&|agency| Some(three_decimals(scores(agency)?.shared.macro_f1))),
@@ -94,8 +99,8 @@ pub fn section(summary: &Summary) -> Markup {
             h2 { "The agencies" }
             @if has_own_rows {
                 p.note {
-                    "Both models are scored on each agency's own test records. With fewer than a few hundred of them, \
-                     much of a difference is chance."
+                    "Both models are scored on each agency's own test records. The headline counts a gain or a loss only \
+                     if its interval excludes zero."
                 }
             } @else if !summary.silo_quality().is_empty() {
                 p.note {

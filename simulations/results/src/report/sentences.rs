@@ -7,7 +7,7 @@ use tributary_federation::error::join_truncated;
 
 use crate::summary::Summary;
 use crate::summary::base::BaseComparison;
-use crate::summary::sites::Verdict;
+use crate::summary::sites::Tally;
 use crate::summary::trend::Convergence;
 
 /// Returns the noun for the run's privacy unit.
@@ -49,7 +49,7 @@ pub fn headline(summary: &Summary) -> String {
 /// Returns the parts of the [`headline`], of which the first is the main result.
 pub fn headline_parts(summary: &Summary) -> Vec<String> {
     let mut sentences = Vec::new();
-    sentences.extend(BaseComparison::new(summary).map(|base| base.verdict()));
+    sentences.extend(BaseComparison::new(summary).and_then(|base| base.verdict()));
     let gain = classifier_gain(summary);
     let is_compared = gain.is_some();
     sentences.extend(gain.into_iter().flatten());
@@ -66,17 +66,14 @@ pub fn headline_parts(summary: &Summary) -> Vec<String> {
 /// Compares a classifier with the agencies' own models, and names the agencies that lose, the worst affected first.
 fn classifier_gain(summary: &Summary) -> Option<Vec<String>> {
     summary.classification.as_ref()?;
-    let Verdict { compared, better, worse } = summary.site_verdict()?;
+    let tally = summary.site_verdict()?;
+    let Tally { compared, better, .. } = tally;
     let ((shared, alone), metric) = (summary.shared_and_alone()?, summary.metric_name());
     let rows = if summary.sites.is_some() { "their own records" } else { "the common test table" };
     let mut sentences = vec![format!(
         "On {rows}, {better} of {compared} agencies are better off with the shared model: {metric} {shared:.3}, against {alone:.3} alone."
     )];
-    if worse > 0 {
-        let losers = summary.agency_gains().into_iter().take(worse).map(|(agency, _)| agency);
-        sentences.push(format!("It is worse at {}.", join_truncated(losers, ", ")));
-        sentences.extend(convergence_caveat(summary).map(str::to_owned));
-    }
+    sentences.extend(describe_others(summary, &tally));
     Some(sentences)
 }
 
@@ -111,11 +108,17 @@ fn overall_outcome(summary: &Summary, is_compared: bool) -> String {
         return opening;
     }
     if summary.sites.is_some() {
-        let verdict = summary.site_verdict().map(|verdict| describe_verdict(summary, verdict));
+        let verdict = summary.site_verdict().map(|tally| describe_verdict(summary, &tally));
         return [opening].into_iter().chain(verdict).collect::<Vec<_>>().join(" ");
     }
-    if !beats_every_silo(summary) {
+    let Some(Tally { compared, better, worse }) = summary.site_verdict() else { return opening };
+    if !worse.is_empty() {
         return format!("{opening} {}", convergence_caveat(summary).unwrap_or(NOT_BETTER));
+    }
+    if better < compared {
+        return format!(
+            "{opening} It beats {better} of {compared} single-agency models, and chance can explain the other differences."
+        );
     }
     if summary.silo_test_log_loss.values().any(|alone| has_higher_loss(summary, *alone)) {
         let (metric_name, loss) = (summary.metric_name(), summary.loss_name());
@@ -132,18 +135,35 @@ fn overall_outcome(summary: &Summary, is_compared: bool) -> String {
 }
 
 /// Describes how many agencies are better off with the shared model, judged on their own test rows.
-fn describe_verdict(summary: &Summary, Verdict { compared, better, worse }: Verdict) -> String {
+fn describe_verdict(summary: &Summary, tally: &Tally<'_>) -> String {
+    let Tally { compared, better, .. } = *tally;
     let sentence = if better == summary.agencies.len() {
         "On its own records, every agency is better off with it than alone.".to_owned()
     } else if better == 0 {
-        "On its own records, no agency is better off with it than alone.".to_owned()
+        "On its own records, no agency is clearly better off with it than alone.".to_owned()
     } else {
         format!(
             "On their own records, {better} of {compared} agencies are better off with it than alone."
         )
     };
-    let caveat = convergence_caveat(summary).filter(|_| worse > 0);
-    [sentence.as_str()].into_iter().chain(caveat).collect::<Vec<_>>().join(" ")
+    [sentence].into_iter().chain(describe_others(summary, tally)).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the sentences on the agencies that do not gain beyond chance.
+fn describe_others(summary: &Summary, tally: &Tally<'_>) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if !tally.worse.is_empty() {
+        sentences
+            .push(format!("It is worse at {}.", join_truncated(tally.worse.iter().copied(), ", ")));
+        sentences.extend(convergence_caveat(summary).map(str::to_owned));
+    }
+    if let undecided @ 1.. = tally.undecided() {
+        sentences.push(format!(
+            "At {undecided} of the {}, chance can explain the difference.",
+            tally.compared
+        ));
+    }
+    sentences
 }
 
 /// Returns a sentence, with a leading space, on the results within the agencies. It is empty if there are none.
@@ -241,11 +261,6 @@ pub fn format_gain(summary: &Summary, shared: f64, alone: f64) -> String {
     }
 }
 
-/// Returns whether the federated model outperforms every single-agency baseline on the primary metric.
-pub fn beats_every_silo(summary: &Summary) -> bool {
-    summary.best_silo().is_some_and(|(_, silo)| summary.gain(summary.quality(), silo) > 0.0)
-}
-
 /// Describes an epsilon as a bound on the change in an attacker's odds, `exp(epsilon)`. For an epsilon above 7, that
 /// factor exceeds 1,000.
 pub fn describe_odds(epsilon: f64) -> String {
@@ -259,7 +274,7 @@ pub fn describe_odds(epsilon: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::tests::{example, regression_example};
+    use crate::report::tests::{example, gain, regression_example, to_gains};
     use crate::summary::sites::{Site, Sites};
 
     #[test]
@@ -269,7 +284,9 @@ mod tests {
         assert!(headline(&good).contains("together. It beats every single-agency model"));
         assert!(result(&good).contains("0.010 below") && result(&good).contains("0.030 above"));
         let mut bad = example();
-        bad.test_auc = Some(0.60);
+        (bad.test_auc, bad.gains) = (Some(0.60), to_gains([-0.11, 0.15, 0.0]));
+        let close = Summary { gains: to_gains([0.01, 0.15, 0.15]), ..example() };
+        assert!(headline(&close).contains("It beats 2 of 3 single-agency models, and chance"));
         assert!(headline(&bad).contains("does not beat"));
         assert!(result(&bad).contains("and 0.110 below the best single-agency model"));
         // The report omits an unfavourable comparison with single-agency models unless training has converged.
@@ -311,13 +328,18 @@ mod tests {
                 mean: None,
                 base_perplexity: Some(40.0),
                 shared_perplexity: Some(*perplexity),
+                gain_on_base: Some(gain((40.0 / perplexity).ln())),
             };
             let agencies = ["a", "b", "c"].into_iter().zip(perplexities).map(site).collect();
             Summary { sites: Some(Sites { shared: None, alone: None, agencies }), ..example() }
         };
         for (summary, verdict, median) in [
             (tuned(&[10.0, 44.0, 60.0]), "1 of 3 agencies; it is worse at c, b.", "1.100"),
-            (tuned(&[10.0, 40.0, 30.0]), "2 of 3 agencies.", "0.750"),
+            (
+                tuned(&[10.0, 39.9, 30.0]),
+                "2 of 3 agencies; chance can explain the difference at 1.",
+                "0.750",
+            ),
             (tuned(&[10.0, 30.0]), "2 of 3 agencies; 1 could not be scored.", "0.500"),
         ] {
             let (words, lines) = (headline(&summary), summary.lines());
@@ -343,15 +365,26 @@ mod tests {
                 mean: None,
                 base_perplexity: None,
                 shared_perplexity: None,
+                gain_on_base: None,
             };
             let agencies = ["a", "b", "c"].into_iter().zip(shared).map(site).collect();
+            let gains = to_gains(shared.map(|shared| shared - 0.67));
             let shared = Some(shared.iter().sum::<f64>() / 3.0);
-            Summary { sites: Some(Sites { shared, alone: Some(0.67), agencies }), ..example() }
+            Summary {
+                sites: Some(Sites { shared, alone: Some(0.67), agencies }),
+                gains,
+                ..example()
+            }
         };
         for (shared, words) in [
             ([0.7, 0.7, 0.7], "every agency is better off"),
             ([0.7, 0.6, 0.6], "1 of 3 agencies are better off"),
-            ([0.6, 0.6, 0.6], "no agency is better off"),
+            ([0.6, 0.6, 0.6], "no agency is clearly better off"),
+            ([0.68, 0.68, 0.68], "no agency is clearly better off"),
+            (
+                [0.68, 0.6, 0.66],
+                "It is worse at b. At 2 of the 3, chance can explain the difference.",
+            ),
             ([0.3, 0.48, 0.43], "no better than guessing"),
         ] {
             assert!(

@@ -3,7 +3,7 @@
 use tributary_value::number::format_thousands;
 
 use super::Summary;
-use super::sites::Site;
+use super::sites::{Site, Tally};
 
 /// Maximum number of agencies that are listed. The report has all of them.
 const MAX_LISTED: usize = 6;
@@ -14,9 +14,12 @@ pub(super) fn lines(summary: &Summary) -> Vec<String> {
     let Some(sites) = &summary.sites else { return Vec::new() };
     let metric =
         |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.4}"));
-    let verdict = summary.site_verdict().map(|verdict| {
-        let (alone, better, compared) = (metric(sites.alone), verdict.better, verdict.compared);
-        format!(", {alone} for each agency alone; federated is better at {better} of {compared}")
+    let verdict = summary.site_verdict().map(|Tally { compared, better, worse }| {
+        format!(
+            ", {} for each agency alone; beyond chance, federated is better at {better} of {compared} and worse at {}",
+            metric(sites.alone),
+            worse.len()
+        )
     });
     let mut lines = vec![format!(
         "own rows   {} federated{}",

@@ -6,11 +6,9 @@
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{Mean, z_score};
 use tributary_model_files::card::calibration::format_value;
+use tributary_training::scoring::gain::{Gain, Verdict};
 
 use super::Summary;
-
-/// A difference in the primary metric below this would be printed as 0.000.
-const MIN_GAIN: f64 = 0.000_5;
 
 /// One in this many runs may warn by chance that an agency's mean prediction is off, or that it is harmed.
 pub(crate) const FALSE_ALARM_DIVISOR: u32 = 50;
@@ -51,24 +49,46 @@ pub struct Site {
     /// For a tuned language model, its own perplexity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_perplexity: Option<f64>,
+    /// For a tuned language model, by how many nats per token its loss is below its base's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gain_on_base: Option<Gain>,
 }
 
 impl Site {
-    /// Returns the shared model's perplexity divided by that of its base. The agency gains if it is below 1.
+    /// Returns the shared model's perplexity divided by that of its base.
     pub fn ratio_to_base(&self) -> Option<f64> {
         Some(self.shared_perplexity? / self.base_perplexity?)
     }
 }
 
-/// How many agencies are better or worse off with the shared model than with their own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verdict {
+/// The agencies that are better or worse off with the shared model than with another, beyond chance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tally<'a> {
     /// Number of agencies at which both models have a metric.
     pub compared: usize,
     /// Number of those at which the shared model is better.
     pub better: usize,
-    /// Number of those at which it is worse.
-    pub worse: usize,
+    /// Those at which it is worse, the worst affected first.
+    pub worse: Vec<&'a str>,
+}
+
+impl<'a> Tally<'a> {
+    /// Counts the agencies' gains.
+    pub(crate) fn new(gains: impl Iterator<Item = (&'a String, &'a Gain)>) -> Self {
+        let mut gains = Vec::from_iter(gains);
+        gains.sort_by(|a, b| a.1.value.total_cmp(&b.1.value));
+        let select = |verdict| gains.iter().filter(move |(_, gain)| gain.verdict == verdict);
+        Self {
+            compared: gains.len(),
+            better: select(Verdict::Better).count(),
+            worse: select(Verdict::Worse).map(|(agency, _)| agency.as_str()).collect(),
+        }
+    }
+
+    /// Returns the number of agencies at which chance can explain the difference.
+    pub fn undecided(&self) -> usize {
+        self.compared - self.better - self.worse.len()
+    }
 }
 
 impl Summary {
@@ -82,25 +102,7 @@ impl Summary {
         Some(self.gain(site.shared?, site.alone?))
     }
 
-    /// Returns each agency's gain in ascending order: on its own test rows or, if none has any, on the common test table.
-    pub fn agency_gains(&self) -> Vec<(&str, f64)> {
-        let mut gains: Vec<(&str, f64)> = if let Some(sites) = &self.sites {
-            sites
-                .agencies
-                .iter()
-                .filter_map(|site| Some((site.agency.as_str(), self.site_gain(site)?)))
-                .collect()
-        } else {
-            let alone = self.silo_quality().iter();
-            alone
-                .map(|(agency, alone)| (agency.as_str(), self.gain(self.quality(), *alone)))
-                .collect()
-        };
-        gains.sort_by(|a, b| a.1.total_cmp(&b.1));
-        gains
-    }
-
-    /// Returns the primary metric of the shared model and of the agencies' own, on the rows of [`Self::agency_gains`].
+    /// Returns the primary metric of the shared model and of the agencies' own, on the rows of [`Self::gains`].
     pub fn shared_and_alone(&self) -> Option<(f64, f64)> {
         if let Some(sites) = &self.sites {
             return sites.shared.zip(sites.alone);
@@ -111,13 +113,8 @@ impl Summary {
     }
 
     /// Compares the shared model with the agencies' own models, or returns `None` if no agency has both results.
-    pub fn site_verdict(&self) -> Option<Verdict> {
-        let gains: Vec<f64> = self.agency_gains().into_iter().map(|(_, gain)| gain).collect();
-        (!gains.is_empty()).then(|| Verdict {
-            compared: gains.len(),
-            better: gains.iter().filter(|gain| **gain >= MIN_GAIN).count(),
-            worse: gains.iter().filter(|gain| **gain <= -MIN_GAIN).count(),
-        })
+    pub fn site_verdict(&self) -> Option<Tally<'_>> {
+        (!self.gains.is_empty()).then(|| Tally::new(self.gains.iter()))
     }
 
     /// Returns the agencies that the shared model harms, the worst affected first.

@@ -284,7 +284,7 @@ mod tests {
         let data = cells[0].source.data(&dir.path().join("out")).unwrap();
         // A row's position is its person's pseudo-random number between 0 and 1, which decides the baselines'
         // validation split.
-        let mut positions = data.person_positions("north").unwrap().unwrap();
+        let mut positions = data.person_positions(&data.train("north")).unwrap().unwrap();
         let rows = positions.len();
         positions.sort_by(f64::total_cmp);
         positions.dedup();

@@ -1,0 +1,83 @@
+//! Reports each task of a classifier: its labels, the models' scores, and the gain.
+
+use tributary_job::spec::{DataSpec, LabelSpec};
+use tributary_model_files::adapted_classifier::{TaskRow, TaskTable};
+use tributary_training::alone::own::shared_outputs;
+use tributary_training::scoring::gain::{Gain, Verdict};
+use tributary_training::scoring::parts::Scores;
+use tributary_training::scoring::tasks::metric;
+
+/// The scores of those models that were tested.
+#[derive(Debug, Default)]
+pub(crate) struct Models {
+    pub shared: Option<Scores>,
+    pub alone: Option<Scores>,
+    pub adapted: Option<Scores>,
+}
+
+impl Models {
+    /// Returns the table for the tasks of `data`. `shared` is the shared model's label, and `labels` has the agency's training
+    /// labels `[records, tasks]`.
+    pub fn table(&self, data: &DataSpec, shared: &LabelSpec, labels: &[f32]) -> TaskTable {
+        let tasks = data.label.tasks();
+        let is_shared: Vec<bool> =
+            shared_outputs(&data.label, shared).iter().map(|outputs| !outputs.is_empty()).collect();
+        let mut table = TaskTable::default();
+        for (index, task) in tasks.iter().enumerate() {
+            // A model with a single label has its scores at the top level.
+            let select = |scores: &Scores| scores.tasks.get(index).unwrap_or(scores).clone();
+            let own = labels.iter().skip(index).step_by(tasks.len());
+            let any = self.adapted.as_ref().or(self.shared.as_ref());
+            table.tasks.push(TaskRow {
+                name: task.name.clone(),
+                labels: Some(own.clone().filter(|label| !label.is_nan()).count()),
+                cases: task.is_yes_or_no().then(|| own.filter(|label| **label == 1.0).count()),
+                test_labels: any.map(|scores| select(scores).whole.records),
+                ..self.row(select, task.is_yes_or_no(), is_shared[index])
+            });
+        }
+        let mean = |of_shared: bool, name: &str| {
+            let is_member = |index: usize| is_shared[index] == of_shared;
+            let members: Vec<usize> = (0..tasks.len()).filter(|index| is_member(*index)).collect();
+            let has_auc = members.iter().any(|index| tasks[*index].is_yes_or_no());
+            let row = self.row(|scores| scores.mean_of_tasks(is_member), has_auc, of_shared);
+            let is_scored = members.len() > 1 && row.shared.or(row.adapted).is_some();
+            is_scored.then(|| TaskRow { name: name.to_owned(), ..row })
+        };
+        if tasks.len() > 1 {
+            table.mean = mean(true, "mean of the shared tasks");
+            table.mean_of_new = mean(false, "mean of the new tasks");
+        }
+        table
+    }
+
+    /// Returns a row with the scores that `select` takes from each model.
+    fn row(&self, select: impl Fn(&Scores) -> Scores, has_auc: bool, is_shared: bool) -> TaskRow {
+        let select = |scores: &Scores| {
+            let mut scores = select(scores);
+            // An undefined AUC must not give way to an accuracy.
+            let all = scores.parts.iter_mut().chain([&mut scores.whole]);
+            all.filter(|_| has_auc).for_each(|part| part.accuracy = None);
+            scores
+        };
+        let models = [self.shared.as_ref().filter(|_| is_shared), self.alone.as_ref(), self.adapted.as_ref()];
+        let [shared, alone, adapted] = models.map(|scores| scores.map(select));
+        let pair = adapted.as_ref().or(shared.as_ref()).zip(alone.as_ref());
+        let gain = pair.and_then(|(model, alone)| Gain::in_task(model, alone));
+        let score = |scores: Option<Scores>| metric(&scores?.whole);
+        TaskRow {
+            metric: if has_auc { "AUC" } else { "accuracy" },
+            shared: score(shared),
+            alone: score(alone),
+            adapted: score(adapted),
+            gain: gain.map(|gain| gain.value),
+            interval: gain.and_then(|gain| gain.interval),
+            verdict: gain.map(|gain| match gain.verdict {
+                Verdict::Better => "better",
+                Verdict::Worse => "worse",
+                Verdict::Undecided => "undecided",
+            }),
+            ..TaskRow::default()
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Tests of an agency's own regression.

@@ -1,0 +1,211 @@
+//! Scores a model on some test records and on independent parts of them, whose spread shows what chance explains.
+//!
+//! The scores are exact, and as confidential as the records.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use tributary_job::Normalisation;
+use tributary_job::spec::{DataSpec, LabelValues};
+
+use super::classes::{Decision, decide};
+use super::evaluation::{CHUNK, Evaluation, evaluate, measure_windows, predict};
+use super::tasks;
+use crate::local::Source;
+use crate::trainer::{TokenLosses, Trainer, TrainerError};
+
+/// The maximum number of parts. A comparison enumerates all of their subsets.
+pub const MAX_PARTS: usize = 20;
+/// The minimum number of independent units in a part, because a metric of ranks is undefined on fewer.
+const MIN_UNITS_PER_PART: usize = 3;
+
+/// A model's results on some records.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Scores {
+    /// The metrics on all records.
+    pub whole: Evaluation,
+    /// The metrics on each of the [`parts`].
+    pub parts: Vec<Evaluation>,
+    /// A classifier's decision on each record.
+    pub decisions: Vec<Decision>,
+    /// The results on each task, if the model has several targets.
+    pub tasks: Vec<Scores>,
+}
+
+/// Divides records into independent parts, and returns each part's positions in `test.rows`. The rows of a person, and the
+/// windows of a text, stay together. Positive labels and events are spread evenly, so that most parts have an AUC.
+pub fn parts(data: &DataSpec, Source { dataset, rows }: Source<'_>) -> Vec<Vec<u32>> {
+    let mut unit_of_row: Vec<u32> = (0..dataset.len() as u32).collect();
+    if let Some(groups) = dataset.persons().or(dataset.texts()) {
+        for unit in 0..groups.len() as u32 {
+            groups.all_rows_of(unit).iter().for_each(|row| unit_of_row[*row as usize] = unit);
+        }
+    }
+    let mut positions: Vec<u32> = (0..rows.len() as u32).collect();
+    let unit_at = |position: &u32| unit_of_row[rows[*position as usize] as usize];
+    positions.sort_by_key(unit_at);
+    let mut units: Vec<&[u32]> = positions.chunk_by(|a, b| unit_at(a) == unit_at(b)).collect();
+    if let LabelValues::Binary { .. } = data.label.values {
+        let is_positive = |position: &u32| {
+            let label = dataset.label(rows[*position as usize]);
+            if dataset.has_durations() { label.is_sign_positive() } else { label == 1.0 }
+        };
+        units.sort_by_cached_key(|unit| unit.iter().any(is_positive));
+    }
+    let count = (units.len() / MIN_UNITS_PER_PART).min(MAX_PARTS);
+    (0..count)
+        .map(|part| units[part..].iter().step_by(count).copied().flatten().copied().collect())
+        .collect()
+}
+
+impl Scores {
+    /// Scores the model that a trainer computes.
+    ///
+    /// # Errors
+    /// As [`evaluate`].
+    pub fn measure(
+        trainer: &mut dyn Trainer,
+        (parameters, norm): (&[f32], &Normalisation),
+        data: &DataSpec,
+        test: Source<'_>,
+    ) -> Result<Self, TrainerError> {
+        let Source { dataset, rows } = test;
+        if data.class_count().is_some() || data.label.has_targets() {
+            let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
+            return Ok(Self::from_probabilities(&probabilities, data, test));
+        }
+        if dataset.has_labels() {
+            return Self::try_from_rows(data, test, |rows| {
+                evaluate(trainer, parameters, dataset, rows, norm)
+            });
+        }
+        // Language models are slow, so each window is computed once.
+        let losses: BTreeMap<u32, TokenLosses> =
+            measure_windows(trainer, parameters, (dataset, rows), norm, (CHUNK, &mut |_| {}))?
+                .into_iter()
+                .collect();
+        Ok(Self::from_rows(data, test, |rows| {
+            Evaluation::from_token_losses(dataset, rows.iter().filter_map(|row| losses.get(row)))
+        }))
+    }
+
+    /// Scores a classifier by its probabilities for the test records, `[records, outputs]`.
+    pub fn from_probabilities(probabilities: &[f32], data: &DataSpec, test: Source<'_>) -> Self {
+        if data.label.has_targets() {
+            return Self::from_task_probabilities(probabilities, data, test);
+        }
+        let (outputs, labels) = (data.output_width(), test.dataset.labels(test.rows));
+        let evaluate_part = |positions: Vec<u32>| {
+            let positions = positions.into_iter().map(|position| position as usize);
+            let rows = positions.clone().flat_map(|at| &probabilities[at * outputs..][..outputs]);
+            let labels: Vec<f32> = positions.map(|at| labels[at]).collect();
+            Evaluation::from_probabilities(&Vec::from_iter(rows.copied()), outputs, &labels)
+        };
+        Self {
+            whole: Evaluation::from_probabilities(probabilities, outputs, &labels),
+            parts: parts(data, test).into_iter().map(evaluate_part).collect(),
+            decisions: decide(probabilities, outputs, &labels),
+            tasks: Vec::new(),
+        }
+    }
+
+    /// As [`Self::from_probabilities`], for several targets.
+    fn from_task_probabilities(probabilities: &[f32], data: &DataSpec, test: Source<'_>) -> Self {
+        let (outputs, Source { dataset, rows }) = (data.output_width(), test);
+        let whole = tasks::evaluate(dataset.tasks(), probabilities, &dataset.task_labels(rows));
+        let mut scores = Self::default();
+        scores.whole.records = rows.len();
+        scores.tasks = whole.into_iter().map(|whole| Self { whole, ..Self::default() }).collect();
+        for positions in parts(data, test) {
+            let positions = positions.iter().map(|position| *position as usize);
+            let own = positions.clone().flat_map(|at| &probabilities[at * outputs..][..outputs]);
+            let labels = dataset.task_labels(&Vec::from_iter(positions.clone().map(|at| rows[at])));
+            let part = tasks::evaluate(dataset.tasks(), &Vec::from_iter(own.copied()), &labels);
+            scores.tasks.iter_mut().zip(part).for_each(|(task, part)| task.parts.push(part));
+            scores.parts.push(Evaluation { records: positions.len(), ..Evaluation::default() });
+        }
+        let means = scores.mean_of_tasks(|_| true);
+        Self { tasks: scores.tasks, ..means }
+    }
+
+    /// Returns the means over the tasks whose index is selected.
+    pub fn mean_of_tasks(&self, is_selected: impl Fn(usize) -> bool) -> Self {
+        let selected = self.tasks.iter().enumerate().filter(|(index, _)| is_selected(*index));
+        let selected: Vec<&Self> = selected.map(|(_, task)| task).collect();
+        let mean_of_part = |(at, part): (usize, &Evaluation)| {
+            tasks::mean(selected.iter().map(|task| &task.parts[at]), part.records)
+        };
+        Self {
+            whole: tasks::mean(selected.iter().map(|task| &task.whole), self.whole.records),
+            parts: self.parts.iter().enumerate().map(mean_of_part).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Scores a model that is no classifier, with a function that evaluates it on any of the test rows.
+    pub fn from_rows(
+        data: &DataSpec,
+        test: Source<'_>,
+        evaluate: impl Fn(&[u32]) -> Evaluation,
+    ) -> Self {
+        let Ok(scores) = Self::try_from_rows::<Infallible>(data, test, |rows| Ok(evaluate(rows)));
+        scores
+    }
+
+    /// As [`Self::from_rows`], with a function that may fail.
+    pub(crate) fn try_from_rows<E>(
+        data: &DataSpec,
+        test: Source<'_>,
+        mut evaluate: impl FnMut(&[u32]) -> Result<Evaluation, E>,
+    ) -> Result<Self, E> {
+        let whole = evaluate(test.rows)?;
+        let parts = parts(data, test).into_iter().map(|positions| {
+            evaluate(&Vec::from_iter(positions.iter().map(|at| test.rows[*at as usize])))
+        });
+        Ok(Self { whole, parts: parts.collect::<Result<_, _>>()?, ..Self::default() })
+    }
+
+    /// Replaces a classifier's decisions on the test records, and the accuracies with them.
+    pub(crate) fn with_decisions(
+        mut self,
+        decisions: Vec<Decision>,
+        data: &DataSpec,
+        test: Source<'_>,
+    ) -> Self {
+        let accuracy = |positions: Vec<u32>| {
+            let correct = positions.iter().filter(|at| decisions[**at as usize].is_correct());
+            (!positions.is_empty()).then(|| correct.count() as f64 / positions.len() as f64)
+        };
+        self.whole.accuracy = accuracy((0..decisions.len() as u32).collect());
+        for (part, positions) in self.parts.iter_mut().zip(parts(data, test)) {
+            part.accuracy = accuracy(positions);
+        }
+        Self { decisions, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_data::Dataset;
+    use tributary_job::spec::LabelSpec;
+
+    use super::*;
+
+    #[test]
+    fn parts_keep_persons_together_and_share_the_positive_labels() {
+        let data = DataSpec {
+            person_column: Some("who".into()),
+            ..DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new())
+        };
+        // Dealing the persons in their order would put all positive labels into one part.
+        let row = |at: u32| format!("{},{}\n", at / 2, u8::from(at.is_multiple_of(40)));
+        let table = "who,y\n".to_owned() + &(0..800).map(row).collect::<String>();
+        let dataset = Dataset::read_csv(table.as_bytes(), &data).unwrap();
+        let found = parts(&data, Source { dataset: &dataset, rows: &Vec::from_iter(0..800) });
+        assert_eq!(found.len(), MAX_PARTS);
+        for rows in found {
+            assert_eq!((rows.len(), dataset.labels(&rows).iter().sum::<f32>()), (40, 1.0));
+            assert!(rows.iter().all(|row| rows.contains(&(row ^ 1))));
+        }
+    }
+}
