@@ -41,6 +41,15 @@ impl SparseRows {
         self.finish_row();
     }
 
+    /// Appends a row with these columns, which must ascend, and values.
+    pub fn push_entries(&mut self, entries: impl Iterator<Item = (u32, f32)>) {
+        for (index, value) in entries {
+            self.indices.push(index);
+            self.values.push(value);
+        }
+        self.finish_row();
+    }
+
     /// Adds the non-zero elements of `values` to the unfinished last row. `values[0]` belongs to column `first`.
     pub(crate) fn extend_dense(&mut self, first: usize, values: &[f32]) {
         for (index, value) in (first as u32..).zip(values) {
@@ -67,6 +76,20 @@ impl SparseRows {
     /// Completes the current row.
     pub(crate) fn finish_row(&mut self) {
         self.ends.push(self.values.len());
+    }
+
+    /// Appends a row of another sequence, followed by zeros so that it has at least `entries` values. The zeros lie in
+    /// scattered columns below `width`, so a product with such a row takes as long as with a full one. Its indices are
+    /// neither ascending nor distinct.
+    pub fn push_padded(&mut self, row: SparseRow<'_>, entries: usize, width: usize) {
+        /// An odd number, whose multiples visit the columns in a scattered order.
+        const STRIDE: usize = 40_503;
+        self.extend_sparse(0, 0, row);
+        for _ in row.0.len()..entries {
+            self.indices.push((self.values.len() * STRIDE % width) as u32);
+            self.values.push(0.0);
+        }
+        self.finish_row();
     }
 
     /// Returns the row at this index.

@@ -5,7 +5,6 @@
 use std::ops::Range;
 
 use tributary_job::Centre;
-use tributary_job::model::label_scale::MAX_LABELS;
 
 pub use tributary_data::sums::{MICROBATCH, SUM_GROUP_ROWS};
 
@@ -20,7 +19,7 @@ pub struct Rows<'a> {
 
 /// Feature rows with one label each. A label is 1.0 or 0.0 for a binary model, and otherwise a class index or the
 /// encoding that [`Target`](crate::Target) describes. In a model that predicts counts, each label consists of two
-/// numbers.
+/// numbers. With several targets, it has one for each task.
 ///
 /// A *unit* is a privacy unit, whose gradient is clipped as a whole: one record or, if the batch was created by
 /// [`Batch::with_units`], consecutive records of one person.
@@ -83,9 +82,9 @@ impl<'a> Batch<'a> {
     /// Rows with their labels.
     ///
     /// # Errors
-    /// [`TrainerError::LabelCount`] unless there are one or two label values per row.
+    /// [`TrainerError::LabelCount`] unless every row has the same number of label values, at least one.
     pub fn new(rows: Rows<'a>, labels: &'a [f32]) -> Result<Self, TrainerError> {
-        if rows.len() != labels.len() && rows.len() * MAX_LABELS != labels.len() {
+        if labels.len() < rows.len() || !labels.len().is_multiple_of(rows.len()) {
             return Err(TrainerError::LabelCount { rows: rows.len(), labels: labels.len() });
         }
         Ok(Self { rows, labels, units: None, centre: None, draws: None, padding: 0 })

@@ -40,6 +40,18 @@ impl SelectedUnits {
         self.rows.len()
     }
 
+    /// Returns the row indices of all units, in order.
+    #[must_use]
+    pub fn all_rows(&self) -> &[u32] {
+        &self.rows
+    }
+
+    /// Returns the number of records of each unit.
+    #[must_use]
+    pub fn lengths(&self) -> Vec<u32> {
+        (0..self.len()).map(|unit| self.rows(unit).len() as u32).collect()
+    }
+
     /// Returns the row indices of a unit, or an empty slice if there is no such unit.
     #[must_use]
     pub fn rows(&self, unit: usize) -> &[u32] {

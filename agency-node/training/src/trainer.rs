@@ -28,6 +28,7 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 /// * Parameters are ordered as in `tributary_job::ParameterLayout`.
 /// * A fully connected network has ReLU between its layers. Its output is one logit with binary cross-entropy, K logits
 ///   with softmax cross-entropy, a number, or a log rate. [`Target`](crate::Target) defines each loss.
+///   With several targets, a record has a label for each task, NaN if it is missing, and its loss is the sum over the others.
 /// * A decoder's row is a window of tokens plus the next token. Its loss is the summed cross-entropy divided by the
 ///   context length. Labels are ignored.
 /// * An encoder's row is a text to classify or, if the job has no label, a window in which
@@ -129,7 +130,7 @@ pub trait Trainer: Send {
     }
 
     /// Computes [`Trainer::clipped_gradient_sum`] on the selected privacy units of a table, without building a
-    /// [`Batch`]. Returns `None` unless the trainer caches per-record state between rounds.
+    /// [`Batch`]. Returns `None` unless the trainer caches per-record state between rounds, or reads sparse rows.
     ///
     /// # Errors
     /// As [`Trainer::clipped_gradient_sum`].

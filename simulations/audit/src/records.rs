@@ -42,6 +42,10 @@ impl Record {
                     let values = (0..feature.width()).map(|_| [min, max][pick(rng, 2)]);
                     cells.push(format!("{:?}", Vec::from_iter(values)));
                 }
+                FeatureSpec::Words { max_words, .. } => {
+                    let words = (0..=pick(rng, *max_words as usize)).map(|_| rng.next_u32());
+                    cells.push(words.map(|word| format!("{word} ")).collect());
+                }
                 FeatureSpec::Category { values, .. } => {
                     cells.push(values.get(pick(rng, values.len())).cloned().unwrap_or_default());
                 }
@@ -181,6 +185,11 @@ pub(crate) fn read_records(
         // Use the two labels that are as far apart as the bounds allow.
         LabelValues::Number { min, max } => [max.to_string(), min.to_string()],
         LabelValues::Count { max } => [max.to_string(), "0".to_owned()],
+        LabelValues::Targets(_) => {
+            let text =
+                "the audit generates records with one label: audit a job with one of the targets";
+            return Err(SimulationError::Settings(text.into()));
+        }
         LabelValues::NextToken if spec.text.is_some() => Default::default(),
         LabelValues::NextToken => {
             let text = "the audit generates tabular records with a class label; it does not support unlabelled data yet";

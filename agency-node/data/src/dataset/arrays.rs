@@ -45,7 +45,8 @@ impl Dataset {
     /// Returns how many rows to pass to a trainer at once: see [`rows_per_call`](crate::sums::rows_per_call).
     #[must_use]
     pub fn rows_per_call(&self) -> usize {
-        crate::sums::rows_per_call(self.arrays.iter().map(Arrays::width).sum())
+        let words = self.words.as_ref().map_or(0, |_| self.input_width);
+        crate::sums::rows_per_call(words + self.arrays.iter().map(Arrays::width).sum::<usize>())
     }
 }
 

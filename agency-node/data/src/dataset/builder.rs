@@ -6,7 +6,9 @@ use std::sync::OnceLock;
 use tributary_job::LabelRange;
 use tributary_job::account::{Change, Omission};
 use tributary_job::plan::{MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE};
-use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape, RowCause, RowOutcome, Scaling};
+use tributary_job::spec::{
+    DataSpec, FeatureSpec, ImageShape, RowCause, RowOutcome, Scaling, Words,
+};
 
 use super::arrays::Arrays;
 use super::codes::Codes;
@@ -14,6 +16,8 @@ use super::inputs::Inputs;
 use super::real_targets::UnclampedLabels;
 use super::row_log::{Origin, RowLog};
 use super::stored::{MemoryRows, StoreFactory, StoredRows};
+use super::tasks::TaskLabels;
+use super::words::pack_words;
 use super::{CategoryCoverage, Dataset, Feature, TableId};
 use crate::chunked::ChunkedRows;
 use crate::holdout::{ContentHash, SplitSecret};
@@ -60,6 +64,9 @@ impl Builder {
             FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } => Feature::Plain(f.width()),
             FeatureSpec::Category { values, .. } => Feature::Category(values.len()),
             FeatureSpec::Array { .. } => Feature::Array,
+            &FeatureSpec::Words { buckets, max_words, norm, .. } => {
+                Feature::Words(Words { buckets, max_words, norm })
+            }
         };
         let arrays = spec.features.iter().filter_map(|f| match *f {
             FeatureSpec::Array { min, max, .. } => {
@@ -95,6 +102,7 @@ impl Builder {
         if spec.text.is_some() {
             plain.stored = Some(StoredRows::new(plain_width, Box::new(MemoryRows::default())));
         }
+        let words_width = spec.words().map(|(_, words)| words.stored_len()).sum();
         let dataset = Dataset {
             id: TableId::next(),
             input_width: spec.input_width(),
@@ -102,11 +110,15 @@ impl Builder {
             category_count,
             features,
             labels: Codes::new(spec.output_width().max(2) + unlisted_indices),
+            task_labels: TaskLabels::new(spec, unlisted_indices),
             unclamped_labels: UnclampedLabels::default(),
             durations: ChunkedRows::new(usize::from(times_to_event)),
             numerics: ChunkedRows::new(spec.numeric_count()),
             categories: Codes::new(max_categories),
             plain,
+            words: spec
+                .has_words()
+                .then(|| StoredRows::new(words_width, Box::new(MemoryRows::default()))),
             frozen: None,
             window_hashes: OnceLock::new(),
             arrays: arrays.collect(),
@@ -158,9 +170,12 @@ impl Builder {
         }
     }
 
-    /// Keeps the tokens, pixels and arrays of all rows in new stores.
+    /// Keeps the tokens, words, pixels and arrays of all rows in new stores.
     pub(super) fn use_stores(&mut self, create: StoreFactory<'_>) -> std::io::Result<()> {
-        let Dataset { plain, arrays, .. } = &mut self.dataset;
+        let Dataset { plain, arrays, words, .. } = &mut self.dataset;
+        if let Some(words) = words {
+            *words = StoredRows::new(words.width(), create()?);
+        }
         if plain.width() > 0 {
             plain.stored = Some(StoredRows::new(plain.width(), create()?));
         }
@@ -192,6 +207,8 @@ impl Builder {
         let row = data.len() as u32;
         data.unclamped_labels.values.extend(cells.unclamped_label.map(|label| (row, label)));
         data.labels.push(Some(cells.label));
+        data.task_labels.iter_mut().for_each(|labels| labels.push(&cells.task_labels));
+        data.words.iter_mut().for_each(|words| words.push(&pack_words(&cells.words)));
         data.durations.push([cells.duration]);
         data.numerics.push(cells.numerics.iter().map(|cell| cell.unwrap_or(f32::NAN)));
         cells.categories.iter().for_each(|code| data.categories.push(*code));
@@ -279,6 +296,7 @@ impl Builder {
         dataset.numerics.shrink();
         dataset.categories.shrink();
         dataset.plain.finish();
+        dataset.words.iter_mut().for_each(StoredRows::finish);
         dataset
             .arrays
             .iter_mut()
@@ -302,6 +320,8 @@ impl Dataset {
         self.categories
             .retain(by_record().flat_map(|is_kept| std::iter::repeat_n(is_kept, categories)));
         self.plain.retain(is_retained);
+        self.words.iter_mut().for_each(|words| words.retain(is_retained));
+        self.task_labels.iter_mut().for_each(|labels| labels.retain(is_retained));
         self.arrays.iter_mut().for_each(|arrays| arrays.retain(is_retained));
         self.groups.retain(by_record());
         self.log.origin_of.retain(by_record());

@@ -10,7 +10,7 @@ use super::{Dataset, Feature};
 pub struct TableId(u64);
 
 /// The columns of a dataset in specification order. A block feature (a run of numbered columns, such as pixels) is
-/// expanded to its individual columns. Arrays are omitted.
+/// expanded to its individual columns. Arrays and words are omitted.
 pub struct Columns<'a> {
     data: &'a Dataset,
     locations: Vec<ColumnLocation>,
@@ -50,7 +50,7 @@ impl Dataset {
                 Feature::Plain(width) => {
                     positions.extend(plain.by_ref().take(*width).map(ColumnLocation::Plain));
                 }
-                Feature::Array => {}
+                Feature::Array | Feature::Words(_) => {}
                 Feature::Category(_) => {
                     positions.extend(categories.next().map(ColumnLocation::Category))
                 }

@@ -20,7 +20,7 @@ impl Dataset {
     /// - Inputs scaled only by public bounds are in `[-1, 1]` (`[0, 1]` for a block feature, which is a run of numbered
     ///   columns such as pixels), or 0 if missing.
     /// - With `data.skip_missing_targets`, a missing cell of those two kinds is NaN instead.
-    /// - A vector has the L2 norm that its feature states.
+    /// - A vector, and a text as hashed words, has the L2 norm that its feature states.
     /// - The elements of an array are clamped but not scaled, and NaN if missing.
     /// - Categories are one-hot encoded over the listed values.
     /// - Text is a window's unscaled token IDs, followed by [`PADDING`](crate::PADDING).
@@ -67,8 +67,14 @@ impl Dataset {
         // The next index to read in `numerics`, `inputs` and `self.categories`.
         let (mut numeric, mut plain, mut category) = (0, 0, row * self.category_count);
         let mut arrays = self.arrays.iter();
+        let mut texts = self.weighted_texts_of(row, norm).into_iter();
         for feature in &self.features {
             match feature {
+                Feature::Words(words) => {
+                    let text = texts.next().unwrap_or_default();
+                    let inputs = Row::Sparse((&text.buckets, &text.values));
+                    out.push_inputs(inputs, 0..words.buckets as usize);
+                }
                 Feature::Array => {
                     arrays.next().into_iter().for_each(|all| out.push_array(all, row))
                 }

@@ -18,11 +18,14 @@ mod row_log;
 mod size;
 mod split;
 mod stored;
+mod tasks;
+mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::OnceLock;
 
+use tributary_job::spec::Words;
 use tributary_job::{LabelRange, LabelScale, Normalisation};
 
 use crate::chunked::ChunkedRows;
@@ -35,7 +38,8 @@ use codes::Codes;
 use inputs::Inputs;
 use real_targets::UnclampedLabels;
 use row_log::RowLog;
-use stored::FrozenFeatures;
+use stored::{FrozenFeatures, StoredRows};
+use tasks::TaskLabels;
 
 pub use columns::{Columns, TableId};
 pub use features::STANDARDISED_LIMIT;
@@ -50,6 +54,8 @@ pub struct Dataset {
     category_count: usize,
     /// Class per record.
     labels: Codes,
+    /// The labels that take the place of `labels` if there are several targets.
+    task_labels: Option<TaskLabels>,
     unclamped_labels: UnclampedLabels,
     /// The follow-up time of each record. Empty unless the label is a time to an event.
     durations: ChunkedRows<f32>,
@@ -59,6 +65,8 @@ pub struct Dataset {
     categories: Codes,
     /// The inputs that need no standardisation.
     plain: Inputs,
+    /// The hashed words of each record. Each text has its number of inputs, their buckets, and their values.
+    words: Option<StoredRows>,
     /// The features that take the place of the tokens in `plain`.
     frozen: Option<FrozenFeatures>,
     /// The hash of each window's tokens. It is computed on first use, and for all windows, because a read of the sampled
@@ -106,7 +114,7 @@ pub struct CategoryCoverage {
 }
 
 /// The encoding of one column of the specification.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 enum Feature {
     /// A standardised numeric feature, which produces one input.
     Numeric,
@@ -114,6 +122,8 @@ enum Feature {
     Plain(usize),
     /// A categorical feature, one-hot encoded with this many inputs.
     Category(usize),
+    /// The next text.
+    Words(Words),
     /// The next column of arrays.
     Array,
 }
@@ -250,7 +260,8 @@ impl Dataset {
     }
 
     /// Returns the training targets of the given records, row major. They equal [`Dataset::labels`], except that
-    /// numbers and counts are in the units of [`LabelScale`] and each count is followed by its exposure offset.
+    /// numbers and counts are in the units of [`LabelScale`] and each count is followed by its exposure offset. Several targets give
+    /// [`Dataset::task_labels`].
     #[must_use]
     pub fn training_targets(&self, rows: &[u32], norm: &Normalisation) -> Vec<f32> {
         let mut out =
@@ -261,6 +272,9 @@ impl Dataset {
 
     /// Like [`Dataset::training_targets`], but appends to `out`.
     pub fn append_training_targets(&self, rows: &[u32], norm: &Normalisation, out: &mut Vec<f32>) {
+        if let Some(labels) = &self.task_labels {
+            return labels.append(rows, out);
+        }
         let Some(range) = self.label_range else {
             return out.extend(rows.iter().map(|row| self.label(*row)));
         };

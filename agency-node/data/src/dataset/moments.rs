@@ -1,7 +1,8 @@
 //! A [`Dataset`]'s contribution to the statistics round, which estimates each feature's mean and variance before
 //! training.
 
-use tributary_job::sum::{Accumulator, Bound, BoundedSum};
+use tributary_job::model::word_weights::TEXT_SQUARED_NORM;
+use tributary_job::sum::{Accumulator, Bound, BoundedSum, Contribution};
 
 use super::Dataset;
 
@@ -9,28 +10,48 @@ impl Dataset {
     /// Sums `(present, u, u^2)` for each of the `F` numeric features over privacy units, which are records or, if the
     /// dataset has them and `by_person` is set, persons. `u` is the cell scaled to `[-1, 1]` by its public bounds.
     ///
-    /// A record's vector has a norm of at most `sqrt(3 F)`, the plan's `clip_norm`, so only persons are scaled down.
+    /// The inputs of each text of hashed words follow, scaled to the norm `sqrt(3)`.
+    ///
+    /// A record's vector has a norm of at most `sqrt(3 F)`, where `F` counts the texts too. That is the plan's `clip_norm`, so only
+    /// persons are scaled down, apart from a text's rounding error.
     ///
     /// # Panics
     /// If there is no such unit.
     pub fn sum_moments(&self, units: &[u32], by_person: bool, clip_norm: f64) -> BoundedSum {
         let (persons, length) =
             (self.persons.as_ref().filter(|_| by_person), 3 * self.numeric_count);
-        let bound = if by_person { Bound::new(clip_norm) } else { Bound::inclusive(clip_norm) };
-        let mut sum = Accumulator::new(length, bound);
+        let is_exact = !by_person && self.words.is_none();
+        let bound = if is_exact { Bound::inclusive(clip_norm) } else { Bound::new(clip_norm) };
+        let mut sum = Accumulator::new(length + self.bucket_count(), bound);
         for unit in units {
             let rows = persons.map_or(std::slice::from_ref(unit), |persons| persons.rows_of(*unit));
             sum.add(|out| {
                 let (moments, _) = out.dense(length, 0);
                 rows.iter().for_each(|row| add_moments(self.numerics.row(*row as usize), moments));
+                if self.words.is_some() {
+                    rows.iter().for_each(|row| self.add_words(*row as usize, length, out));
+                }
             });
         }
         sum.finish()
     }
 
-    /// Returns the unclipped [`Dataset::sum_moments`] of records, for local use.
+    /// Adds a record's texts to the coordinates from `start` on.
+    fn add_words(&self, row: usize, mut start: usize, out: &mut Contribution) {
+        for (text, words) in self.texts_of(row).iter().zip(self.word_columns()) {
+            let factor = TEXT_SQUARED_NORM.sqrt() / words.norm;
+            for (bucket, value) in text.buckets.iter().zip(&text.values) {
+                out.add(start + *bucket as usize, factor * f64::from(*value));
+            }
+            start += words.buckets as usize;
+        }
+    }
+
+    /// Returns the unclipped [`Dataset::sum_moments`] of records, for local use, without the totals of words.
     pub fn statistics_contribution(&self, rows: &[u32]) -> Vec<f64> {
-        self.sum_moments(rows, false, f64::INFINITY).into_values()
+        let mut sums = self.sum_moments(rows, false, f64::INFINITY).into_values();
+        sums.truncate(3 * self.numeric_count);
+        sums
     }
 }
 

@@ -16,6 +16,7 @@ use crate::table;
 use crate::table::bad_rows::{ReadMode, Skipped};
 use crate::table::cells::TypedRow;
 use crate::table::omissions::Omissions;
+use crate::table::targets::OptionalColumnsTable;
 
 impl Dataset {
     /// Reads and checks a CSV file: one header line, comma separated, UTF-8 in the columns that the job uses. Numeric
@@ -114,6 +115,7 @@ impl Dataset {
             builder.use_stores(stores).map_err(DataError::from_store)?;
         }
         let push = |cells: &TypedRow| builder.push(cells);
+        let table = &mut OptionalColumnsTable::new(table, spec);
         let mut omissions = Omissions::default();
         let skipped = match &spec.text {
             Some(text) => {

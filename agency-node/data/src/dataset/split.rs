@@ -131,12 +131,15 @@ impl Dataset {
     /// only in their group.
     fn add_content(&self, row: usize, out: &mut Vec<u8>) {
         out.extend(self.labels.get(row).unwrap_or_default().to_le_bytes());
+        let task_labels = self.task_labels.iter().flat_map(|labels| labels.row(row));
+        out.extend(task_labels.flat_map(|label| label.unwrap_or(u32::MAX).to_le_bytes()));
         out.extend(self.durations.row(row).iter().flat_map(|v| v.to_bits().to_le_bytes()));
         let cell = |v: &f32| if v.is_nan() { u32::MAX } else { v.to_bits() };
         out.extend(self.numerics.row(row).iter().flat_map(|v| cell(v).to_le_bytes()));
         self.plain.add_bytes(row, out);
         let mut elements = Vec::new();
         self.arrays.iter().for_each(|arrays| arrays.write(row, &mut elements));
+        self.words.iter().for_each(|words| words.write(row, &mut elements));
         out.extend(elements.iter().flat_map(|v| cell(v).to_le_bytes()));
         let categories = row * self.category_count..(row + 1) * self.category_count;
         let code = |at| self.categories.get(at).unwrap_or(u32::MAX);

@@ -26,6 +26,7 @@ use crate::table::bad_rows::{RowProblem, Skipped};
 use crate::table::cells::TypedRow;
 use crate::table::columns::Columns;
 use crate::table::date_parts::DatePartsTable;
+use crate::table::targets::OptionalColumnsTable;
 use tributary_value::matching::{ValueIndex, is_missing};
 use tributary_value::number::{NumberFormat, detect_format};
 
@@ -51,7 +52,7 @@ pub struct Report {
     pub over_record_limit: u64,
     /// Number of persons, if the job has a person column.
     pub persons: Option<u64>,
-    /// The number of rows with each label value.
+    /// The number of rows with each label value or, for several targets, with a label for each.
     pub labels: Vec<(String, u64)>,
     /// Labels that are not among the job's values.
     pub label_codes: Codes,
@@ -141,13 +142,15 @@ impl Report {
     /// # Errors
     /// [`DataError`] if the file cannot be read or lacks a column; an invalid cell is never an error.
     pub fn from_table(table: &mut dyn Table, spec: &DataSpec) -> Result<Self, DataError> {
+        let table = &mut OptionalColumnsTable::new(table, spec);
         let table = &mut DatePartsTable::new(table, spec);
         let columns = Columns::resolve(table, spec)?;
         let groups = GroupReport::for_all_attributes(columns.groups());
         let mut report = Self { labels: label_values(spec), groups, ..Self::default() };
         // Among the columns that are selected from the table, the label and the person identifier precede the features.
         let first_feature_position =
-            usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
+            usize::from(spec.has_single_label()) + usize::from(spec.person_column.is_some());
+        let first_tasks = spec.label.first_tasks();
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
         let counted = with_classes_as_categories(spec);
@@ -180,7 +183,12 @@ impl Report {
             } else {
                 report.used += 1;
             }
-            if let Some((_, count)) = report.labels.get_mut(cells.label as usize) {
+            if spec.label.has_targets() {
+                let counts = report.labels.iter_mut().zip(&first_tasks);
+                counts.for_each(|((_, count), at)| {
+                    *count += u64::from(cells.task_labels[*at].is_some())
+                });
+            } else if let Some((_, count)) = report.labels.get_mut(cells.label as usize) {
                 *count += 1;
             }
             let row_groups = columns.groups().iter().zip(&cells.groups);
@@ -255,6 +263,7 @@ fn feature_counters<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<Featur
         let (name, listed, count) = match spec {
             FeatureSpec::Numeric { column, .. }
             | FeatureSpec::Vector { column, .. }
+            | FeatureSpec::Words { column, .. }
             | FeatureSpec::Array { column, .. } => (column.clone(), ValueIndex::default(), 1),
             FeatureSpec::Block { prefix, count, .. } => {
                 let last = count.saturating_sub(1);
@@ -299,6 +308,7 @@ fn label_values(spec: &DataSpec) -> Vec<(String, u64)> {
             vec![(negative.clone().unwrap_or_else(others), 0), (positive.clone(), 0)]
         }
         LabelValues::Classes(classes) => classes.iter().map(|class| (class.clone(), 0)).collect(),
+        LabelValues::Targets(_) => spec.label.columns().map(|name| (name.clone(), 0)).collect(),
         LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
             Vec::new()
         }
@@ -333,6 +343,9 @@ impl FeatureCounter<'_> {
                     }
                 }
                 _ if cell == Cell::Missing => report.missing += 1,
+                FeatureSpec::Words { .. } => {
+                    report.missing += u64::from(is_missing(cell.text(scratch)))
+                }
                 FeatureSpec::Category { .. } => {
                     let text = cell.text(scratch);
                     if self.listed.find(text).is_some() {

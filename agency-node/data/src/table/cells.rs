@@ -1,6 +1,6 @@
 //! A row after validation and conversion according to the job's specification.
 
-use tributary_job::spec::RowOutcome;
+use tributary_job::spec::{HashedText, RowOutcome};
 
 /// The typed values of a validated row.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -8,6 +8,10 @@ pub(crate) struct TypedRow {
     /// The class index; for a binary label, 1 is positive and 0 negative. It is 0 if there is no label or the label is
     /// numeric.
     pub label: u32,
+    /// With several targets: each task's class index, or `None` where the label is missing.
+    pub task_labels: Vec<Option<u32>>,
+    /// The hashed words of each text feature.
+    pub words: Vec<HashedText>,
     /// A numeric label as it was read, if it is beyond its bounds.
     pub unclamped_label: Option<f32>,
     /// The follow-up time, or 0 if the job has no duration column.

@@ -1,8 +1,10 @@
 //! Maps label cells to class indices.
 
+use std::collections::HashMap;
+
 use tributary_job::spec::{DataSpec, LabelSpec, LabelValues};
 
-use tributary_value::matching::{ValueIndex, is_missing};
+use tributary_value::matching::{ValueIndex, fold, is_missing};
 
 use crate::holdout::ContentHash;
 
@@ -13,6 +15,8 @@ pub(crate) const UNLISTED_INDICES: u32 = 1 << 23;
 #[derive(Debug)]
 pub struct Classes {
     listed: ValueIndex,
+    /// The classes by their titles.
+    titles: ValueIndex,
     /// The class of all unlisted values. It is set only for a binary label without an explicit negative value.
     unlisted_class: Option<u32>,
     /// With [`DataSpec::score_unlisted`]: the lowest index that an unlisted label can get.
@@ -23,8 +27,14 @@ impl Classes {
     /// Builds the lookup of a job's label.
     #[must_use]
     pub fn new(spec: &DataSpec) -> Self {
-        let count = spec.class_count().filter(|_| spec.score_unlisted);
-        Self { first_unlisted: count.map(|count| count as u32), ..Self::from_spec(&spec.label) }
+        Self::from_label(&spec.label, spec.score_unlisted)
+    }
+
+    /// Builds the lookup of a label. With `score_unlisted`, unlisted labels get indices beyond the classes.
+    #[must_use]
+    pub fn from_label(label: &LabelSpec, score_unlisted: bool) -> Self {
+        let count = label.class_count().filter(|_| score_unlisted);
+        Self { first_unlisted: count.map(|count| count as u32), ..Self::from_spec(label) }
     }
 
     fn from_spec(label: &LabelSpec) -> Self {
@@ -40,19 +50,23 @@ impl Classes {
                 // The order is reversed so that, of two classes that differ only in white space, the later one matches.
                 (values.collect::<Vec<_>>().into_iter().rev().collect(), None)
             }
-            LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
-                (Vec::new(), None)
-            }
+            LabelValues::Number { .. }
+            | LabelValues::Count { .. }
+            | LabelValues::Targets(_)
+            | LabelValues::NextToken => (Vec::new(), None),
         };
-        Self { listed: ValueIndex::new(values), unlisted_class, first_unlisted: None }
+        let has_classes = matches!(label.values, LabelValues::Classes(_));
+        let titles = index_titles(if has_classes { &label.titles } else { &[] });
+        Self { listed: ValueIndex::new(values), titles, unlisted_class, first_unlisted: None }
     }
 
     /// Returns the class of a cell's text. Equivalent spellings match too: a positive value of `1` matches `TRUE`.
-    pub(crate) fn find(&self, text: &[u8]) -> Option<u32> {
+    #[must_use]
+    pub fn find(&self, text: &[u8]) -> Option<u32> {
         // A hash keeps unlisted labels apart, as macro-F1 needs, and depends on no other row.
         let scored = || Some(self.first_unlisted? + ContentHash::digest(text) % UNLISTED_INDICES);
         let unlisted = || self.unlisted_class.or_else(scored).filter(|_| is_present(text));
-        self.listed.find(text).or_else(unlisted)
+        self.listed.find(text).or_else(|| self.titles.find(text)).or_else(unlisted)
     }
 
     /// Whether a cell has a label, but gets no class.
@@ -60,6 +74,17 @@ impl Classes {
     pub fn is_unlisted(&self, text: &[u8]) -> bool {
         is_present(text) && self.find(text).is_none()
     }
+}
+
+/// Indexes the titles that only one class or code has. A cell may hold such a title, because a card's codes are read as
+/// its values.
+pub(crate) fn index_titles(titles: &[String]) -> ValueIndex {
+    let mut counts = HashMap::<String, usize>::new();
+    titles.iter().for_each(|title| *counts.entry(fold(title)).or_default() += 1);
+    let is_unique = |title: &str| !title.is_empty() && counts.get(&fold(title)) == Some(&1);
+    ValueIndex::new(
+        (0..).zip(titles.iter().map(String::as_str)).filter(|(_, title)| is_unique(title)),
+    )
 }
 
 fn is_present(text: &[u8]) -> bool {
@@ -80,6 +105,7 @@ pub(crate) fn describe_expected_label(label: &LabelSpec) -> String {
         LabelValues::Classes(classes) => format!("none of the {} classes", classes.len()),
         LabelValues::Number { .. } => "not a number, but every label must be numeric".into(),
         LabelValues::Count { .. } => "not a count: expected a non-negative integer".into(),
+        LabelValues::Targets(_) => "none of the target's values".into(),
         LabelValues::NextToken => "not a label: this job has no label column".into(),
     }
 }

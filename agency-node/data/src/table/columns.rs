@@ -5,7 +5,9 @@
 use std::cmp::Ordering;
 
 use tributary_job::account::Change;
-use tributary_job::spec::{DataSpec, FeatureSpec, RowCause, RowOutcome, Scale, scale_to_norm};
+use tributary_job::spec::{
+    DataSpec, FeatureSpec, RowCause, RowOutcome, Scale, Words, count_elements, scale_to_norm,
+};
 
 use crate::error::DataError;
 use crate::holdout::ContentHash;
@@ -17,6 +19,7 @@ use crate::table::classes::Classes;
 use crate::table::groups::GroupColumns;
 use crate::table::numeric_label::{NumericLabel, ScaledLabel};
 use crate::table::omissions::KeyColumns;
+use crate::table::targets::TargetColumns;
 use tributary_value::matching::{ValueIndex, is_missing};
 
 /// A specification's columns in one table.
@@ -25,6 +28,9 @@ pub(crate) struct Columns<'a> {
     /// The label's position, or `None` if the job has no label column.
     label: Option<usize>,
     classes: Classes,
+    targets: TargetColumns,
+    /// The position, the feature index and the settings of each column of words.
+    words: Vec<(usize, u32, Words)>,
     /// Set if the label is a number or count.
     numeric_label: Option<NumericLabel>,
     person: Option<usize>,
@@ -99,6 +105,8 @@ struct ArrayColumn<'a> {
     /// The names that stand for the numbers from 0, if the cells are classes.
     classes: Option<ValueIndex>,
     is_pixels: bool,
+    /// Whether a missing cell is an array of missing elements. Otherwise its row is unusable.
+    is_optional: bool,
 }
 
 impl<'a> ArrayColumn<'a> {
@@ -120,8 +128,12 @@ impl<'a> ArrayColumn<'a> {
             });
             return Ok(());
         }
-        let read = row.read_shaped(self.at, self.shape, &mut out.elements);
-        read.map_err(|problem| RowProblem::Array { feature, problem })?;
+        match row.read_shaped(self.at, self.shape, &mut out.elements) {
+            Err(ArrayProblem::Missing) if self.is_optional => {
+                out.elements.resize(start + count_elements(self.shape), f32::NAN);
+            }
+            read => read.map_err(|problem| RowProblem::Array { feature, problem })?,
+        }
         let elements = &out.elements[start..];
         if elements.iter().all(|element| (min <= *element) & (*element <= max)) {
             return Ok(());
@@ -152,11 +164,11 @@ impl<'a> Columns<'a> {
     /// [`DataError::Bounds`], or as [`Table::select`].
     pub(crate) fn resolve(table: &mut dyn Table, spec: &'a DataSpec) -> Result<Self, DataError> {
         let mut selected = Vec::new();
-        let label = spec.has_label().then(|| push_column(&mut selected, &spec.label.column));
+        let label = spec.has_single_label().then(|| push_column(&mut selected, &spec.label.column));
         let person = spec.person_column.as_ref().map(|column| push_column(&mut selected, column));
         let (mut numerics, mut unstandardised, mut categories) =
             (Vec::new(), Vec::new(), Vec::new());
-        let mut arrays = Vec::new();
+        let (mut arrays, mut words) = (Vec::new(), Vec::new());
         for (feature_index, feature) in (0..).zip(&spec.features) {
             if let FeatureSpec::Array { column: name, shape, min, max } = feature {
                 let (at, bounds) = (push_column(&mut selected, name), (*min as f32, *max as f32));
@@ -167,8 +179,16 @@ impl<'a> Columns<'a> {
                     .class_names
                     .get(name)
                     .map(|names| ValueIndex::new((0..).zip(names.iter().map(String::as_str))));
-                let (feature, is_pixels) = (feature_index, spec.arrays_as_pixels);
-                arrays.push(ArrayColumn { name, at, feature, shape, bounds, classes, is_pixels });
+                arrays.push(ArrayColumn {
+                    name,
+                    at,
+                    feature: feature_index,
+                    shape,
+                    bounds,
+                    classes,
+                    is_pixels: spec.arrays_as_pixels,
+                    is_optional: spec.optional_targets.contains(name),
+                });
                 continue;
             }
             for column in feature.columns() {
@@ -176,6 +196,10 @@ impl<'a> Columns<'a> {
                 if let FeatureSpec::Category { values, .. } = feature {
                     let values = (0..).zip(values.iter().map(String::as_str));
                     categories.push((at, ValueIndex::new(values)));
+                    continue;
+                }
+                if let Some(settings) = feature.words() {
+                    words.push((at, feature_index, settings));
                     continue;
                 }
                 if let FeatureSpec::Vector { length, norm, .. } = *feature {
@@ -203,11 +227,14 @@ impl<'a> Columns<'a> {
             (Classes::new(spec), NumericLabel::from_spec(&spec.label, exposure));
         let groups = GroupColumns::new(&spec.groups, &mut selected);
         let key = spec.record_key().map(|column| push_column(&mut selected, column));
+        let targets = TargetColumns::new(spec, &mut selected);
         table.select(&selected)?;
         Ok(Self {
             spec,
             label,
             classes,
+            targets,
+            words,
             numeric_label,
             person,
             key,
@@ -330,6 +357,18 @@ impl<'a> Columns<'a> {
             }
             out.categories.push(index);
         }
+        out.words.clear();
+        for (at, feature, words) in &self.words {
+            let text = row.list(*at).unwrap_or_else(|| row.cell(*at).text(&mut scratch));
+            let text = if is_missing(text) { &[] } else { text };
+            let hashed = words.encode(&String::from_utf8_lossy(text));
+            if hashed.is_cut {
+                out.changes.push(RowOutcome::changed(Change::Cut, RowCause::Feature(*feature)));
+            }
+            out.missing.extend(hashed.buckets.is_empty().then_some(*feature));
+            out.words.push(hashed);
+        }
+        self.targets.fill(row, out);
         out.unclamped_label = numeric_label.and_then(|label| label.unclamped);
         if out.unclamped_label.is_some() {
             // The label's index follows those of the features.

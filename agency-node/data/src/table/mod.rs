@@ -11,6 +11,7 @@ pub(crate) mod date_parts;
 pub(crate) mod groups;
 pub(crate) mod numeric_label;
 pub(crate) mod omissions;
+pub(crate) mod targets;
 
 use std::fs::File;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! The statistics round, which computes the count, sum and sum of squares of each feature that is to be standardised.
 //! For tree models, it counts records by column, range of values and outcome (label) instead. From manifest version
-//! 14, it also counts the rows that are used, left out or changed.
+//! 14, it also counts the rows that are used, left out or changed, and from version 17 the labels of several targets.
 
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
@@ -65,9 +65,13 @@ fn count_rows(
     } else {
         BoundedSum::unbounded(data.count_rows(&plan.outcomes, unit_count))
     };
-    let account = counts.scaled(plan.account_weight);
-    Ok(match plan.size_weight {
-        Some(weight) => account.followed_by(&data.count_person_sizes(sampled).scaled(weight)),
-        None => account,
-    })
+    let mut sum = counts.scaled(plan.account_weight);
+    if let Some(weight) = plan.size_weight {
+        sum = sum.followed_by(&data.count_person_sizes(sampled).scaled(weight));
+    }
+    if plan.targets > 0 {
+        let labels = data.count_labels(sampled, input.persons.is_some());
+        sum = sum.followed_by(&labels.scaled(plan.target_weight()));
+    }
+    Ok(sum)
 }

@@ -16,17 +16,22 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use tributary_job::LabelScale;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues};
-use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::{ExportError, ModelFile, read_with_metadata};
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, TargetSpec};
+use tributary_model_files::export::ModelFile;
+use tributary_training::alone::own;
 use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::numeric_targets::to_label_units;
 
 pub use self::output::STANDARD_OUTPUT;
 use self::output::{Identifiers, is_npy_path};
 use self::rows::{Rows, load};
+use crate::classifier::{SharedModel, Table, read_model};
 use crate::error::InferenceError;
 use crate::host::{Host, card_warning, read_table};
+use crate::learning::input_spec;
+
+/// The most inputs of a model on words that `--inputs` writes. They take 1 GiB, although nearly all are zero.
+const MAX_WORD_INPUTS: usize = 1 << 28;
 
 /// What a prediction writes.
 #[derive(Debug, Clone, clap::Args)]
@@ -80,16 +85,21 @@ pub fn run(
             ));
         }
     }
-    let (model, ModelFile { parameters, metadata }) =
-        read_with_metadata(path).map_err(|error| match error {
-            ExportError::Io { path, source } => InferenceError::Io { path, source },
-            other => refuse(other.to_string()),
-        })?;
+    let (model, file, adapted) = read_model(path)?;
+    let ModelFile { parameters, metadata } = &file;
+    // An adapted classifier has the agency's own targets and classes.
+    let labelled = adapted.as_ref().map_or(&model.data, |adapted| &adapted.data);
+    if adapted.is_some() && xgboost.is_some() {
+        return Err(refuse("is an adapted classifier, which XGBoost cannot hold: omit --xgboost".to_owned()));
+    }
     if model.data.is_language_model() {
         return Err(refuse("is a language model: it predicts no label".to_owned()));
     }
-    if *labels && model.data.targets_are_features() {
+    if *labels && labelled.targets_are_features() {
         return Err(refuse("predicts feature values, and has no label".to_owned()));
+    }
+    if *labels && labelled.label.has_targets() {
+        return Err(refuse("has several targets, and no single label".to_owned()));
     }
     if !inputs && !model.personal.is_empty() && model.agency.is_none() {
         let names = model.personal.join(", ");
@@ -99,19 +109,21 @@ pub fn run(
         )));
     }
     if *labels {
-        let csv = read_table(host, table, (&model.model, &model.data), &metadata, |source| {
-            true_labels::read(table, source, &model.data)
+        let csv = read_table(host, table, (&model.model, labelled), metadata, |source| {
+            true_labels::read(table, source, labelled)
         })?;
         let written = output::create(out, true).and_then(|mut file| file.write_all(&csv));
         return written.map(|()| Vec::new()).map_err(InferenceError::io(out));
     }
     let (assets, spec) = (host.find_assets(&model)?, input_spec(&model));
-    let Rows { data, observations: observed, id_names, mut warnings, are_records } =
-        read_table(host, table, (&model.model, &spec), &metadata, |source| {
+    let wide_spec = adapted.as_ref().and_then(|_| own::widen(&spec));
+    let (Rows { data, observations: observed, id_names, mut warnings, are_records }, wide) =
+        read_table(host, table, (&model.model, &spec), metadata, |source| {
             let mut rows =
                 load((table, source), (id.as_deref(), xgboost.is_some()), &spec, &assets)?;
-            rows.warnings.extend(card_warning(source, &metadata, Some(spec.label.column.as_str())));
-            Ok(rows)
+            rows.warnings.extend(card_warning(source, metadata, Some(spec.label.column.as_str())));
+            let read_wide = |spec| load((table, source), (None, false), spec, &assets);
+            Ok((rows, wide_spec.as_ref().map(read_wide).transpose()?.map(|rows| rows.data)))
         })?;
     warnings.extend(warnings::input_warnings(&spec, &data, &observed));
     let rows: Vec<u32> = (0..data.len() as u32).collect();
@@ -120,15 +132,25 @@ pub fn run(
         booster::write(&model, path, file)?;
         booster::inputs(&spec, &data, &observed.numbers)
     } else if *inputs {
+        let max_rows = MAX_WORD_INPUTS / spec.input_width().max(1);
+        if spec.has_words() && rows.len() > max_rows {
+            return Err(InferenceError::Settings(format!(
+                "--inputs: each row has {} inputs, so at most {max_rows} rows fit into memory: split the table",
+                spec.input_width()
+            )));
+        }
         let mut values = Vec::new();
         data.features(&rows, norm, &mut values);
         (input_names(&spec), values)
+    } else if let Some(adapted) = &adapted {
+        let shared = SharedModel { host, path, model: &model, file: &file, assets: &assets };
+        (output_names(&labelled.label), shared.predict(adapted, &Table::new(table, data, wide)?)?)
     } else if model.data.targets_are_features() {
         let mut trainer = host.create_trainer(&model, &assets)?;
-        network::predict(trainer.as_mut(), (&model, &parameters), &data)?
+        network::predict(trainer.as_mut(), (&model, parameters), &data)?
     } else {
         let mut trainer = host.create_trainer(&model, &assets)?;
-        let mut values = predict(trainer.as_mut(), &parameters, &data, &rows, norm)?;
+        let mut values = predict(trainer.as_mut(), parameters, &data, &rows, norm)?;
         // Convert predicted numbers and counts from the training scale to the label's units.
         if let Some(scale) = LabelScale::from_data(&model.data, norm) {
             let answers = to_label_units(&scale, &values, Some(&observed.exposures));
@@ -142,7 +164,7 @@ pub fn run(
     let values = insert_nan_rows(values, names.len(), &unscored);
     let ids = Identifiers { names: &id_names, cells: &observed.ids };
     warnings.extend(ids.escape_warning(out));
-    let shape = network::shape(&model).filter(|_| !inputs).unwrap_or_else(|| vec![names.len()]);
+    let shape = network::shape(&model).filter(|_| !inputs && adapted.is_none()).unwrap_or_else(|| vec![names.len()]);
     output::write((out.as_path(), are_records), ids, (&names, &shape), &values)
         .map_err(InferenceError::io(out))?;
     Ok(warnings)
@@ -178,19 +200,6 @@ fn insert_nan_rows(values: Vec<f32>, width: usize, nan_rows: &[usize]) -> Vec<f3
     all
 }
 
-/// Returns the model's data specification without the features that it predicts.
-fn input_spec(model: &ModelDescription) -> DataSpec {
-    let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_target);
-    let features = uses.map(|part| {
-        let mut feature = part.feature.clone();
-        if let FeatureSpec::Block { count, .. } = &mut feature {
-            *count = part.numbers.len() as u32;
-        }
-        feature
-    });
-    DataSpec { features: features.collect(), skip_missing_targets: false, ..model.data.clone() }
-}
-
 /// A name for each input of a model.
 fn input_names(spec: &DataSpec) -> Vec<String> {
     let mut names = Vec::new();
@@ -199,7 +208,9 @@ fn input_names(spec: &DataSpec) -> Vec<String> {
             FeatureSpec::Category { column, values } => {
                 names.extend(values.iter().map(|value| format!("{column}={value}")));
             }
-            FeatureSpec::Vector { column, .. } | FeatureSpec::Array { column, .. }
+            FeatureSpec::Vector { column, .. }
+            | FeatureSpec::Words { column, .. }
+            | FeatureSpec::Array { column, .. }
                 if feature.width() > 1 =>
             {
                 names.extend((0..feature.width()).map(|at| format!("{column}[{at}]")));
@@ -217,6 +228,9 @@ fn input_names(spec: &DataSpec) -> Vec<String> {
 fn output_names(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Classes(classes) => classes.clone(),
+        LabelValues::Targets(targets) => {
+            targets.iter().flat_map(TargetSpec::output_columns).collect()
+        }
         LabelValues::Number { .. } | LabelValues::Count { .. } => vec!["prediction".to_owned()],
         _ => vec!["probability".to_owned()],
     }

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use tributary_data::dataset::CategoryCoverage;
 use tributary_data::source::{Defect, Notes};
 use tributary_data::{DataError, Dataset, Skipped};
+use tributary_job::account::{Change, Entry};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 use tributary_value::matching::{ValueIndex, unaccented};
 
@@ -57,6 +58,7 @@ pub(super) fn input_warnings(
             "{rows} of the rows have no {input}, the first is row {first}: their predictions are NaN"
         ));
     }
+    warnings.extend(word_warnings(spec, data));
     let (mut ranges, mut coverages) = (observed.ranges.iter(), data.category_coverage().iter());
     for (feature, outside) in spec.features.iter().zip(data.clamped()) {
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
@@ -64,7 +66,7 @@ pub(super) fn input_warnings(
             FeatureSpec::Array { column, min, max, .. } if *outside > 0 => warnings.push(format!(
                 "{column}: {outside} of the rows have values beyond the model's bounds, {min} to {max}, which are clamped"
             )),
-            FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {}
+            FeatureSpec::Vector { .. } | FeatureSpec::Words { .. } | FeatureSpec::Array { .. } => {}
             FeatureSpec::Category { column, values } => {
                 let Some(&coverage) = coverages.next() else { continue };
                 let texts = observed.categories.get(column);
@@ -103,6 +105,28 @@ pub(super) fn input_warnings(
                 warnings.extend(warning.map(|warning| format!("{warning}. {advice}")));
             }
         }
+    }
+    warnings
+}
+
+/// Returns warnings about the texts that have no words, or more than the model reads.
+fn word_warnings(spec: &DataSpec, data: &Dataset) -> Vec<String> {
+    let changed = if spec.has_words() { data.row_account(spec, false).changed } else { Vec::new() };
+    let mut warnings = Vec::new();
+    for (feature, blank) in spec.features.iter().zip(data.missing()) {
+        let (column, Some(words)) = (feature.name(), feature.words()) else { continue };
+        warnings.extend((*blank > 0).then(|| {
+            format!("column {column:?} has no words in {blank} of the rows: they are predicted without that text")
+        }));
+        let is_cut = |entry: &&Entry<Change>| {
+            entry.reason == Change::Cut && entry.column.as_deref() == Some(column)
+        };
+        warnings.extend(changed.iter().find(is_cut).map(|cut| {
+            format!(
+                "column {column:?} has more than {} distinct words in {} of the rows: the model ignores the later ones",
+                words.max_words, cut.rows.count
+            )
+        }));
     }
     warnings
 }

@@ -20,7 +20,7 @@ use tributary_training::{Batch, Batches, ClippedSum, MICROBATCH, Rows, Trainer, 
 
 use crate::engine::MakeTrainerError;
 use crate::policy::Policy;
-use synthetic::{LABEL, make_centre, make_parameters, make_rows};
+use synthetic::{make_centre, make_labels, make_parameters, make_rows};
 
 /// The time for measuring a fast model on a sample, which unlike the trial's passes has gaps and no warm-up.
 const TIMING_SECONDS: f64 = 0.5;
@@ -117,7 +117,7 @@ impl WorstCase {
         let count = operation.local.map_or(count, |local| count.min(local.batch_size));
         let values = make_rows(spec, count as usize, pass.text);
         let (rows, labels) =
-            (Rows::new(&values, spec.data.input_width())?, vec![LABEL; count as usize]);
+            (Rows::new(&values, spec.data.input_width())?, make_labels(spec, count as usize));
         if operation.local.is_some() {
             return train_locally(trainer, parameters, &Batch::new(rows, &labels)?);
         }
@@ -196,7 +196,7 @@ pub(crate) fn time_gradients(
     trainer: &mut dyn Trainer,
     count: usize,
 ) -> Result<(ClippedSum, f64), TrainerError> {
-    let (values, labels) = (make_rows(job.spec(), count, None), vec![LABEL; count]);
+    let (values, labels) = (make_rows(job.spec(), count, None), make_labels(job.spec(), count));
     let (rows, lengths) = (Rows::new(&values, job.spec().data.input_width())?, vec![1; count]);
     let batch = make_batch(job, rows, &labels, &lengths)?;
     trainer.allow_cache_writes(false);

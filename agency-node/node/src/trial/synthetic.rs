@@ -5,8 +5,10 @@ use tributary_job::family::graph::InputKind;
 use tributary_job::spec::{ModelSpec, TextSpec};
 use tributary_job::{Centre, Job, JobSpec};
 
-/// A label that is valid as a class and as the time of an event.
-pub(super) const LABEL: f32 = 1.0;
+/// Returns the labels of `count` rows, which are valid as classes and as the time of an event.
+pub(super) fn make_labels(spec: &JobSpec, count: usize) -> Vec<f32> {
+    vec![1.0; count * spec.data.label.tasks().len().max(1)]
+}
 
 /// Returns perturbed initial parameters. One factor of a LoRA adapter starts at zero, which would make the other factor's
 /// gradient zero.

@@ -27,16 +27,16 @@ pub enum Target {
 }
 
 impl Target {
-    /// Returns the kind of label in a job's data, or `None` for texts and unlabelled data.
+    /// Returns the kind of label in a job's data, or `None` for texts, several targets and unlabelled data.
     pub fn from_spec(spec: &DataSpec) -> Option<Self> {
         match &spec.label.values {
-            _ if spec.text.is_some() => None,
+            _ if spec.text.is_some() || spec.has_words() => None,
             _ if spec.label.duration.is_some() => Some(Self::Count),
             LabelValues::Binary { .. } => Some(Self::Binary),
             LabelValues::Classes(classes) => Some(Self::Classes(classes.len())),
             LabelValues::Number { .. } => Some(Self::Number),
             LabelValues::Count { .. } => Some(Self::Count),
-            LabelValues::NextToken => None,
+            LabelValues::Targets(_) | LabelValues::NextToken => None,
         }
     }
 

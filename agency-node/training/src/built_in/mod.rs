@@ -23,16 +23,21 @@ mod sums;
 mod texts;
 mod threads;
 mod tiled;
+mod words;
 
 use std::fmt;
 use std::num::NonZeroUsize;
+use std::ops::Range;
 
+use tributary_data::Dataset;
+use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
 use crate::batch::{Batch, MICROBATCH, Rows};
 use crate::numerics::clipping::{ClipNorm, Weighting};
 use crate::numerics::mlp::MlpShape;
 use crate::numerics::target::Target;
+use crate::selected_units::SelectedUnits;
 use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError, check_call, check_parameters};
 use descent::{Descent, MAX_ROWS};
 pub use images::image_trainer;
@@ -45,6 +50,7 @@ pub(crate) use texts::read_text;
 pub use texts::text_trainer;
 use threads::run_in_parallel;
 use tiled::{MAX_COPIED_PARAMETERS, TiledNetwork};
+use words::{SparseNetwork, read_dense};
 
 const NAME: &str = "reference";
 
@@ -53,6 +59,8 @@ const NAME: &str = "reference";
 pub struct BuiltInTrainer {
     shape: MlpShape,
     target: Target,
+    /// If the inputs include words: the most inputs of a record that are not zero.
+    sparse_entries: Option<usize>,
     threads: NonZeroUsize,
     scratch: ScratchBuffers,
     descent: DescentBuffers,
@@ -77,8 +85,14 @@ impl fmt::Debug for DescentBuffers {
 impl BuiltInTrainer {
     /// Creates a single-threaded trainer with the dimensions and objective of `data`.
     pub fn from_spec(model: &ModelSpec, data: &DataSpec) -> Self {
-        let classifier = Self::new(model, data.input_width(), data.output_width());
+        Self::with_inputs(model, data.input_width(), data)
+    }
+
+    /// As [`Self::from_spec`], for `inputs` features that an encoder has computed from the texts of `data`.
+    pub(crate) fn with_inputs(model: &ModelSpec, inputs: usize, data: &DataSpec) -> Self {
+        let classifier = Self::new(model, inputs, data.output_width());
         Self {
+            sparse_entries: data.has_words().then(|| data.max_nonzero_inputs()),
             target: Target::from_spec(data).unwrap_or_else(|| classifier.target.clone()),
             ..classifier
         }
@@ -90,6 +104,7 @@ impl BuiltInTrainer {
         Self {
             shape,
             target: Target::classes(outputs),
+            sparse_entries: None,
             threads: NonZeroUsize::MIN,
             scratch: ScratchBuffers::default(),
             descent: DescentBuffers::default(),
@@ -107,6 +122,11 @@ impl BuiltInTrainer {
         Pass::bytes(&self.shape, MICROBATCH) as u64
     }
 
+    /// Returns the network on sparse inputs, if they include words. The parameters must have been checked.
+    fn sparse_network(&self, parameters: &[f32]) -> Option<SparseNetwork> {
+        Some(SparseNetwork::new(&self.shape, &self.target, parameters, self.sparse_entries?))
+    }
+
     /// Returns the sum of the batch's gradients, each scaled according to `weighting`.
     fn weighted_sum(
         &mut self,
@@ -120,7 +140,11 @@ impl BuiltInTrainer {
             return Err(TrainerError::LabelCount { rows, labels });
         }
         let mut centred_rows = Vec::new();
-        let microbatches: Vec<_> = batch.centre_rows(&mut centred_rows).microbatches().collect();
+        let batch = batch.centre_rows(&mut centred_rows);
+        if let Some(mut network) = self.sparse_network(parameters) {
+            return Ok(network.sum(&batch, &read_dense(batch.rows()), weighting));
+        }
+        let microbatches: Vec<_> = batch.microbatches().collect();
         if microbatches.is_empty() {
             return Ok(ClippedSum::zeros(self.shape.dimension()));
         }
@@ -230,6 +254,35 @@ impl Trainer for BuiltInTrainer {
         self.weighted_sum(parameters, batch, Weighting::Clip(ClipNorm::new(clip_norm)?))
     }
 
+    fn supports_table_sums(&self) -> bool {
+        self.sparse_entries.is_some()
+    }
+
+    fn table_sum(
+        &mut self,
+        parameters: &[f32],
+        (table, norm): (&Dataset, &Normalisation),
+        units: &SelectedUnits,
+        clip_norm: f64,
+    ) -> Result<Option<ClippedSum>, TrainerError> {
+        check_call(
+            self.shape.dimension(),
+            self.shape.inputs(),
+            parameters,
+            Rows::new(&[], table.input_width())?,
+        )?;
+        let Some(mut network) = self.sparse_network(parameters) else { return Ok(None) };
+        let (rows, lengths) = (units.all_rows(), units.lengths());
+        let labels = table.training_targets(rows, norm);
+        // The batch supplies only labels and units, so its labels also stand in for its rows.
+        let batch =
+            Batch::with_units(Rows::new(&labels, self.target.label_width())?, &labels, &lengths)?;
+        let read = |records: Range<usize>, out: &mut _| {
+            table.add_sparse_features(&rows[records], norm, out)
+        };
+        Ok(Some(network.sum(&batch, &read, Weighting::Clip(ClipNorm::new(clip_norm)?))))
+    }
+
     fn gradient_sum(
         &mut self,
         parameters: &[f32],
@@ -276,6 +329,9 @@ impl Trainer for BuiltInTrainer {
         features: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         check_call(self.shape.dimension(), self.shape.inputs(), parameters, features)?;
+        if let Some(mut network) = self.sparse_network(parameters) {
+            return Ok(network.predict(features));
+        }
         let outputs = self.shape.outputs();
         let mut out = vec![0.0; features.len() * outputs];
         let microbatches: Vec<_> = features.microbatches().collect();

@@ -8,6 +8,7 @@
 )]
 
 use std::convert::Infallible;
+use std::ops::Range;
 
 use pulp::{Arch, Simd, WithSimd};
 
@@ -91,6 +92,10 @@ impl Pass {
     /// [`Target::convert_to_predictions`](crate::Target::convert_to_predictions).
     pub(super) fn predict(&mut self, network: &Network, rows: Rows<'_>, out: &mut [f32]) {
         self.forward(network, rows);
+        self.write_predictions(network, out);
+    }
+
+    fn write_predictions(&self, network: &Network, out: &mut [f32]) {
         let Some(LayerPass { gradients: logits, .. }) = self.layers.last() else { return };
         for (row, out) in out.chunks_exact_mut(self.outputs).enumerate() {
             logits.read_row(row, out);
@@ -111,14 +116,43 @@ impl Pass {
         network: &Network,
         labels: &[f32],
     ) {
-        self.rows = labels.len() / network.target.label_width();
+        self.sparse_forward(first, network);
+        self.backward(network, labels);
+    }
+
+    /// As [`Pass::compute_weighted_gradients`], for sparse input rows, which the first layer `first` already holds. The first
+    /// layer of `network` and of this pass has no inputs, and only the labels and units of `batch` are read.
+    pub(super) fn compute_sparse_weighted_gradients(
+        &mut self,
+        first: &SparseLayer,
+        network: &Network,
+        batch: &Batch<'_>,
+        weighting: Weighting,
+    ) {
+        self.sparse_gradients(first, network, batch.labels());
+        let weights = self.weights(batch, weighting, Some(first));
+        self.apply_weights(&weights);
+    }
+
+    /// As [`Pass::predict`], for the sparse rows that the first layer `first` holds.
+    pub(super) fn sparse_predict(
+        &mut self,
+        first: &SparseLayer,
+        network: &Network,
+        out: &mut [f32],
+    ) {
+        self.sparse_forward(first, network);
+        self.write_predictions(network, out);
+    }
+
+    fn sparse_forward(&mut self, first: &SparseLayer, network: &Network) {
+        self.rows = first.inputs.len();
         if let ([current, above @ ..], [layer, ..]) = (&mut self.layers[..], &network.layers[..]) {
             let (epilogue, out) = outputs(current, above);
             first.forward(&layer.bias, out);
             finish_rows(epilogue, self.rows, out);
         }
         self.forward_from(1, network);
-        self.backward(network, labels);
     }
 
     /// Computes the gradients of a microbatch and multiplies them by the records' clip factors.
@@ -129,7 +163,11 @@ impl Pass {
         weighting: Weighting,
     ) {
         self.gradients(network, batch.rows(), batch.labels());
-        let weights = self.weights(batch, weighting);
+        let weights = self.weights(batch, weighting, None);
+        self.apply_weights(&weights);
+    }
+
+    fn apply_weights(&mut self, weights: &Weights) {
         (self.non_finite, self.unclipped) = (weights.non_finite, weights.unclipped);
         self.layers.iter_mut().for_each(|layer| layer.apply_weights(&weights.rows));
     }
@@ -182,16 +220,29 @@ impl Pass {
         }
     }
 
-    /// Returns each record's clip factor, from the gradient norm of its privacy unit over all layers.
-    fn weights(&self, batch: &Batch<'_>, weighting: Weighting) -> Weights {
+    /// Returns each record's clip factor, from the gradient norm of its privacy unit over all layers. `sparse` holds the
+    /// first layer's inputs if they are sparse.
+    fn weights(
+        &self,
+        batch: &Batch<'_>,
+        weighting: Weighting,
+        sparse: Option<&SparseLayer>,
+    ) -> Weights {
         let mut squared_norms = vec![0.0; self.rows];
         for layer in &self.layers {
             add_squared_norms(&layer.inputs, &layer.gradients, &mut squared_norms);
         }
+        let sparse_squares = |rows: Range<usize>| {
+            let first = sparse.zip(self.layers.first());
+            first.map_or(0.0, |(sparse, first)| sparse.squared_sum(&first.gradients, rows))
+        };
+        for (row, squared_norm) in squared_norms.iter_mut().enumerate() {
+            *squared_norm += sparse_squares(row..row + 1);
+        }
         let Ok(weights) = weights(batch, weighting, &squared_norms, |unit| {
             let layers = self.layers.iter();
             let squares = layers.map(|l| squared_sum(&l.inputs, &l.gradients, unit.clone()));
-            Ok::<_, Infallible>(squares.sum())
+            Ok::<_, Infallible>(squares.sum::<f64>() + sparse_squares(unit))
         });
         weights
     }

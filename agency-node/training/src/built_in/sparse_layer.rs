@@ -1,9 +1,11 @@
-//! The first layer during gradient descent on mostly zero inputs, such as one-hot categories and image margins.
+//! The first layer on mostly zero inputs, such as words, one-hot categories and image margins.
 //!
 //! Each input feature has one row of weights. If a feature is zero in a record, that record neither reads nor updates
 //! the row. All other products are added in the order of the dense kernels, so results are bit-identical to the dense
 //! results as long as all values are finite.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
+
+use std::ops::Range;
 
 use pulp::{Arch, Simd, WithSimd};
 
@@ -42,6 +44,48 @@ impl SparseLayer {
             }
         }
         self.weights.clone_from(&self.initial_weights);
+    }
+
+    /// Creates a layer with these weights, `[outputs, inputs]`, which cannot be reset.
+    pub(super) fn new(weights: &[f32], inputs: usize) -> Self {
+        let mut panels = Panels::new(inputs, weights.len() / inputs);
+        panels.fill_transposed(weights);
+        let width = panels.panel_count();
+        let rows = (0..inputs * width).map(|at| panels.panel(at % width)[at / width]);
+        Self { weights: rows.collect(), width, ..Self::default() }
+    }
+
+    /// Returns the squared norm of the summed weight gradient of some records, `sum_ij (g_i . g_j)(a_i . a_j)`, from their
+    /// output gradients `g`. A row's values other than zero must have distinct indices.
+    pub(super) fn squared_sum(&self, gradients: &Panels<f32>, records: Range<usize>) -> f64 {
+        let dot = |left: &[f32], right: &[f32]| -> f64 {
+            left.iter().zip(right).map(|(a, b)| f64::from(*a) * f64::from(*b)).sum()
+        };
+        let [mut left, mut right] = [(); 2].map(|()| vec![0.0; gradients.width()]);
+        let mut total = 0.0;
+        // The inputs of record `i` by their index, if other records need them.
+        let mut dense =
+            vec![0.0; if records.len() > 1 { self.weights.len() / self.width } else { 0 }];
+        for i in records.clone() {
+            let (indices, values) = self.inputs.row(i);
+            gradients.read_row(i, &mut left);
+            total += dot(&left, &left) * dot(values, values);
+            if i == records.start {
+                continue;
+            }
+            indices.iter().zip(values).for_each(|(at, value)| dense[*at as usize] += value);
+            for j in records.start..i {
+                let (indices, values) = self.inputs.row(j);
+                let products = indices.iter().zip(values);
+                let inputs: f64 = products
+                    .map(|(at, value)| f64::from(dense[*at as usize]) * f64::from(*value))
+                    .sum();
+                gradients.read_row(j, &mut right);
+                total += 2.0 * dot(&left, &right) * inputs;
+            }
+            indices.iter().for_each(|at| dense[*at as usize] = 0.0);
+        }
+        total
     }
 
     /// Writes the current weights as `[outputs, inputs]`.

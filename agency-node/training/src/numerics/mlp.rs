@@ -42,6 +42,17 @@ impl MlpShape {
         Self { layers: layers.collect(), inputs, outputs, dimension: layout.total() }
     }
 
+    /// Returns the shape whose first layer has only its bias, for a caller that applies that layer's weights itself. The
+    /// other parameters keep their positions.
+    #[must_use]
+    pub fn without_first_weights(&self) -> Self {
+        let mut shape = self.clone();
+        if let Some(first) = shape.layers.first_mut() {
+            (first.inputs, first.weight.start) = (0, first.weight.end);
+        }
+        shape
+    }
+
     /// The layers, first to last.
     pub fn layers(&self) -> &[LinearShape] {
         &self.layers

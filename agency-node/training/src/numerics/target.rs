@@ -10,6 +10,9 @@
 //!
 //! Each record's results depend on that record alone. This module is independent of models and datasets.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use tributary_job::model::label_scale::{MAX_LABELS, deviance};
 use tributary_job::spec::{DataSpec, LabelValues};
 
@@ -38,7 +41,7 @@ pub struct Target {
     is_balanced: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
     /// One output, the log-odds of the positive value: logistic loss.
     Binary,
@@ -53,6 +56,9 @@ enum Kind {
     /// loss of a count of 0 or 1, divided by 4 (Holford 1980, "The analysis of rates and of survivorship using
     /// log-linear models").
     Event,
+    /// The outputs of each of several tasks, which are binary or multiclass. The loss is the sum over the tasks whose label
+    /// is not NaN. It is not divided by their number, which would make one label change the gradients of the others.
+    Tasks(Arc<[Range<usize>]>),
 }
 
 impl Target {
@@ -62,6 +68,9 @@ impl Target {
         let kind = match &data.label.values {
             LabelValues::Binary { .. } if data.label.duration.is_none() => Kind::Binary,
             LabelValues::Classes(classes) => Kind::Classes(classes.len()),
+            LabelValues::Targets(_) => {
+                Kind::Tasks(data.label.tasks().into_iter().map(|task| task.outputs).collect())
+            }
             LabelValues::Number { .. } => Kind::Number,
             LabelValues::Count { .. } => Kind::Count,
             LabelValues::Binary { .. } | LabelValues::NextToken => return None,
@@ -102,14 +111,22 @@ impl Target {
     /// Number of outputs.
     #[must_use]
     pub fn outputs(&self) -> usize {
-        if let Kind::Classes(classes) = self.kind { classes } else { 1 }
+        match &self.kind {
+            Kind::Classes(classes) => *classes,
+            Kind::Tasks(tasks) => tasks.last().map_or(0, |task| task.end),
+            _ => 1,
+        }
     }
 
     /// Number of values per label: 2 for counts and events, whose second value is an offset (the expected count is
-    /// `exp(output + offset)`), and otherwise 1.
+    /// `exp(output + offset)`), one for each of several tasks, and otherwise 1.
     #[must_use]
     pub fn label_width(&self) -> usize {
-        if matches!(self.kind, Kind::Count | Kind::Event) { MAX_LABELS } else { 1 }
+        match &self.kind {
+            Kind::Count | Kind::Event => MAX_LABELS,
+            Kind::Tasks(tasks) => tasks.len(),
+            _ => 1,
+        }
     }
 
     /// Replaces a record's outputs with the gradient of its loss with respect to them. An invalid label or a non-finite
@@ -130,6 +147,7 @@ impl Target {
                 )
             }
             Kind::Classes(_) => softmax::gradient(outputs, *observed),
+            Kind::Tasks(ref tasks) => return apply_to_tasks(tasks, outputs, label, Self::gradient),
         }
         self.apply_class_weight(outputs, *observed);
     }
@@ -140,7 +158,7 @@ impl Target {
     /// Other label types get the ordinary gradient.
     pub fn normalised_gradient(&self, outputs: &mut [f32], label: &[f32]) {
         let Some(observed) = label.first() else { return };
-        match (self.kind, &mut *outputs) {
+        match (&self.kind, &mut *outputs) {
             (Kind::Binary, [output]) => {
                 let p = sigmoid(*output);
                 *output = (p - observed) / p.max(1.0 - p);
@@ -190,6 +208,9 @@ impl Target {
                 softmax::softmax(outputs);
                 outputs.iter_mut().for_each(|p| *p *= 1.0 - *p);
             }
+            Kind::Tasks(ref tasks) => {
+                return apply_to_tasks(tasks, outputs, label, Self::curvature);
+            }
         }
         self.apply_class_weight(outputs, *observed);
     }
@@ -198,7 +219,7 @@ impl Target {
     /// long as `outputs`. Probabilities are computed only once.
     pub fn derivatives(&self, outputs: &[f32], label: &[f32], derivatives: &mut [f32]) {
         let (gradient, curvature) = derivatives.split_at_mut(outputs.len());
-        match (self.kind, outputs, label) {
+        match (&self.kind, outputs, label) {
             (Kind::Binary, [output], [observed]) => {
                 let (p, weight) = (sigmoid(*output), self.weight(*observed));
                 (gradient[0], curvature[0]) = ((p - observed) * weight, p * (1.0 - p) * weight);
@@ -243,6 +264,13 @@ impl Target {
                 (f64::from(self.expected_count(*output, label)) - truth * output_f64)
                     / f64::from(RESIDUAL_SCALE)
             }
+            Kind::Tasks(ref tasks) => {
+                let known = tasks.iter().zip(label).filter(|(_, label)| !label.is_nan());
+                let loss = |(task, label): (&Range<usize>, &f32)| {
+                    Self::classes(task.len()).loss(&outputs[task.clone()], &[*label])
+                };
+                known.map(loss).sum()
+            }
             Kind::Classes(classes) => {
                 let max_logit = outputs.iter().copied().fold(f32::NEG_INFINITY, f32::max);
                 let sum: f64 = outputs.iter().map(|z| f64::from(z - max_logit).exp()).sum();
@@ -261,6 +289,9 @@ impl Target {
         match self.kind {
             Kind::Binary => outputs.iter_mut().for_each(|z| *z = sigmoid(*z)),
             Kind::Classes(_) => softmax::softmax(outputs),
+            Kind::Tasks(ref tasks) => tasks.iter().for_each(|task| {
+                Self::classes(task.len()).convert_to_predictions(&mut outputs[task.clone()]);
+            }),
             Kind::Number | Kind::Count | Kind::Event => {}
         }
     }
@@ -292,6 +323,21 @@ impl Target {
         if let Some(weight) = self.weights.get(label as usize) {
             values.iter_mut().for_each(|value| *value *= weight);
         }
+    }
+}
+
+/// Replaces each task's outputs with a derivative of its loss, which is 0 if its label is missing. The derivative is computed
+/// in either case, so the time does not show which labels a record has.
+fn apply_to_tasks(
+    tasks: &[Range<usize>],
+    outputs: &mut [f32],
+    labels: &[f32],
+    derivative: impl Fn(&Target, &mut [f32], &[f32]),
+) {
+    for (task, label) in tasks.iter().zip(labels) {
+        let (outputs, is_known) = (&mut outputs[task.clone()], !label.is_nan());
+        derivative(&Target::classes(task.len()), outputs, &[if is_known { *label } else { 0.0 }]);
+        outputs.iter_mut().for_each(|value| *value *= f32::from(is_known));
     }
 }
 

@@ -7,8 +7,8 @@
 //! noise.
 
 use tributary_job::calibration::{
-    Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT,
-    ScoreStatistic, Statistic, add_residual,
+    DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, ScoreStatistic,
+    Statistic, TaskScores, add_residual,
 };
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 use tributary_job::{JobSpec, LabelScale, Normalisation};
@@ -55,8 +55,7 @@ impl CalibrationRound<'_> {
         let survival_times = SurvivalTimes::new(self.spec.model.family().intervals());
         let target = Target::from_spec(&self.spec.data).unwrap_or_else(Target::event);
         let baseline = trainer.baseline_hazards(parameters);
-        let (outputs, length) =
-            (self.measurement.response.outputs(), self.measurement.coordinates());
+        let (outputs, length) = (self.outputs(), self.measurement.coordinates());
         let factor = self.residual_factor(normalisation);
         let score = |rows: &[u32]| {
             let scores = self.scores(trainer, parameters, (table, normalisation), rows)?;
@@ -69,10 +68,8 @@ impl CalibrationRound<'_> {
             let records =
                 scores.chunks_exact(outputs).zip(labels.chunks_exact(target.label_width()));
             for (vector, (scores, label)) in vectors.chunks_exact_mut(length).zip(records) {
-                if scores.iter().chain(label).all(|value| value.is_finite()) {
-                    self.write_record(&target, scores, label, factor, vector);
-                }
-                let weight = f64::from(target.weight(label[0]));
+                self.write_record(&target, scores, label, factor, vector);
+                let weight = f64::from(target.weight(label[0])) * self.measurement.task_weight();
                 let is_finite = vector.iter().all(|value| value.is_finite());
                 vector
                     .iter_mut()
@@ -84,6 +81,10 @@ impl CalibrationRound<'_> {
         sum_scored_units(sum, units, length, score, |vectors, out| {
             write_rows(vectors, length, Some(self.person_rows), out)
         })
+    }
+
+    fn outputs(&self) -> usize {
+        self.measurement.tasks.iter().map(|task| task.response.outputs()).sum()
     }
 
     /// Returns the factor on each record's residual, total and derivative.
@@ -104,7 +105,7 @@ impl CalibrationRound<'_> {
         (table, normalisation): (&Dataset, &Normalisation),
         rows: &[u32],
     ) -> Result<Vec<f32>, TrainerError> {
-        let to_score = |p: f32| match self.measurement.response {
+        let to_score = |p: f32, response: Response| match response {
             Response::Binary => {
                 let p = p.clamp(MIN_PROBABILITY, 1.0 - MIN_PROBABILITY);
                 (p / (1.0 - p)).ln()
@@ -112,30 +113,53 @@ impl CalibrationRound<'_> {
             Response::Classes(_) => p.clamp(f32::MIN_POSITIVE, 1.0).ln(),
             Response::Number | Response::Rate => p,
         };
+        let tasks = self.measurement.tasks.iter();
+        let outputs =
+            tasks.flat_map(|task| task.adjustment.shifts.iter().map(move |shift| (task, shift)));
         let mut scores = match trainer.table_scores(parameters, (table, normalisation), rows)? {
             Some(scores) => scores,
             None => predict(trainer, parameters, table, rows, normalisation)?
                 .into_iter()
-                .map(to_score)
+                .zip(outputs.clone().cycle())
+                .map(|(prediction, (task, _))| to_score(prediction, task.response))
                 .collect(),
         };
-        let Adjustment { scale, shifts, .. } = &self.measurement.adjustment;
-        for (score, shift) in scores.iter_mut().zip(shifts.iter().cycle()) {
-            *score = (scale * f64::from(*score) + shift) as f32;
+        for (score, (task, shift)) in scores.iter_mut().zip(outputs.cycle()) {
+            *score = (task.adjustment.scale * f64::from(*score) + shift) as f32;
         }
         Ok(scores)
     }
 
-    /// Writes one record's statistic into `vector`, which the caller must have filled with zeros.
+    /// Writes one record's statistic for each task into `vector`, which the caller must have filled with zeros. A task without
+    /// a label, or with a score that is not finite, keeps its zeros.
     fn write_record(
         &self,
         target: &Target,
+        mut scores: &[f32],
+        label: &[f32],
+        factor: f64,
+        mut vector: &mut [f64],
+    ) {
+        let tasks = &self.measurement.tasks;
+        for (task, label) in tasks.iter().zip(label.chunks_exact(label.len() / tasks.len())) {
+            let scores = scores.split_off(..task.response.outputs()).unwrap_or_default();
+            let vector =
+                vector.split_off_mut(..self.measurement.coordinates_of(task)).unwrap_or_default();
+            if scores.iter().chain(label).all(|value| value.is_finite()) {
+                self.write_task((task, target), scores, label, factor, vector);
+            }
+        }
+    }
+
+    fn write_task(
+        &self,
+        (task, target): (&TaskScores, &Target),
         scores: &[f32],
         label: &[f32],
         factor: f64,
         vector: &mut [f64],
     ) {
-        let class = match self.measurement.response {
+        let class = match task.response {
             Response::Binary | Response::Classes(_) => {
                 let Some(class) = softmax::class(label[0], vector.len()) else { return };
                 class
@@ -145,7 +169,7 @@ impl CalibrationRound<'_> {
         let (score, truth) = (f64::from(scores[0]), f64::from(label[0]));
         // The residual and the curvature (the residual's derivative with respect to the score) of a model with one
         // output.
-        let (residual, curvature) = match (self.measurement.statistic, self.measurement.response) {
+        let (residual, curvature) = match (self.measurement.statistic, task.response) {
             (Statistic::Totals, response) => {
                 let total = if response == Response::Rate { truth } else { 1.0 };
                 vector[class] = (factor * total).clamp(0.0, 1.0);
@@ -161,7 +185,7 @@ impl CalibrationRound<'_> {
                 return add_residual(factor * (truth - expected), vector);
             }
             (_, Response::Classes(_)) => {
-                return self.write_multiclass_record(scores, class, vector);
+                return self.write_multiclass_record(task, scores, class, vector);
             }
             (_, Response::Binary) => {
                 let p = f64::from(sigmoid(scores[0]));
@@ -174,7 +198,7 @@ impl CalibrationRound<'_> {
             }
         };
         let (residual, centred_score) =
-            ((factor * residual).clamp(-1.0, 1.0), score - self.measurement.adjustment.centres[0]);
+            ((factor * residual).clamp(-1.0, 1.0), score - task.adjustment.centres[0]);
         match self.measurement.statistic {
             Statistic::Slope => write_slope(
                 residual * centred_score.signum(),
@@ -185,20 +209,26 @@ impl CalibrationRound<'_> {
         }
     }
 
-    fn write_multiclass_record(&self, scores: &[f32], class: usize, vector: &mut [f64]) {
+    fn write_multiclass_record(
+        &self,
+        task: &TaskScores,
+        scores: &[f32],
+        class: usize,
+        vector: &mut [f64],
+    ) {
         let mut probabilities = scores.to_vec();
         softmax::softmax(&mut probabilities);
         let probability = |output: usize| f64::from(probabilities[output]);
         let residual = |output: usize| probability(output) - f64::from(output == class);
         if self.measurement.statistic == Statistic::Residuals {
-            let bound = self.measurement.response.residual_bound();
+            let bound = task.response.residual_bound();
             return vector
                 .iter_mut()
                 .enumerate()
                 .for_each(|(index, value)| *value = residual(index) / bound);
         }
         let centred_score =
-            |output: usize| f64::from(scores[output]) - self.measurement.adjustment.centres[output];
+            |output: usize| f64::from(scores[output]) - task.adjustment.centres[output];
         let outputs = 0..scores.len();
         let top_class = outputs
             .clone()

@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 use toml::Value;
-use tributary_decisions::{Decision, LeftOut, Reason, Topic};
+use tributary_decisions::{Decision, JobOptions, LeftOut, Reason, Topic};
 use tributary_job::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 
 use super::JobSettings;
@@ -67,12 +67,31 @@ impl fmt::Display for EpsilonTarget {
     }
 }
 
+/// Returns the model family of a job whose author names none, unless the agencies' policies suggest another.
+#[must_use]
+pub fn default_family(options: &JobOptions) -> &'static str {
+    if options.needs_mlp() { FAMILIES[1] } else { DEFAULT_FAMILY }
+}
+
+/// Refuses a model that cannot read texts or learn several tasks.
+pub(super) fn check_family(options: &JobOptions, family: &str) -> Result<(), String> {
+    if options.duration.is_some() && !options.text.is_empty() {
+        return Err("a model of the time to an event reads no texts: remove --text".into());
+    }
+    if !options.needs_mlp() || family == FAMILIES[1] {
+        return Ok(());
+    }
+    let ability =
+        if options.has_tasks() { "learn several targets or a list of codes" } else { "read texts" };
+    Err(format!("family {family:?} cannot {ability}, but \"mlp\" can: remove --family"))
+}
+
 /// The inputs of a generated job file.
 #[derive(Debug, Clone)]
 pub struct Draft {
     /// The settings that do not depend on the columns.
     pub settings: JobSettings,
-    /// The label's column.
+    /// The label's column, or that of its first target.
     pub column: String,
     /// The type and values of the label.
     pub target: Target,
@@ -89,13 +108,14 @@ pub struct Draft {
 impl Draft {
     /// Returns the columns whose bounds or values the job contains.
     pub fn columns(&self) -> impl Iterator<Item = &str> {
-        let follow_up = match &self.target {
-            Target::Count { exposure, .. } => exposure.as_ref(),
-            Target::Event { duration, .. } => Some(duration),
-            _ => None,
+        let others = match &self.target {
+            Target::Count { exposure, .. } => Vec::from_iter(exposure),
+            Target::Event { duration, .. } => vec![duration],
+            Target::Several(specs) => specs.iter().skip(1).map(|spec| &spec.column).collect(),
+            _ => Vec::new(),
         };
-        let inputs = self.inputs.iter().map(|input| &input.column);
-        [&self.column].into_iter().chain(follow_up).chain(inputs).map(String::as_str)
+        let inputs = self.inputs.iter().filter(|input| !input.is_text()).map(|input| &input.column);
+        [&self.column].into_iter().chain(others).chain(inputs).map(String::as_str)
     }
 
     /// Replaces trees by a regression if the model reads vectors or pixels, and reports how it reads them.
@@ -171,8 +191,12 @@ impl Draft {
         );
         let mut line = |text: String| _ = writeln!(out, "{text}");
         line(format!("name = {}", quoted(dataset)));
-        let target_name: String =
-            column.chars().filter(|c| tributary_job::spec::is_printable(*c)).take(200).collect();
+        let target_name = self.target.name(column);
+        let target_name: String = target_name
+            .chars()
+            .filter(|c| tributary_job::spec::is_printable(*c))
+            .take(200)
+            .collect();
         line(format!("description = {}", quoted(&format!("Predicts {target_name}"))));
         line(format!("agencies = {}", list_to_toml(&self.settings.agencies)));
         line(format!("dataset = {}\n{}\n", quoted(dataset), JobSpec::NEWEST_DEFAULTS));
@@ -223,6 +247,13 @@ impl Draft {
             && !matches!(self.target, Target::Event { .. })
     }
 
+    /// Whether the family `mlp` starts without hidden layers, which suits many inputs or outputs.
+    fn is_regression(&self) -> bool {
+        self.wide_input().is_some()
+            || self.inputs.iter().any(Input::is_text)
+            || matches!(self.target, Target::Several(_))
+    }
+
     fn model_section(&self) -> String {
         if let Target::Event { duration, intervals, .. } = &self.target {
             let other = if self.settings.family == FAMILIES[0] { FAMILIES[2] } else { FAMILIES[0] };
@@ -235,7 +266,7 @@ impl Draft {
             );
         }
         match self.settings.family.as_str() {
-            "mlp" if self.wide_input().is_some() => {
+            "mlp" if self.is_regression() => {
                 "family = \"mlp\"       # a regression; with hidden = [64] a neural network\nhidden = []".to_owned()
             }
             "mlp" => "family = \"mlp\"       # a neural network; with hidden = [] a logistic regression\nhidden = [8]"
@@ -283,6 +314,12 @@ pub(super) fn feature_to_toml(feature: &FeatureSpec) -> String {
             format!(
                 "{{ kind = \"vector\", column = {}, length = {length}, norm = {norm:?} }}",
                 quoted(column)
+            )
+        }
+        FeatureSpec::Words { column, buckets, max_words, norm } => {
+            let column = quoted(column);
+            format!(
+                "{{ kind = \"words\", column = {column}, buckets = {buckets}, max_words = {max_words}, norm = {norm:?} }}"
             )
         }
         FeatureSpec::Array { column, shape, min, max } => {

@@ -2,7 +2,7 @@
 //! event.
 
 use tributary_decisions::{Decision, Kind, Topic};
-use tributary_job::spec::{LabelSpec, LabelValues};
+use tributary_job::spec::{LabelSpec, LabelValues, TargetSpec};
 
 use super::prediction::{list_to_toml, quoted};
 
@@ -48,12 +48,19 @@ pub enum Target {
         /// End points of the time intervals.
         intervals: Vec<f64>,
     },
+    /// Classes, or yes or no, with titles.
+    Titled(TargetSpec),
+    /// Several targets, or one that lists codes.
+    Several(Vec<TargetSpec>),
 }
 
 impl Target {
     /// Returns the target of a job's label, if it has one. `intervals` are those of its model.
     #[must_use]
     pub fn from_label(label: &LabelSpec, intervals: &[f64]) -> Option<Self> {
+        if !label.titles.is_empty() {
+            return TargetSpec::from_label(label).map(Self::Titled);
+        }
         Some(match (label.values.clone(), label.duration.clone()) {
             (LabelValues::Binary { positive, negative }, Some(duration)) => {
                 Self::Event { positive, negative, duration, intervals: intervals.to_vec() }
@@ -67,8 +74,43 @@ impl Target {
             (LabelValues::Count { max }, _) => {
                 Self::Count { max, exposure: label.exposure.clone() }
             }
+            (LabelValues::Targets(targets), _) => Self::Several(targets),
             (LabelValues::NextToken, _) => return None,
         })
+    }
+
+    /// Returns the target in `column` as one of several, if it holds classes, or yes or no.
+    #[must_use]
+    pub fn to_spec(&self, column: &str) -> Option<TargetSpec> {
+        let named = TargetSpec { column: column.to_owned(), ..TargetSpec::default() };
+        Some(match self.clone() {
+            Self::Pair { positive, negative } => {
+                TargetSpec { positive: Some(positive), negative: Some(negative), ..named }
+            }
+            Self::OneAgainstRest { positive } => TargetSpec { positive: Some(positive), ..named },
+            Self::Classes(classes) => TargetSpec { classes, ..named },
+            Self::Titled(spec) => spec,
+            _ => return None,
+        })
+    }
+
+    /// Returns the number of the model's outputs, counting a time to an event as one.
+    pub(super) fn outputs(&self) -> usize {
+        match self {
+            Self::Classes(classes) => classes.len(),
+            Self::Titled(spec) => spec.output_names().len(),
+            Self::Several(specs) => specs.iter().map(|spec| spec.output_names().len()).sum(),
+            _ => 1,
+        }
+    }
+
+    /// Names the target in a sentence: `column`, or the first of several targets.
+    #[must_use]
+    pub fn name(&self, column: &str) -> String {
+        match self {
+            Self::Several(specs) => LabelSpec::several(specs.clone()).name(),
+            _ => column.to_owned(),
+        }
     }
 
     /// Converts a binary target to a time-to-event target with the follow-up time in `duration`.
@@ -109,6 +151,7 @@ impl Target {
                 ("two classes".to_owned(), Some(detail))
             }
             Self::Classes(classes) => (format!("{} classes", classes.len()), None),
+            Self::Titled(_) | Self::Several(_) => (format!("{} outputs", self.outputs()), None),
             Self::Number { min, max } => (format!("a number from {min} to {max}"), None),
             Self::Count { max, exposure } => {
                 let text = match exposure {
@@ -166,6 +209,11 @@ impl Target {
     pub(super) fn to_toml(&self, column: &str) -> String {
         let column = quoted(column);
         let fields = match self {
+            Self::Titled(spec) => return spec_to_toml(spec),
+            Self::Several(specs) => {
+                let lines = specs.iter().map(|spec| format!("  {},\n", spec_to_toml(spec)));
+                return format!("{{ targets = [\n{}] }}", lines.collect::<Vec<_>>().concat());
+            }
             Self::Pair { positive, negative } => {
                 format!("positive = {}, negative = {}", quoted(positive), quoted(negative))
             }
@@ -187,6 +235,19 @@ impl Target {
         };
         format!("{{ column = {column}, {fields} }}")
     }
+}
+
+/// Formats a drafted target as an inline TOML table.
+fn spec_to_toml(spec: &TargetSpec) -> String {
+    let TargetSpec { column, positive, negative, classes, codes, separator, titles } = spec;
+    let mut fields = vec![format!("column = {}", quoted(column))];
+    for (key, text) in [("positive", positive), ("negative", negative), ("separator", separator)] {
+        fields.extend(text.iter().map(|text| format!("{key} = {}", quoted(text))));
+    }
+    for (key, list) in [("classes", classes), ("codes", codes), ("titles", titles)] {
+        fields.extend((!list.is_empty()).then(|| format!("{key} = {}", list_to_toml(list))));
+    }
+    format!("{{ {} }}", fields.join(", "))
 }
 
 #[cfg(test)]

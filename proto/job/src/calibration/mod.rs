@@ -5,6 +5,9 @@
 //! underconfident. The correction is `scale * score + shift[output]`: Platt scaling (Platt 1999, "Probabilistic outputs
 //! for support vector machines"), and with several classes temperature scaling with a bias per class.
 //!
+//! Each of several tasks has its own correction. Their statistics follow each other in one vector, divided by the root of their
+//! number, so a record's vector keeps a norm of at most 1 whichever labels it has.
+//!
 //! The privacy accountant, the budget ledger and the protocol treat a calibration round as a training round: it has the
 //! same sampling rate, clip norm, vector length and noise. Only each record's contribution differs ([`Statistic`]). The
 //! parameters stay fixed until the last round folds the correction into the output layer, so a released model's scores
@@ -62,15 +65,22 @@ pub enum Statistic {
 /// What a calibration or tail round computes from each record's scores and label.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ScoreStatistic {
-    /// The type of response that the model's scores predict.
-    pub response: Response,
+    /// The model's tasks, in the order of their scores. A single label is one task.
+    pub tasks: Vec<TaskScores>,
     /// The statistic that the round sums.
     pub statistic: Statistic,
-    /// The scale and shifts to apply to the scores, as fitted by earlier calibration rounds.
-    pub adjustment: Adjustment,
     /// The factor on the residual of a numeric or count label. In a tail round it converts the residual to standard
     /// deviations. In a calibration round it is at most 1, and widens the range in which the residual is not clipped.
     pub residual_factor: f64,
+}
+
+/// How the scores of one task are read.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TaskScores {
+    /// The type of response that the scores predict.
+    pub response: Response,
+    /// The scale and shifts to apply to the scores, as fitted by earlier calibration rounds.
+    pub adjustment: Adjustment,
 }
 
 impl ScoreStatistic {
@@ -81,10 +91,10 @@ impl ScoreStatistic {
         state: &ModelState,
     ) -> Option<Self> {
         if let Some(tails) = tails.filter(|tails| tails.contains(training_round)) {
+            let adjustment = Adjustment { scale: 1.0, shifts: vec![0.0], centres: vec![0.0] };
             return Some(Self {
-                response: tails.response,
+                tasks: vec![TaskScores { response: tails.response, adjustment }],
                 statistic: Statistic::Tails,
-                adjustment: Adjustment { scale: 1.0, shifts: vec![0.0], centres: vec![0.0] },
                 residual_factor: tails.deviations_per_unit,
             });
         }
@@ -95,21 +105,42 @@ impl ScoreStatistic {
             let usual_clip = if is_number { NUMBER_RANGE } else { tails.deviations_per_unit };
             usual_clip / tails.calibration_clip(state).max(usual_clip)
         });
-        let adjustment = calibration.adjustment(training_round, state);
-        Some(Self { response: calibration.response, statistic, adjustment, residual_factor })
+        let fits = calibration.responses.iter().zip(calibration.fits(training_round, state));
+        let tasks = fits.map(|(response, fit)| TaskScores {
+            response: *response,
+            adjustment: fit.adjustment(),
+        });
+        Some(Self { tasks: tasks.collect(), statistic, residual_factor })
     }
 
     /// Returns the number of coordinates that the round uses at the start of the training vector. The others are zero.
     #[must_use]
     pub fn coordinates(&self) -> usize {
-        if self.statistic == Statistic::Tails { TAIL_LEN } else { self.response.coordinates() }
+        self.tasks.iter().map(|task| self.coordinates_of(task)).sum()
     }
+
+    /// Returns the number of those coordinates that belong to a task.
+    #[must_use]
+    pub fn coordinates_of(&self, task: &TaskScores) -> usize {
+        if self.statistic == Statistic::Tails { TAIL_LEN } else { task.response.coordinates() }
+    }
+
+    /// Returns the factor on each task's statistic.
+    #[must_use]
+    pub fn task_weight(&self) -> f64 {
+        task_weight(self.tasks.len())
+    }
+}
+
+fn task_weight(tasks: usize) -> f64 {
+    1.0 / (tasks as f64).sqrt()
 }
 
 /// The calibration rounds of a job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Calibration {
-    response: Response,
+    /// The response of each task.
+    responses: Vec<Response>,
     /// The index of the first calibration round among the training rounds, counted from 0.
     first_round: u32,
     rounds: u32,
@@ -122,16 +153,10 @@ impl Calibration {
     /// The calibration of a valid job; `None` if it has no such rounds.
     pub(crate) fn from_job(spec: &JobSpec) -> Option<Self> {
         let rounds = Some(spec.training.calibration_rounds).filter(|rounds| *rounds > 0)?;
-        let (response, output_layer) = check_support(spec).ok()?;
+        let (responses, output_layer) = check_support(spec).ok()?;
         let weighs_rows = spec.counts_rows() && spec.data.person_column.is_some();
         let first_round = spec.training.rounds.saturating_sub(rounds);
-        Some(Self { response, first_round, rounds, output_layer, weighs_rows })
-    }
-
-    /// Returns the interpretation of the model's scores.
-    #[must_use]
-    pub fn response(&self) -> Response {
-        self.response
+        Some(Self { responses, first_round, rounds, output_layer, weighs_rows })
     }
 
     /// Returns the statistic for a training round (counted from 0) that starts from `state`; `None` for an ordinary
@@ -156,12 +181,6 @@ impl Calibration {
         })
     }
 
-    /// Returns the correction fitted by the calibration rounds before `training_round`.
-    #[must_use]
-    pub fn adjustment(&self, training_round: u32, state: &ModelState) -> Adjustment {
-        self.fit(training_round, state).adjustment()
-    }
-
     /// Applies the sum of a calibration round. `noise` is the standard deviation of the noise in `sums`. Both are in
     /// units of the clip norm. Between rounds the fit is kept in the optimiser's momentum buffer, which training no
     /// longer needs.
@@ -173,16 +192,21 @@ impl Calibration {
         state: &mut ModelState,
     ) {
         let Some(statistic) = self.statistic(training_round, state) else { return };
-        let mut fit = self.fit(training_round, state);
-        fit.update(statistic, sums, noise);
-        self.store_or_apply(&fit, training_round, state);
+        let (mut fits, weight) =
+            (self.fits(training_round, state), task_weight(self.responses.len()));
+        let mut sums = sums.iter().map(|sum| sum / weight);
+        for (fit, response) in fits.iter_mut().zip(&self.responses) {
+            let own: Vec<f64> = sums.by_ref().take(response.coordinates()).collect();
+            fit.update(statistic, &own, noise / weight);
+        }
+        self.store_or_apply(&fits, training_round, state);
     }
 
     /// Handles an empty training round, which leaves the fit unchanged. If it is the last calibration round, any fit so
     /// far is folded into the model.
     pub(crate) fn skip(&self, training_round: u32, state: &mut ModelState) {
         if self.has_totals(training_round, state) {
-            self.store_or_apply(&self.fit(training_round, state), training_round, state);
+            self.store_or_apply(&self.fits(training_round, state), training_round, state);
         } else if training_round >= self.first_round {
             state.momentum.fill(0.0);
         }
@@ -195,22 +219,37 @@ impl Calibration {
     }
 
     /// Stores the fit for the next round, or folds it into the model after the last.
-    fn store_or_apply(&self, fit: &Fit, training_round: u32, state: &mut ModelState) {
+    fn store_or_apply(&self, fits: &[Fit], training_round: u32, state: &mut ModelState) {
         state.momentum.fill(0.0);
-        if training_round + 1 == self.first_round + self.rounds {
-            self.output_layer.adjust(&fit.adjustment(), &mut state.parameters);
-        } else {
-            fit.store(&mut state.momentum);
+        let (mut stored, mut output) = (&mut state.momentum[..], 0);
+        for (fit, response) in fits.iter().zip(&self.responses) {
+            if training_round + 1 < self.first_round + self.rounds {
+                fit.store(stored.split_off_mut(..response.stored_len()).unwrap_or_default());
+            } else if fits.len() == 1 {
+                self.output_layer.adjust(&fit.adjustment(), &mut state.parameters);
+            } else {
+                let own = self.output_layer.select(output..output + response.outputs());
+                own.adjust(&fit.adjustment(), &mut state.parameters);
+            }
+            output += response.outputs();
         }
     }
 
-    fn fit(&self, training_round: u32, state: &ModelState) -> Fit {
-        if self.has_totals(training_round, state) {
-            Fit::load(self.response, &state.momentum)
-        } else {
-            let fit = Fit::new(self.response, self.output_layer.is_forest());
+    /// Returns each task's fit from the calibration rounds before `training_round`.
+    fn fits(&self, training_round: u32, state: &ModelState) -> Vec<Fit> {
+        let (has_totals, mut stored) =
+            (self.has_totals(training_round, state), &state.momentum[..]);
+        let fit = |response: &Response| {
+            if has_totals {
+                return Fit::load(
+                    *response,
+                    stored.split_off(..response.stored_len()).unwrap_or_default(),
+                );
+            }
+            let fit = Fit::new(*response, self.output_layer.is_forest());
             if self.weighs_rows { fit.for_clipped_persons() } else { fit }
-        }
+        };
+        self.responses.iter().map(fit).collect()
     }
 }
 

@@ -9,6 +9,16 @@ impl OutputLayer {
         matches!(self, Self::Forest(_))
     }
 
+    /// Returns the part of a linear layer that gives these outputs. Only such a layer has several tasks.
+    pub(super) fn select(&self, outputs: Range<usize>) -> Self {
+        let Self::Linear { weights, biases } = self else { return self.clone() };
+        let part = |all: &Range<usize>| {
+            let width = all.len() / biases.len();
+            all.start + outputs.start * width..all.start + outputs.end * width
+        };
+        Self::Linear { weights: part(weights), biases: part(biases) }
+    }
+
     /// Changes the parameters so that the model gives `scale * score + shift` in place of each score.
     pub(super) fn adjust(&self, adjustment: &Adjustment, parameters: &mut [f32]) {
         let Adjustment { scale, shifts, .. } = adjustment;

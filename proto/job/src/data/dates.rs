@@ -125,12 +125,10 @@ impl DataSpec {
             ));
         }
         let mut errors = ErrorCollector::default();
-        let single = self.features.iter().filter(|f| {
-            !matches!(
-                f,
-                FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } | FeatureSpec::Array { .. }
-            )
-        });
+        let single = self
+            .features
+            .iter()
+            .filter(|f| matches!(f, FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. }));
         let parts = single.filter_map(|feature| self.date_part(feature.name()));
         let used: BTreeSet<&str> = parts.map(|(_, column)| column).collect();
         let roles =
@@ -139,7 +137,7 @@ impl DataSpec {
         for column in &self.dates {
             if !seen.insert(column) {
                 errors.report(field, format!("{column} is listed twice"));
-            } else if roles.contains(&Some(column)) {
+            } else if roles.contains(&Some(column)) || self.label.reads(column) {
                 errors.report(field, format!("{column} is part of the label or identifies persons, and cannot be a feature"));
             } else if !used.contains(column.as_str()) {
                 let names = DatePart::ALL.map(|part| part.column_name(column)).join(", ");

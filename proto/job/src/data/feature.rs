@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::array::{check_array, count_elements};
-use super::{DEFAULT_EMBEDDING_NORM, check_norm};
+use super::{DEFAULT_BUCKETS, DEFAULT_EMBEDDING_NORM, DEFAULT_MAX_WORDS, check_norm};
 use crate::serde_defaults::is_default;
 use crate::validation::{SpecError, require};
 
@@ -75,6 +75,29 @@ pub enum FeatureSpec {
         /// Public upper bound of the elements.
         max: f64,
     },
+    /// A column of free text, read as hashed words, for the family `mlp`. An empty cell gives inputs of 0. Without hidden
+    /// layers, the weights of the first such column start from the titles of the classes. Needs manifest version 17.
+    Words {
+        /// Source column.
+        column: String,
+        /// Number of model inputs among which the words are divided, from 16 to 65,536.
+        #[serde(default = "default_buckets")]
+        buckets: u32,
+        /// The most distinct words that are read of a text, up to 4,096. A gradient's time is proportional to it.
+        #[serde(default = "default_max_words")]
+        max_words: u32,
+        /// The L2 norm to which a text's inputs are scaled.
+        #[serde(default = "default_norm")]
+        norm: f64,
+    },
+}
+
+fn default_buckets() -> u32 {
+    DEFAULT_BUCKETS
+}
+
+fn default_max_words() -> u32 {
+    DEFAULT_MAX_WORDS
 }
 
 fn default_norm() -> f64 {
@@ -130,6 +153,7 @@ impl FeatureSpec {
             Self::Numeric { column, .. }
             | Self::Category { column, .. }
             | Self::Vector { column, .. }
+            | Self::Words { column, .. }
             | Self::Array { column, .. } => (column, None),
             Self::Block { prefix, count, .. } => (prefix, Some(*count)),
         };
@@ -145,6 +169,7 @@ impl FeatureSpec {
             Self::Numeric { .. } => 1,
             Self::Category { values, .. } => values.len(),
             Self::Block { count, .. } | Self::Vector { length: count, .. } => *count as usize,
+            Self::Words { buckets, .. } => *buckets as usize,
             Self::Array { shape, .. } => count_elements(shape),
         }
     }
@@ -187,6 +212,7 @@ impl FeatureSpec {
             Self::Numeric { column, .. }
             | Self::Category { column, .. }
             | Self::Vector { column, .. }
+            | Self::Words { column, .. }
             | Self::Array { column, .. } => column,
             Self::Block { prefix, .. } => prefix,
         }
@@ -217,6 +243,7 @@ impl FeatureSpec {
                 check_norm(&field, *norm)
             }
             Self::Array { shape, min, max, .. } => check_array(&field, shape, *min, *max),
+            Self::Words { .. } => self.words().map_or(Ok(()), |words| words.validate(&field)),
         }
     }
 }

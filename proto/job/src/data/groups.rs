@@ -94,7 +94,7 @@ pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
     for groups in &data.groups {
         errors.check(groups.validate());
         let column = groups.column.as_str();
-        let problem = if column == data.label.column {
+        let problem = if data.label.reads(column) {
             "is the label and cannot define groups"
         } else if data.person_column.as_deref() == Some(column) {
             "identifies persons and cannot define groups"

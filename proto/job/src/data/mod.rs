@@ -17,6 +17,7 @@ mod row_outcomes;
 mod scale;
 mod text;
 pub mod text_length;
+mod words;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,13 +36,17 @@ pub(crate) use embedding::check_norm;
 pub use embedding::{DEFAULT_EMBEDDING_NORM, scale_to_norm};
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
-pub use label::{LabelSpec, LabelValues, MAX_CLASSES};
+pub use label::{
+    DEFAULT_SEPARATORS, LabelSpec, LabelValues, MAX_CLASSES, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS,
+    TargetSpec, Task,
+};
 pub use prompt::PromptPart;
 pub use row_outcomes::{RowCause, RowOutcome};
 pub use scale::Scale;
 pub use text::{
     END_TOKEN_NAMES, MAX_CONTEXT, MAX_VOCABULARY, TextSpec, Tokenization, TokenizerSpec,
 };
+pub use words::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, MAX_WORDS, Words, count_words};
 
 /// Maximum length of a column name or listed value, in bytes.
 pub const MAX_NAME_BYTES: usize = 256;
@@ -142,6 +147,10 @@ pub struct DataSpec {
     /// `{ label = ["cat", "dog"] }`. The network reads a name's position in its list. Needs manifest version 16.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub class_names: BTreeMap<String, Vec<String>>,
+    /// For your own network: the target columns that an agency may lack. An absent column, or an empty cell in it, gives
+    /// missing labels. Needs manifest version 17.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub optional_targets: Vec<String>,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.
@@ -210,17 +219,13 @@ impl DataSpec {
     /// then kept, with a class index beyond the listed ones. Such a table must not be trained on.
     #[must_use]
     pub fn for_scoring(&self) -> Self {
-        Self { score_unlisted: self.class_count().is_some(), ..self.clone() }
+        Self { score_unlisted: !self.label.targets().is_empty(), ..self.clone() }
     }
 
     /// Returns the number of classes if the model is a classifier.
     #[must_use]
     pub fn class_count(&self) -> Option<usize> {
-        match &self.label.values {
-            LabelValues::Binary { .. } if self.label.duration.is_none() => Some(2),
-            LabelValues::Classes(classes) => Some(classes.len()),
-            _ => None,
-        }
+        self.label.class_count()
     }
 
     /// Whether the job generates text, and its records can have message weights or the names of special tokens.
@@ -261,7 +266,8 @@ impl DataSpec {
         self.features.iter().map(FeatureSpec::width).fold(0, usize::saturating_add)
     }
 
-    /// Number of logits: 1 for a binary label, a number or a count, otherwise the number of classes or of tokens; 0 if
+    /// Number of logits: 1 for a binary label, a number or a count, otherwise the number of classes or of tokens, or the
+    /// total over several targets; 0 if
     /// the targets are features, because the model then determines the width.
     pub fn output_width(&self) -> usize {
         match &self.label.values {
@@ -269,6 +275,9 @@ impl DataSpec {
                 1
             }
             LabelValues::Classes(classes) => classes.len(),
+            LabelValues::Targets(targets) => {
+                targets.iter().map(|target| target.output_names().len()).sum()
+            }
             LabelValues::NextToken => {
                 self.text.as_ref().map_or(0, |text| text.vocabulary() as usize)
             }
@@ -283,6 +292,41 @@ impl DataSpec {
     /// Whether a feature is a column of vectors.
     pub fn has_vectors(&self) -> bool {
         self.features.iter().any(FeatureSpec::is_vector)
+    }
+
+    /// Whether a feature is a column of hashed words.
+    pub fn has_words(&self) -> bool {
+        self.words().next().is_some()
+    }
+
+    /// Returns each column of hashed words, with the index of its first model input.
+    pub fn words(&self) -> impl Iterator<Item = (usize, Words)> {
+        let mut end = 0_usize;
+        self.features.iter().filter_map(move |feature| {
+            let start = end;
+            end = end.saturating_add(feature.width());
+            Some((start, feature.words()?))
+        })
+    }
+
+    /// Returns the number of buckets of all columns of hashed words.
+    pub fn bucket_count(&self) -> usize {
+        self.words().map(|(_, words)| words.buckets as usize).sum()
+    }
+
+    /// Returns the most model inputs of a record that are not zero.
+    pub fn max_nonzero_inputs(&self) -> usize {
+        let count = |feature: &FeatureSpec| match feature {
+            FeatureSpec::Category { .. } => 1,
+            other => other.words().map_or(other.width(), Words::max_entries),
+        };
+        self.features.iter().map(count).fold(0, usize::saturating_add)
+    }
+
+    /// Returns the columns that an agency's table may lack. All their cells are then missing.
+    pub fn optional_columns(&self) -> impl Iterator<Item = &str> {
+        let targets = self.label.columns().filter(|_| self.label.has_targets());
+        targets.chain(&self.optional_targets).map(String::as_str)
     }
 
     /// Whether a feature is a column of arrays.
@@ -313,6 +357,11 @@ impl DataSpec {
     /// Whether the data has a label column.
     pub fn has_label(&self) -> bool {
         self.label.values != LabelValues::NextToken
+    }
+
+    /// Whether the data has exactly one label column, `label.column`, which every row needs.
+    pub fn has_single_label(&self) -> bool {
+        self.has_label() && !self.label.has_targets()
     }
 
     /// Whether the data is an unlabelled table whose features are the targets.
@@ -372,7 +421,10 @@ impl DataSpec {
                 Err(SpecError::new(field, format!("{text:?} has leading or trailing whitespace")))
             }
         };
-        check_column_name("data.label.column", &self.label.column)?;
+        self.label
+            .columns()
+            .try_for_each(|column| check_column_name("data.label.column", column))?;
+        self.label.titles.iter().try_for_each(|title| check_length("data.label.titles", title))?;
         self.label
             .duration
             .iter()
@@ -395,6 +447,10 @@ impl DataSpec {
             }
             LabelValues::Classes(classes) => {
                 classes.iter().try_for_each(|class| check_length("data.label.classes", class))?;
+            }
+            LabelValues::Targets(targets) => {
+                let mut texts = targets.iter().flat_map(TargetSpec::texts);
+                texts.try_for_each(|text| check_length("data.label.targets", text))?;
             }
             LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {}
         }
@@ -455,7 +511,7 @@ impl DataSpec {
         for feature in &self.features {
             errors.check(feature.validate());
             for column in feature.columns() {
-                let problem = if column == self.label.column {
+                let problem = if self.label.reads(&column) {
                     format!("{column} is the label and cannot be a feature")
                 } else if self
                     .label
@@ -502,7 +558,7 @@ impl DataSpec {
                 Err(SpecError::new("data.max_records_per_person", "requires person_column"))
             }
             (Some(column), _)
-                if *column == self.label.column
+                if self.label.reads(column)
                     || self.label.auxiliary_column() == Some(column)
                     || columns.contains(column.as_str())
                     || self.text.as_ref().is_some_and(|text| text.column == *column) =>

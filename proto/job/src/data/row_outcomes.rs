@@ -27,6 +27,8 @@ pub enum RowCause {
     Pair,
     /// The key of a record that has no person.
     Key,
+    /// The target with this index, in a label of several.
+    Target(u32),
 }
 
 /// What became of a row, and because of which column.
@@ -76,6 +78,7 @@ impl DataSpec {
         let column = match cause {
             RowCause::Table => None,
             RowCause::Label => Some(self.label.column.clone()),
+            RowCause::Target(index) => self.label.columns().nth(index as usize).cloned(),
             RowCause::LabelTime => self.label.auxiliary_column().cloned(),
             RowCause::Person => self.person_column.clone(),
             RowCause::Key => self.key_column.clone(),
@@ -112,7 +115,13 @@ impl DataSpec {
             all.push(left_out(Omission::PersonLimit, RowCause::Person));
         }
         all.extend(self.record_key().map(|_| left_out(Omission::Missing, RowCause::Key)));
-        if self.has_label() {
+        if self.label.has_targets() {
+            // A row stays, whichever labels it lacks.
+            let targets = (0..).zip(self.label.columns());
+            all.extend(
+                targets.map(|(index, _)| changed(Change::Unlisted, RowCause::Target(index))),
+            );
+        } else if self.has_label() {
             all.push(left_out(Omission::Missing, RowCause::Label));
             all.push(left_out(self.bad_label_reason(), RowCause::Label));
             all.extend(self.label.is_number().then_some(changed(Change::Clamped, RowCause::Label)));
@@ -124,6 +133,7 @@ impl DataSpec {
         for (index, feature) in (0..).zip(&self.features) {
             let changes: &[Change] = match feature {
                 FeatureSpec::Category { .. } => &[Change::Unlisted],
+                FeatureSpec::Words { .. } => &[Change::Cut],
                 FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {
                     let reasons = [Omission::Missing, Omission::Invalid];
                     all.extend(reasons.map(|reason| left_out(reason, RowCause::Feature(index))));

@@ -37,6 +37,7 @@ impl Scale {
             }
             FeatureSpec::Category { .. }
             | FeatureSpec::Vector { .. }
+            | FeatureSpec::Words { .. }
             | FeatureSpec::Array { .. } => None,
         }
     }

@@ -134,7 +134,7 @@ impl TextSpec {
             "text and tabular features cannot be combined in one job: remove data.features";
         require(data.features.is_empty(), "data.features", problem)?;
         require(
-            self.column != data.label.column,
+            !data.label.reads(&self.column),
             "data.text.column",
             "must differ from the label column",
         )?;

@@ -192,6 +192,7 @@ fn encoded_range(feature: &FeatureSpec) -> (f64, f64) {
         FeatureSpec::Array { min, max, .. } => (*min, *max),
         FeatureSpec::Numeric { .. } | FeatureSpec::Vector { .. } => (-1.0, 1.0),
         FeatureSpec::Block { .. } | FeatureSpec::Category { .. } => (0.0, 1.0),
+        FeatureSpec::Words { norm, .. } => (0.0, *norm),
     }
 }
 

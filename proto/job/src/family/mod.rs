@@ -376,7 +376,7 @@ impl ModelSpec {
         match self.family().forest() {
             // Trees standardise no features, and the label only if it is numeric.
             Some(_) => data.label.standardised().count(),
-            None => data.numeric_count(),
+            None => data.numeric_count() + data.bucket_count(),
         }
     }
 
@@ -422,6 +422,14 @@ impl ModelSpec {
         let problem = format!("family {name:?} does not read vectors; \"mlp\" and \"cox\" do");
         let reads_vectors = matches!(self, Self::Mlp(_) | Self::Cox(_));
         require(reads_vectors || !data.has_vectors(), "model.family", problem)?;
+        let problem = format!("family {name:?} does not read hashed words; \"mlp\" does");
+        require(matches!(self, Self::Mlp(_)) || !data.has_words(), "model.family", problem)?;
+        let problem = format!(
+            "family {name:?} does not support several targets; \"mlp\" does, and a head with model.text_features. Your own \
+             network learns them with its own loss, as in `tributary.fit(model=..., loss=...)`"
+        );
+        let has_tasks = matches!(self, Self::Mlp(_)) || self.text_features().is_some();
+        require(has_tasks || !data.label.has_targets(), "data.label.targets", problem)?;
         self.check_arrays(data)?;
         family.validate_for(data)
     }

@@ -64,7 +64,7 @@ impl Job {
 
 /// Whether a state has a second moment, and whether it has a control variate.
 fn optional_vectors(training: &TrainingSpec) -> (bool, bool) {
-    (training.has_second_moment(), training.local.is_some_and(|local| local.scaffold))
+    (training.has_third_vector(), training.local.is_some_and(|local| local.scaffold))
 }
 
 impl Plan {

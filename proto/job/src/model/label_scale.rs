@@ -80,7 +80,10 @@ impl LabelRange {
             LabelValues::Count { max } => {
                 Some(Self::Count { max, exposed: label.exposure.is_some(), balanced: false })
             }
-            LabelValues::Binary { .. } | LabelValues::Classes(_) | LabelValues::NextToken => None,
+            LabelValues::Binary { .. }
+            | LabelValues::Classes(_)
+            | LabelValues::Targets(_)
+            | LabelValues::NextToken => None,
         }
     }
 

@@ -8,6 +8,7 @@ pub mod person_sizes;
 pub mod recounts;
 pub(crate) mod scaffold;
 pub mod state;
+pub mod word_weights;
 
 pub use crate::family::layout;
 pub use crate::spec::training::server_rule;

@@ -68,7 +68,8 @@ impl Plan {
     #[must_use]
     pub fn prepared_bytes(&self, spec: &JobSpec, declared: u64) -> Option<u64> {
         let data = &spec.data;
-        if data.text.is_none() && spec.model.image().is_none() && data.array_elements() == 0 {
+        let has_texts = data.text.is_some() || data.has_words();
+        if !has_texts && spec.model.image().is_none() && data.array_elements() == 0 {
             return None;
         }
         let pixels = data
@@ -76,7 +77,10 @@ impl Plan {
             .iter()
             .filter(|feature| matches!(feature, FeatureSpec::Array { min: 0.0, max: 255.0, .. }));
         let pixels: u64 = pixels.map(|feature| feature.width() as u64).sum();
-        let inputs = pixels + (data.input_width() as u64 - pixels) * BYTES_PER_VALUE;
+        let values = data.words().fold(data.input_width(), |values, (_, words)| {
+            values - words.buckets as usize + words.stored_len()
+        });
+        let inputs = pixels + (values as u64 - pixels) * BYTES_PER_VALUE;
         // During a refresh, the old features are kept until the new ones are complete.
         let features = spec.model.text_features().map_or(0, |_| 2 * frozen_feature_bytes(spec));
         let contents = inputs.saturating_add(features);

@@ -127,7 +127,8 @@ impl Plan {
             return in_memory;
         }
         // Numbers and categories stay in memory, and so do the outputs of frozen layers other than text features.
-        let row_bytes = BYTES_PER_ROW_ON_DISK + BYTES_PER_CELL * spec.data.features.len() as u64;
+        let row_bytes = BYTES_PER_ROW_ON_DISK
+            + BYTES_PER_CELL * (spec.data.features.len() as u64 + task_values(spec));
         let cache = if spec.model.text_features().is_some() {
             0
         } else {
@@ -216,8 +217,13 @@ impl Plan {
     #[must_use]
     pub fn extra_state_vectors(&self, spec: &JobSpec) -> u64 {
         let keeps_best = self.rules.is_some_and(|rules| rules.keep == Keep::Best);
-        u64::from(keeps_best) + u64::from(spec.training.has_second_moment())
+        u64::from(keeps_best) + u64::from(spec.training.has_third_vector())
     }
+}
+
+/// Returns the further values per row that the labels of several tasks take. Each has at most two bytes, or half a value.
+fn task_values(spec: &JobSpec) -> u64 {
+    spec.data.label.tasks().len() as u64 / 2
 }
 
 /// Returns the number of values per dataset row that a node keeps in memory for a job: the features or text tokens, the
@@ -229,11 +235,17 @@ fn values_per_row(spec: &JobSpec) -> u64 {
         }
         FeatureSpec::Numeric { .. } | FeatureSpec::Category { .. } => 1,
         FeatureSpec::Array { .. } => 0,
+        FeatureSpec::Words { .. } => feature.words().map_or(0, |words| words.stored_len() as u64),
     };
     let features: u64 = spec.data.features.iter().map(width).sum();
     let tokens = spec.data.text.as_ref().map_or(0, |text| u64::from(text.context) + 1);
     let auxiliary_column = spec.data.label.auxiliary_column();
     let optional = [auxiliary_column, spec.data.person_column.as_ref()];
     let groups = spec.data.groups.len() as u64;
-    features + tokens + 1 + optional.into_iter().flatten().count() as u64 + groups
+    features
+        + tokens
+        + 1
+        + task_values(spec)
+        + optional.into_iter().flatten().count() as u64
+        + groups
 }

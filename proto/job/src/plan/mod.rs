@@ -250,6 +250,9 @@ impl Plan {
             Some(rule) => {
                 ModelState { second_moment: Some(rule.initial(self.layout.total())), ..state }
             }
+            None if training.has_third_vector() && !training.has_second_moment() => {
+                ModelState { second_moment: Some(vec![0.0; self.layout.total()]), ..state }
+            }
             None => state.with_optimiser(training.optimiser),
         }
     }

@@ -1,11 +1,13 @@
-//! The part of the statistics round's vector that counts rows: the row account, and the histogram of rows per person.
+//! The part of the statistics round's vector that counts rows: the row account, the histogram of rows per person, and
+//! the labels of each of several targets.
 //!
 //! ```text
 //! statistics | one count per outcome, times `account_weight` | one count per size, times `size_weight`
+//!            | one count per target, times `target_weight`
 //! ```
 //!
-//! A privacy unit divides a weight of at most 1 among the outcomes, and another among the sizes. The three parts have
-//! separate coordinates, so their squared L2 sensitivities add.
+//! A privacy unit divides a weight of at most 1 among the outcomes, and another among the sizes. It adds at most 1 to each
+//! target's count. The four parts have separate coordinates, so their squared L2 sensitivities add.
 
 use tributary_analysis_rounds::account::WEIGHT;
 use tributary_dp::Unit;
@@ -32,6 +34,8 @@ pub struct RowCountPlan {
     pub account_weight: f64,
     /// The factor on the histogram of rows per person, if the job has one.
     pub size_weight: Option<f64>,
+    /// Number of targets whose labels are counted; 0 for a single label.
+    pub targets: usize,
     /// The total of the agencies' declared records.
     pub declared: u64,
 }
@@ -68,6 +72,7 @@ impl RowCountPlan {
             counts_units: is_private,
             account_weight,
             size_weight: has_sizes.then_some(size_weight),
+            targets: spec.data.label.columns().filter(|_| spec.data.label.has_targets()).count(),
             declared,
         })
     }
@@ -75,12 +80,20 @@ impl RowCountPlan {
     /// Returns the number of counts.
     #[must_use]
     pub fn count_len(&self) -> usize {
-        self.outcomes.len() + self.size_weight.map_or(0, |_| SIZE_BINS)
+        self.outcomes.len() + self.size_weight.map_or(0, |_| SIZE_BINS) + self.targets
+    }
+
+    /// Returns the factor on the counts of labels. All targets together then weigh as much as the outcomes.
+    #[must_use]
+    pub fn target_weight(&self) -> f64 {
+        self.account_weight / (self.targets.max(1) as f64).sqrt()
     }
 
     /// Returns the L2 bound on one privacy unit's whole vector.
     pub(crate) fn norm(&self) -> f64 {
-        let parts = [self.statistics_norm, self.account_weight, self.size_weight.unwrap_or(0.0)];
+        let labels = if self.targets > 0 { self.account_weight } else { 0.0 };
+        let sizes = self.size_weight.unwrap_or(0.0);
+        let parts = [self.statistics_norm, self.account_weight, sizes, labels];
         parts.iter().map(|norm| norm * norm).sum::<f64>().sqrt()
     }
 

@@ -57,11 +57,7 @@ impl Plan {
         let is_continuation = spec.continuation.map_or(is_continuation, |kept| kept.had_start);
         let thresholds = thresholds(declared.len(), spec, version)?;
         check_size(spec)?;
-        let full_layout = ParameterLayout::from_model(
-            &spec.model,
-            spec.data.input_width(),
-            spec.data.output_width(),
-        );
+        let full_layout = ParameterLayout::for_data(&spec.model, &spec.data);
         let personal = Personal::new(&full_layout, &spec.training.personal);
         let layout = personal.as_ref().map_or(full_layout, |personal| personal.shared().clone());
         let numeric_features = spec.model.standardised_count(&spec.data);

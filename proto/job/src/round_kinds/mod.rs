@@ -9,6 +9,7 @@ mod direction;
 mod evaluation;
 mod fairness;
 mod headroom;
+mod label_counts;
 mod outline;
 mod query;
 pub(crate) mod recount;

@@ -6,7 +6,7 @@ use tributary_analysis_rounds::account::{
 };
 use tributary_dp::Unit;
 
-use crate::model::person_sizes::PersonScale;
+use crate::model::person_sizes::{PersonScale, SIZE_BINS};
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::attempt::AttemptKind;
@@ -30,6 +30,9 @@ const UNLISTED_SHARE: f64 = 0.05;
 
 /// Replaces `UNLISTED_SHARE` if the values were read from the table, which lists the common ones.
 const DRAFTED_UNLISTED_SHARE: f64 = 0.9;
+
+/// Replaces both for a list of codes, of which a job may learn only some. A row counts if it has none of those.
+const UNLISTED_CODES_SHARE: f64 = 0.5;
 
 /// A job warns if the rows that count in calibration and evaluation are less than this share of those expected.
 const MIN_WEIGHTED_SHARE: f64 = 0.7;
@@ -82,8 +85,13 @@ impl Plan {
 
     /// Returns the counts of the statistics round in rows, and the standard deviation of their noise.
     pub(super) fn decode_row_counts(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
-        let (operation, counts) = self.row_count_plan()?;
-        let divisor = counts.account_weight * operation.sampling_rate();
+        self.decode_counts(state, self.row_count_plan()?.1.account_weight)
+    }
+
+    /// As [`Self::decode_row_counts`], for the counts that were multiplied by `weight`.
+    pub(super) fn decode_counts(&self, state: &ModelState, weight: f64) -> Option<(Vec<f64>, f64)> {
+        let (operation, _) = self.row_count_plan()?;
+        let divisor = weight * operation.sampling_rate();
         // The state does not say who dropped out, so assume the attempt with the most noise.
         let agencies = usize::from(self.thresholds.n);
         let noise = operation.for_attempt(AttemptKind::Tolerant, agencies).noise_in_units(agencies);
@@ -126,6 +134,7 @@ impl Plan {
             warnings.extend(account.change_warnings(min_share, spec.data.max_windows_per_text));
         }
         warnings.extend(self.cut_answers_warning(spec, state));
+        warnings.extend(self.unlabelled_targets_warning(spec, state));
         warnings.extend(self.person_weight_warning(spec, state, declared));
         warnings
     }
@@ -212,7 +221,8 @@ impl Plan {
     pub fn person_scale(&self, state: &ModelState) -> Option<PersonScale> {
         let (operation, counts) = self.row_count_plan()?;
         let divisor = counts.size_weight? * operation.sampling_rate();
-        let histogram = state.row_counts.as_ref()?.get(counts.outcomes.len()..)?.iter();
+        let histogram =
+            state.row_counts.as_ref()?.get(counts.outcomes.len()..)?.iter().take(SIZE_BINS);
         let persons: Vec<f64> =
             histogram.map(|count| *count as f64 / operation.scale() / divisor).collect();
         let noise = operation.noise_in_units(usize::from(self.thresholds.n)) / divisor;
@@ -233,10 +243,17 @@ impl DataSpec {
     /// also see when it predicts. A draft from a table has already reported the rare values that it does not list.
     #[must_use]
     pub fn warning_share(&self, change: Change, column: &str) -> f64 {
+        let targets = self.label.targets();
+        let target =
+            targets.iter().find(|target| self.label.has_targets() && target.column == column);
         match (change, self.bounds_from) {
             (Change::Clamped, BoundsFrom::Table) => DRAFTED_CLAMPED_SHARE,
             (Change::Clamped, _) if column == self.label.column => CLAMPED_LABEL_SHARE,
             (Change::Clamped | Change::Unparsable | Change::Filled, _) => CLAMPED_SHARE,
+            (Change::Unlisted, _) if target.is_some_and(|target| target.codes.is_empty()) => {
+                UNLISTED_SHARE
+            }
+            (Change::Unlisted, _) if target.is_some() => UNLISTED_CODES_SHARE,
             (Change::Unlisted, BoundsFrom::Table) => DRAFTED_UNLISTED_SHARE,
             (Change::Unlisted, BoundsFrom::Public) => UNLISTED_SHARE,
             _ => 0.0,

@@ -8,6 +8,7 @@ use tributary_secagg::Lanes;
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
 use crate::model::state::{ModelState, Normalisation};
+use crate::model::word_weights::TEXT_SQUARED_NORM;
 use crate::plan::row_counts::RowCountPlan;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
@@ -26,12 +27,15 @@ pub(super) struct Statistics;
 
 impl OperationKind for Statistics {
     /// A record contributes (present, u, u^2) per feature, where `present` is 0 or 1 and |u| <= 1, so its norm is at
-    /// most `sqrt(3 * features)`. Clipping or averaging keeps the contribution of a person or an agency within the same
+    /// most `sqrt(3 * features)`. A text of hashed words counts as one feature. Clipping or averaging keeps the contribution of a person or an agency within the same
     /// bound.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let moments = job.spec.data.numeric_count() * 3;
+        let texts = job.spec.data.words().count() as f64;
+        let own_shape =
+            (moments + job.spec.data.bucket_count(), moments as f64 + TEXT_SQUARED_NORM * texts);
         let forest_shape = job.forest_grower.map(|grower| grower.statistics_shape());
-        let (dimension, squared_norm) = forest_shape.unwrap_or((moments, moments as f64));
+        let (dimension, squared_norm) = forest_shape.unwrap_or(own_shape);
         let (dimension, norm) =
             if job.is_continuation { (0, 0.0) } else { (dimension, squared_norm.sqrt()) };
         let mut noise = job.spec.privacy.statistics_noise_multiplier;
@@ -73,8 +77,8 @@ impl OperationKind for Statistics {
             next.completed += 1;
             return;
         }
+        let counts: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale()).collect();
         if let Some(grower) = &round.plan.forest_grower {
-            let counts: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale()).collect();
             let noise = operation.noise_in_units(round.survivors);
             let moments = grower.apply_statistics(&mut next.parameters, &counts, noise);
             let noise_model = operation.statistics_noise(round.survivors);
@@ -82,7 +86,9 @@ impl OperationKind for Statistics {
             next.completed += 1;
             return;
         }
-        next.apply_statistics(sum, operation.scale(), operation.statistics_noise(round.survivors));
+        let noise = operation.statistics_noise(round.survivors);
+        next.normalisation = Normalisation::from_statistics(&round.spec.data, &counts, noise);
+        next.completed += 1;
     }
 }
 
@@ -104,8 +110,8 @@ impl OperationPlan {
             return Vec::new();
         }
         let values = self.from_lanes(sum);
-        let values: Vec<f64> =
-            self.statistics_in(&values).iter().map(|v| *v as f64 / self.scale()).collect();
+        let moments = self.statistics_in(&values).iter().take(3 * spec.data.numeric_count());
+        let values: Vec<f64> = moments.map(|v| *v as f64 / self.scale()).collect();
         let below_noise =
             Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
         // In the sum, a standardised label comes after the features. It gets its own warning.

@@ -46,7 +46,11 @@ pub use crate::data::{
     MAX_NAME_BYTES, MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, RowCause,
     RowOutcome, Scale, Scaling, TextSpec, Tokenization, TokenizerSpec, Transform,
 };
+pub use crate::data::{
+    DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, MAX_WORDS, Words, count_words,
+};
 pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
+pub use crate::data::{DEFAULT_SEPARATORS, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task};
 pub use crate::data::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
@@ -217,7 +221,9 @@ impl JobSpec {
     /// Whether the first round measures statistics of the columns, as a job that starts from scratch needs them.
     #[must_use]
     pub fn needs_statistics(&self) -> bool {
-        self.data.numeric_count() > 0 || self.model.family().forest().is_some()
+        self.data.numeric_count() > 0
+            || self.data.has_words()
+            || self.model.family().forest().is_some()
     }
 
     /// Whether the job lists groups of people (`data.groups`), or has a `[fairness]` or `[repair]` section.
@@ -292,6 +298,10 @@ impl JobSpec {
         let is_allowed = !self.data.score_unlisted || (has_classes && self.only_evaluates());
         let problem = "needs data.label.classes and a job that only evaluates: remove this setting";
         require(is_allowed, "data.score_unlisted", problem)?;
+        let problem = "does not support several targets (data.label.targets): remove it, or train one of them alone";
+        let has_targets = self.data.label.has_targets();
+        require(!has_targets || self.fairness.is_none(), "fairness", problem)?;
+        require(!has_targets || self.repair.is_none(), "repair", problem)?;
         let Some(evaluation) = &self.evaluation else { return Ok(()) };
         let stops_by_loss =
             evaluation.stopping.is_none_or(|rule| rule.metric == evaluation::Metric::LogLoss);
@@ -415,6 +425,7 @@ impl JobSpec {
             "data.skip_missing_targets",
             "applies only to a network with `model.target`: remove it",
         );
+        errors.check(self.check_optional_targets());
         let is_privacy_valid = errors.check(self.privacy.validate());
         let is_local_training_valid =
             training && is_privacy_valid && errors.check(self.validate_local());

@@ -149,12 +149,15 @@ impl DataSpec {
             score_unlisted: _,
             arrays_as_pixels: _,
             class_names: _,
+            optional_targets: _,
             balance_exposures: _,
             groups,
             bounds_from: _,
         } = self;
-        let LabelSpec { column, values: _, duration, exposure, class_weights: _ } = label;
-        let label = self.has_label().then_some(column).into_iter().chain(duration).chain(exposure);
+        // `LabelSpec::columns` covers `column`, and the targets in `values`.
+        let LabelSpec { column: _, values: _, duration, exposure, class_weights: _, titles: _ } =
+            label;
+        let label = label.columns().chain(duration).chain(exposure);
         let prompts = text.iter().flat_map(TextSpec::prompt_columns).map(ColumnRead::one);
         let text = text.iter().flat_map(|text| {
             let TextSpec {
@@ -189,6 +192,7 @@ impl FeatureSpec {
         match self {
             Self::Numeric { column, min: _, max: _, transform: _, scaling: _ }
             | Self::Vector { column, length: _, norm: _ }
+            | Self::Words { column, buckets: _, max_words: _, norm: _ }
             | Self::Category { column, values: _ } => ColumnRead::one(data.source_column(column)),
             Self::Array { column, shape: _, min: _, max: _ } => {
                 ColumnRead::one(data.source_column(column))

@@ -72,6 +72,7 @@ pub(super) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         ("training.optimiser", training.optimiser == OptimiserKind::Sgd),
         ("training.momentum", training.momentum == 0.0),
         ("training.server", training.server.is_none()),
+        ("training.shrinkage", training.shrinkage.is_none()),
         ("training.local", training.local.is_none()),
         ("training.personal", training.personal.is_empty()),
         ("privacy.adaptive_clip", privacy.adaptive_clip.is_none()),

@@ -103,7 +103,7 @@ pub fn measure(
             let kind = if is_count { PredictionKind::Count } else { PredictionKind::Number };
             (kind, evaluation.errors?.constant_loss, means_and_curve)
         }
-        LabelValues::NextToken => return None,
+        LabelValues::Targets(_) | LabelValues::NextToken => return None,
     };
     Some(Calibration::new(
         kind,

@@ -38,7 +38,7 @@ enum Kind<'a> {
 pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<Column<'a>>> {
     let is_wide = |feature: &FeatureSpec| matches!(feature, FeatureSpec::Block { count, .. } if *count > MAX_BLOCK_WIDTH);
     let is_image = matches!(model, ModelSpec::Cnn(_)) || spec.features.iter().any(is_wide);
-    if is_image || spec.text.is_some() || !spec.has_label() || spec.features.is_empty() {
+    if is_image || spec.text.is_some() || !spec.has_single_label() || spec.features.is_empty() {
         return None;
     }
     let (mut columns, mut start) = (Vec::new(), 0);
@@ -55,7 +55,9 @@ pub(super) fn columns<'a>(model: &ModelSpec, spec: &'a DataSpec) -> Option<Vec<C
                     (Kind::Number(bounds, Scale::new(bounds, Transform::Identity, false)?), 1)
                 }
                 FeatureSpec::Category { values, .. } => (Kind::Category(values), values.len()),
-                FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => return None,
+                FeatureSpec::Vector { .. }
+                | FeatureSpec::Words { .. }
+                | FeatureSpec::Array { .. } => return None,
             };
             let (name, inputs, column_index) =
                 (name.into_owned(), start..start + width, columns.len());

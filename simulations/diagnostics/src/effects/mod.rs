@@ -207,6 +207,7 @@ fn outputs_to_show(spec: &DataSpec, labels: &[f32]) -> Vec<(usize, String)> {
             let name = |(class, name)| (class, format!("probability that {column} is {name}"));
             classes_by_frequency.into_iter().take(MAX_CLASSES).map(name).collect()
         }
+        LabelValues::Targets(_) => Vec::new(),
         LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
             vec![(0, column.clone())]
         }

@@ -9,9 +9,11 @@ use tributary_data::{Dataset, Skipped};
 use tributary_job::JobSpec;
 use tributary_job::account::{Change, Entry, Omission, RowAccount};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
+use tributary_training::scoring::network_targets::{NetworkTarget, labelled_rows};
+use tributary_training::scoring::tasks::{self, count_labels};
 
 use crate::error::{SimulationError, join_truncated};
-use crate::tables::data::{DataDir, Tables};
+use crate::tables::data::{DataDir, Tables, all_rows};
 use crate::tables::site_differences;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
@@ -26,6 +28,8 @@ pub struct Findings {
     pub account: RowAccount,
     /// Warnings about data that the model would ignore or misread, with at most one of a kind for each column.
     pub warnings: Vec<String>,
+    /// The number of the agencies' records with a label, for each task or [`NetworkTarget`].
+    pub target_labels: Vec<u64>,
 }
 
 impl Tables {
@@ -42,6 +46,8 @@ impl Tables {
         warnings.extend(self.check_unlisted_categories(spec, data, is_reported)?);
         warnings.extend(self.out_of_bounds_warnings(spec, is_reported));
         warnings.extend(self.missing_target_warnings(job));
+        let (names, target_labels) = self.count_labels(job);
+        warnings.extend(unlabelled_targets_warning(&names, &target_labels));
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
@@ -50,10 +56,33 @@ impl Tables {
         others.left_out.retain(|entry| {
             !matches!(entry.reason, Omission::Missing | Omission::Invalid | Omission::Unlisted)
         });
-        others.changed.retain(|entry| entry.reason == Change::Sampled);
+        others.changed.retain(|entry| {
+            let column = entry.column.as_deref().unwrap_or_default();
+            match entry.reason {
+                Change::Unlisted => spec.optional_columns().any(|target| target == column),
+                Change::Cut => spec.has_words() && spec.text.is_none(),
+                reason => reason == Change::Sampled,
+            }
+        });
         warnings.extend(others.warnings_above(|_| 0.0, spec.max_windows_per_text));
         warnings.extend(self.test_table_warnings(job, &account)?);
-        Ok(Findings { account, warnings })
+        Ok(Findings { account, warnings, target_labels })
+    }
+
+    /// Returns the name of each task or target of a custom network, and the number of its labels at all agencies.
+    fn count_labels(&self, job: &JobSpec) -> (Vec<String>, Vec<u64>) {
+        let (tasks, targets) = (self.test.tasks(), NetworkTarget::list(job));
+        let names = tasks.iter().map(|task| &task.name);
+        let names = Vec::from_iter(names.chain(targets.iter().map(|target| &target.name)).cloned());
+        let mut counts = vec![0; names.len()];
+        for (_, data) in &self.silos {
+            let of_tasks = count_labels(tasks.len(), &data.task_labels(&all_rows(data)));
+            let of_targets =
+                labelled_rows(&targets, data).into_iter().map(|rows| rows.len() as u64);
+            let own = of_tasks.into_iter().chain(of_targets);
+            counts.iter_mut().zip(own).for_each(|(count, own)| *count += own);
+        }
+        (names, counts)
     }
 
     /// Returns the warnings about test tables that the user has given. Their rows are not in `training`, the account of the
@@ -189,6 +218,9 @@ impl Tables {
     /// # Errors
     /// If a class is missing.
     pub fn check_test(&self, spec: &DataSpec) -> Result<(), SimulationError> {
+        if spec.label.has_targets() {
+            return self.check_test_tasks(spec);
+        }
         let is_binary = matches!(spec.label.values, LabelValues::Binary { .. });
         let mut classes = self.test.classes();
         if let Some(count) = spec.class_count() {
@@ -207,6 +239,21 @@ impl Tables {
             ))),
             None => Ok(()),
         }
+    }
+
+    /// Checks that the test table can score at least one of several tasks.
+    fn check_test_tasks(&self, spec: &DataSpec) -> Result<(), SimulationError> {
+        let guesses = vec![0.5; self.test.len() * spec.output_width()];
+        let labels = self.test.task_labels(&all_rows(&self.test));
+        let scores = tasks::evaluate(self.test.tasks(), &guesses, &labels);
+        if scores.iter().any(|task| tasks::metric(task).and(task.log_loss).is_some()) {
+            return Ok(());
+        }
+        Err(SimulationError::Data(format!(
+            "the held-out records can score none of the targets ({}): give them one target's column, with some of its \
+             classes or with both positive and negative labels",
+            spec.label.name()
+        )))
     }
 
     /// Warns about classes that no training record has. A long class list may have unused entries, so this fails only
@@ -278,7 +325,9 @@ impl Tables {
             FeatureSpec::Block { prefix, min, max, count } => {
                 Some((format!("{prefix}0.."), *min, *max, *count as usize))
             }
-            FeatureSpec::Category { .. } | FeatureSpec::Vector { .. } => None,
+            FeatureSpec::Category { .. }
+            | FeatureSpec::Vector { .. }
+            | FeatureSpec::Words { .. } => None,
         });
         let column = &spec.label.column;
         let label = match spec.label.values {
@@ -387,6 +436,21 @@ impl Tables {
         }
         Ok(found)
     }
+}
+
+/// Returns a warning that names the targets without any label.
+fn unlabelled_targets_warning(targets: &[String], labels: &[u64]) -> Option<String> {
+    let unlabelled = targets.iter().zip(labels).filter(|(_, labels)| **labels == 0);
+    let names = Vec::from_iter(unlabelled.map(|(target, _)| target.as_str()));
+    let subject = match names[..] {
+        [] => return None,
+        [name] => format!("the target {name} has"),
+        _ => format!("{} targets ({}) have", names.len(), join_truncated(names.clone(), ", ")),
+    };
+    Some(format!(
+        "{subject} no label in any training record, and the model cannot learn an output without labels: do not use \
+         such an output, and supply labels or leave the target out"
+    ))
 }
 
 #[cfg(test)]

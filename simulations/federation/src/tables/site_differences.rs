@@ -96,7 +96,10 @@ pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<Differen
         let sites = sites
             .map(|((agency, data), view)| Cells::sample(agency, data, |row| view.cell(row, at)));
         match feature {
-            FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {}
+            FeatureSpec::Block { .. }
+            | FeatureSpec::Vector { .. }
+            | FeatureSpec::Words { .. }
+            | FeatureSpec::Array { .. } => {}
             FeatureSpec::Numeric { column, .. } => {
                 let sites: Vec<Cells<'_>> = sites.collect();
                 let Some(scale) = Scale::from_feature(feature) else { continue };

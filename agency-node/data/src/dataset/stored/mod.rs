@@ -38,7 +38,8 @@ impl Dataset {
     /// [`DataError::Storage`]. The caller must then discard whatever it has computed from this dataset.
     pub fn check_storage(&self) -> Result<(), DataError> {
         let arrays = self.arrays.iter().filter_map(|arrays| arrays.stored.as_ref());
-        let inputs = self.plain.stored.iter().chain(arrays).map(|rows| &rows.failure);
+        let inputs =
+            self.plain.stored.iter().chain(&self.words).chain(arrays).map(|rows| &rows.failure);
         let mut failures = inputs.chain(self.frozen.iter().map(|frozen| &frozen.failure));
         failures.find_map(OnceLock::get).map_or(Ok(()), |error| Err(DataError::from_store(error)))
     }
@@ -47,6 +48,10 @@ impl Dataset {
 impl StoredRows {
     pub(super) fn new(width: usize, store: Box<dyn RowStore>) -> Self {
         Self { width, store, indices: None, failure: OnceLock::new() }
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.width
     }
 
     pub(super) fn push(&mut self, row: &[f32]) {

@@ -28,6 +28,7 @@ use crate::table::cells::TypedRow;
 use crate::table::classes::Classes;
 use crate::table::groups::GroupColumns;
 use crate::table::omissions::{KeyColumns, Omissions};
+use crate::table::targets::TargetColumns;
 
 /// Maximum number of windows of any table, because their indices have 32 bits. They would take over 50 GB of memory.
 const MAX_INDEXED_WINDOWS: usize = 1 << 31;
@@ -118,6 +119,7 @@ struct Reader<'a> {
     groups: GroupColumns<'a>,
     /// The column with the second text of a text pair.
     pair: Option<usize>,
+    targets: Option<TargetColumns>,
     tokenizer: Tokenizer,
     answers: Option<AnswerEncoder>,
     conversations: Option<ConversationEncoder>,
@@ -144,8 +146,7 @@ impl<'a> Reader<'a> {
         // Column order: text, person, label, groups, second text of a pair, prompt columns, key.
         let mut columns = vec![text.column.clone()];
         let person = spec.person_column.as_ref().map(|column| push_column(&mut columns, column));
-        let label =
-            (!spec.is_language_model()).then(|| push_column(&mut columns, &spec.label.column));
+        let label = spec.has_single_label().then(|| push_column(&mut columns, &spec.label.column));
         let label = label.map(|at| (at, Classes::new(spec)));
         let groups = GroupColumns::new(&spec.groups, &mut columns);
         let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
@@ -154,8 +155,9 @@ impl<'a> Reader<'a> {
         let prompt_messages =
             text.prompt_messages().map(|column| push_unique_column(&mut columns, column));
         let key = spec.record_key().map(|column| push_unique_column(&mut columns, column));
+        let targets = spec.label.has_targets().then(|| TargetColumns::new(spec, &mut columns));
         table.select(&columns)?;
-        let layout = if label.is_some() { TextLayout::SingleRow } else { TextLayout::Windows };
+        let layout = if spec.has_label() { TextLayout::SingleRow } else { TextLayout::Windows };
         let tokenizer = Tokenizer::new(text, layout, assets)?;
         let answers = text.has_answers().then(|| AnswerEncoder::new(text, &tokenizer, &columns));
         let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
@@ -171,6 +173,7 @@ impl<'a> Reader<'a> {
             person,
             key,
             label,
+            targets,
             groups,
             pair,
             tokenizer,
@@ -246,6 +249,10 @@ impl<'a> Reader<'a> {
         if let Some((at, classes)) = &self.label {
             let class = classes.find(row.cell(*at).text(&mut scratch));
             out.cells.label = class.ok_or(RowProblem::UnknownLabel)?;
+            return self.emit_labelled_text(row, cell, out);
+        }
+        if let Some(targets) = &self.targets {
+            targets.fill(row, &mut out.cells);
             return self.emit_labelled_text(row, cell, out);
         }
         if let Some(answers) = &self.answers {

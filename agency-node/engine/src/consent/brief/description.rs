@@ -109,6 +109,9 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
                 format!("{name} (one of {} listed values{target_note})", values.len())
             }
             FeatureSpec::Vector { length, .. } => format!("{name} (a vector of {length} numbers)"),
+            FeatureSpec::Words { max_words, .. } => {
+                format!("{name} (free text, up to {max_words} words)")
+            }
             FeatureSpec::Array { shape, min, max, .. } => {
                 let kind = if shape.is_empty() {
                     "a number".into()
@@ -137,7 +140,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
         std::iter::once(text_column).chain(pair).chain(prompts)
     });
     // Language models and models that predict their own numeric columns have no separate label.
-    let label = data.has_label().then_some(&data.label.column);
+    let label = data.label.columns();
     let label = label.map(|column| match data.label.values {
         LabelValues::Number { min, max } => {
             format!("{column} (the target: a number, clamped to {min} to {max})")
@@ -145,6 +148,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
         LabelValues::Count { max } => {
             format!("{column} (the target: a count, clamped to at most {max})")
         }
+        LabelValues::Targets(_) => format!("{column} (a target, if your table has it)"),
         _ => format!("{column} (the target)"),
     });
     let duration = data.label.duration.iter();

@@ -15,6 +15,7 @@ pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Resu
         FeatureSpec::Category { .. }
         | FeatureSpec::Block { .. }
         | FeatureSpec::Vector { .. }
+        | FeatureSpec::Words { .. }
         | FeatureSpec::Array { .. } => None,
     });
     let label = match data.label.values {

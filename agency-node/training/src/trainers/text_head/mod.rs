@@ -81,12 +81,12 @@ impl<E: DerefMut<Target: Trainer>> TextHead<E> {
             CacheScope::Trainer => Reader::open(&mut *encoder, model, assets)?,
             CacheScope::Process => Reader::open_shared(&mut *encoder, model, assets)?,
         };
-        Ok(Self::new(encoder, reader))
+        let linear = ModelSpec::Mlp(Mlp { hidden: Vec::new() });
+        let head = BuiltInTrainer::with_inputs(&linear, reader.head_inputs(), model.1);
+        Ok(Self::new(encoder, reader, head))
     }
 
-    fn new(encoder: E, reader: Arc<Reader>) -> Self {
-        let linear = ModelSpec::Mlp(Mlp { hidden: Vec::new() });
-        let head = BuiltInTrainer::new(&linear, reader.head_inputs(), encoder.outputs());
+    fn new(encoder: E, reader: Arc<Reader>, head: BuiltInTrainer) -> Self {
         Self { encoder, reader, head, writes_cache: true, expects_features: false }
     }
 
@@ -126,8 +126,11 @@ impl<E: DerefMut<Target: Trainer> + Send> Trainer for TextHead<E> {
     }
 
     fn require_trial(&mut self, trial: &Arc<dyn Trial>) -> Result<Option<f64>, TrainerError> {
-        let trial: Arc<dyn Trial> =
-            Arc::new(EncoderTrial { trial: trial.clone(), reader: self.reader.clone() });
+        let trial: Arc<dyn Trial> = Arc::new(EncoderTrial {
+            trial: trial.clone(),
+            reader: self.reader.clone(),
+            head: self.head.clone(),
+        });
         // A cached synthetic text would not reach the encoder in a later trial.
         self.writes_cache = false;
         self.encoder.require_trial(&trial)
@@ -185,11 +188,12 @@ impl<E: DerefMut<Target: Trainer>> FrozenEncoder for TextHead<E> {
 struct EncoderTrial {
     trial: Arc<dyn Trial>,
     reader: Arc<Reader>,
+    head: BuiltInTrainer,
 }
 
 impl Trial for EncoderTrial {
     fn run(&self, encoder: &mut dyn Trainer) -> Result<f64, TrainerError> {
-        self.trial.run(&mut TextHead::new(encoder, self.reader.clone()))
+        self.trial.run(&mut TextHead::new(encoder, self.reader.clone(), self.head.clone()))
     }
 }
 

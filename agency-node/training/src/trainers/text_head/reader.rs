@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tributary_data::language::labelled::LabelledTokenizer;
 use tributary_data::{Assets, PADDING};
-use tributary_job::spec::{DEFAULT_EMBEDDING_NORM, DataSpec, LabelValues, ModelSpec};
+use tributary_job::spec::{DEFAULT_EMBEDDING_NORM, DataSpec, ModelSpec, TargetSpec};
 
 use super::features::{EncodedText, FeatureMap, Features, is_name};
 use crate::batch::Rows;
@@ -165,15 +165,15 @@ impl Reader {
     }
 }
 
-/// Returns the names of the classes on which the features focus.
-fn focus_names<'a>(model: &ModelSpec, data: &'a DataSpec) -> Vec<&'a String> {
+/// Returns the titles or names of the classes on which the features focus.
+fn focus_names(model: &ModelSpec, data: &DataSpec) -> Vec<String> {
     let has_focus = model.text_features().is_some_and(|settings| settings.name_focus > 0.0);
-    match &data.label.values {
-        LabelValues::Classes(labels) if has_focus => {
-            labels.iter().filter(|label| is_name(label)).collect()
-        }
-        _ => Vec::new(),
-    }
+    // A single binary label has no name that its texts would mention, unless it has a title.
+    let is_unnamed = data.output_width() == 1 && data.label.titles.is_empty();
+    let targets = data.label.targets();
+    let titles =
+        targets.iter().filter(|_| has_focus && !is_unnamed).flat_map(TargetSpec::output_titles);
+    titles.filter(|title| is_name(title)).map(str::to_owned).collect()
 }
 
 fn identify(trainer: &str, model: &ModelSpec, data: &DataSpec) -> String {

@@ -114,6 +114,7 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
         FeatureSpec::Numeric { column, .. }
         | FeatureSpec::Category { column, .. }
         | FeatureSpec::Vector { column, .. }
+        | FeatureSpec::Words { column, .. }
         | FeatureSpec::Array { column, .. } => column.clone(),
         FeatureSpec::Block { prefix, count, .. } => format!("{count} columns {prefix}*"),
     });

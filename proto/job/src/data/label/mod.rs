@@ -1,6 +1,7 @@
 //! The label of a row: its column and its allowed values.
 
 mod syntax;
+mod targets;
 mod weights;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,10 +10,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::syntax::LabelFields;
+pub use self::targets::{DEFAULT_SEPARATORS, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task};
 use crate::validation::{SpecError, require};
 
-/// Maximum number of classes.
+/// Maximum number of classes before manifest version 17, and of those that a draft takes from a table.
 pub const MAX_CLASSES: usize = 1000;
+
+/// Maximum number of classes or codes in a public list.
+pub const MAX_CODES: usize = 5000;
 
 /// The largest allowed `max` of a count label. All integers up to it are exact in f32.
 const MAX_COUNT: f64 = 16_777_216.0;
@@ -21,7 +26,7 @@ const MAX_COUNT: f64 = 16_777_216.0;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "LabelFields", into = "LabelFields")]
 pub struct LabelSpec {
-    /// Column of the label. When a node runs a job, it skips rows whose label is not one of the allowed values.
+    /// Column of the label; empty if it has [several targets](Self::columns). When a node runs a job, it skips rows whose label is not one of the allowed values.
     pub column: String,
     /// The values.
     pub values: LabelValues,
@@ -32,6 +37,8 @@ pub struct LabelSpec {
     pub exposure: Option<String>,
     /// Training weights by class value. Unlisted classes have weight 1.
     pub class_weights: BTreeMap<String, f64>,
+    /// The title of each class, or of a binary label; empty without titles.
+    pub titles: Vec<String>,
 }
 
 /// The type and allowed values of a label.
@@ -60,6 +67,8 @@ pub enum LabelValues {
         /// Public upper bound.
         max: f64,
     },
+    /// Several targets, whose outputs follow each other. The loss is the sum over the tasks for which a record has a label.
+    Targets(Vec<TargetSpec>),
     /// No label column. Text models predict the next or a masked token; tabular models predict some of their features.
     #[default]
     NextToken,
@@ -119,6 +128,16 @@ impl LabelSpec {
         Self::new(column, LabelValues::Count { max })
     }
 
+    /// Returns the number of classes of a binary or multiclass label.
+    #[must_use]
+    pub fn class_count(&self) -> Option<usize> {
+        match &self.values {
+            LabelValues::Binary { .. } if self.duration.is_none() => Some(2),
+            LabelValues::Classes(classes) => Some(classes.len()),
+            _ => None,
+        }
+    }
+
     /// Whether the label is a number or a count rather than a class.
     #[must_use]
     pub fn is_number(&self) -> bool {
@@ -162,7 +181,10 @@ impl LabelSpec {
                 Some(format!("every row is {only:?}"))
             }
             (
-                LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken,
+                LabelValues::Number { .. }
+                | LabelValues::Count { .. }
+                | LabelValues::Targets(_)
+                | LabelValues::NextToken,
                 _,
             ) => None,
         }
@@ -178,7 +200,11 @@ impl LabelSpec {
         let problem = format!("{} is already the label column", self.column);
         require(self.exposure.as_ref() != Some(&self.column), "data.label.exposure", problem)?;
         self.check_weights()?;
+        let outputs = TargetSpec::from_label(self).map_or(0, |target| target.output_names().len());
+        let problem = "needs one title for each class, or one for a binary label, or no titles";
+        require([0, outputs].contains(&self.titles.len()), "data.label.titles", problem)?;
         match &self.values {
+            LabelValues::Targets(targets) => targets::validate(targets),
             LabelValues::Binary { positive, negative } if negative.as_ref() == Some(positive) => {
                 Err(SpecError::new("data.label", "positive and negative must differ"))
             }
@@ -209,8 +235,8 @@ impl LabelSpec {
             LabelValues::Classes(classes) => {
                 // Cells are compared without the white space around them.
                 let distinct: BTreeSet<_> = classes.iter().map(|c| c.trim()).collect();
-                if !(2..=MAX_CLASSES).contains(&classes.len()) || distinct.len() != classes.len() {
-                    let problem = format!("needs between 2 and {MAX_CLASSES} distinct values");
+                if !(2..=MAX_CODES).contains(&classes.len()) || distinct.len() != classes.len() {
+                    let problem = format!("needs between 2 and {MAX_CODES} distinct values");
                     return Err(SpecError::new("data.label.classes", problem));
                 }
                 Ok(())

@@ -5,16 +5,18 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{LabelSpec, LabelValues};
+use super::{LabelSpec, LabelValues, TargetSpec};
 use crate::serde_defaults::is_default;
 
 /// The label. For a binary label, set `positive` and optionally `negative`. For a multiclass label, set `classes`. For
-/// a numeric label, set `min` and `max`. For a count label, set `counts = true` and `max`.
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
+/// a numeric label, set `min` and `max`. For a count label, set `counts = true` and `max`. For several labels, set only
+/// `targets`.
+#[derive(Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LabelFields {
     /// The label column. A row is rejected if its cell is not a listed value or, for a numeric label, not a number.
-    column: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    column: Option<String>,
     /// Cell text of a positive example.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     positive: Option<String>,
@@ -47,14 +49,21 @@ pub(super) struct LabelFields {
     /// families `trees`, `cox` and `graph` support time-to-event labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     duration: Option<String>,
+    /// A public title for each class, or one that describes a binary label. Two classes may share a title. A model on words
+    /// starts from the titles, or else from the names of the classes. Needs manifest version 17.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    titles: Vec<String>,
+    /// Up to 256 targets that one model learns with one clipped gradient and one budget, for the family `mlp` or a head with
+    /// `model.text_features`. Needs manifest version 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    targets: Option<Vec<TargetSpec>>,
 }
 
 impl LabelFields {
     /// Determines the label type. Errors show the valid combinations of keys.
-    fn values(&mut self) -> Result<LabelValues, String> {
+    fn values(&mut self, column: &str) -> Result<LabelValues, String> {
         let Self { positive, negative, classes, min, max, counts, .. } = self;
         let is_number = min.is_some() || max.is_some() || *counts;
-        let column = &self.column;
         let example = |rest: &str| format!("label = {{ column = {column:?}, {rest} }}");
         match (positive.take(), negative.take(), classes.take(), is_number) {
             (Some(positive), negative, None, false) => {
@@ -94,22 +103,30 @@ impl TryFrom<LabelFields> for LabelSpec {
     type Error = String;
 
     fn try_from(mut fields: LabelFields) -> Result<Self, Self::Error> {
-        let values = fields.values()?;
-        let LabelFields { column, duration, exposure, class_weights, .. } = fields;
+        if let Some(targets) = fields.targets.take() {
+            if fields != LabelFields::default() {
+                return Err("data.label: with targets, move the other keys into a target".into());
+            }
+            return Ok(Self::several(targets));
+        }
+        let column = fields.column.take().ok_or("missing field `column`")?;
+        let values = fields.values(&column)?;
+        let LabelFields { duration, exposure, class_weights, titles, .. } = fields;
         if exposure.is_some() && !matches!(values, LabelValues::Count { .. }) {
             return Err(
                 "data.label.exposure: is the observation period of a count, and needs counts = true"
                     .into(),
             );
         }
-        Ok(Self { column, values, duration, exposure, class_weights })
+        Ok(Self { column, values, duration, exposure, class_weights, titles })
     }
 }
 
 impl From<LabelSpec> for LabelFields {
     fn from(label: LabelSpec) -> Self {
-        let LabelSpec { column, values, duration, exposure, class_weights } = label;
-        let fields = Self { column, duration, exposure, class_weights, ..Self::default() };
+        let LabelSpec { column, values, duration, exposure, class_weights, titles } = label;
+        let column = Some(column);
+        let fields = Self { column, duration, exposure, class_weights, titles, ..Self::default() };
         match values {
             LabelValues::Binary { positive, negative } => {
                 Self { positive: Some(positive), negative, ..fields }
@@ -117,6 +134,7 @@ impl From<LabelSpec> for LabelFields {
             LabelValues::Classes(classes) => Self { classes: Some(classes), ..fields },
             LabelValues::Number { min, max } => Self { min: Some(min), max: Some(max), ..fields },
             LabelValues::Count { max } => Self { max: Some(max), counts: true, ..fields },
+            LabelValues::Targets(targets) => Self { targets: Some(targets), ..Self::default() },
             LabelValues::NextToken => fields,
         }
     }

@@ -30,9 +30,7 @@ impl LabelSpec {
             LabelValues::Classes(classes) => {
                 classes.iter().map(|class| weight_for(class)).collect()
             }
-            LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
-                return Vec::new();
-            }
+            _ => return Vec::new(),
         };
         let largest = weights.iter().copied().fold(0.0, f64::max);
         weights.into_iter().map(|weight| weight / largest).collect()

@@ -6,6 +6,7 @@
 
 mod output_layer;
 pub(crate) mod personal;
+mod titles;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +29,9 @@ pub struct TensorSpec {
     pub fan_in: usize,
     /// The initial values.
     pub initial: Initial,
-    /// For [`Initial::Listed`], the values in row-major order.
+    /// For [`Initial::Listed`], the values in row-major order. For [`Initial::Sparse`], those at `positions`.
     listed: Arc<[f32]>,
+    positions: Arc<[usize]>,
 }
 
 /// Initial values of a tensor.
@@ -45,6 +47,8 @@ pub enum Initial {
     Constant(f64),
     /// Values that the job lists, or that its tensor file holds.
     Listed,
+    /// Zeros, except for a few values that follow from the job.
+    Sparse,
 }
 
 /// All tensors of a model, in order, without gaps.
@@ -89,8 +93,8 @@ impl ParameterLayout {
         fan_in: usize,
         initial: Initial,
     ) {
-        let (offset, listed) = (self.total, Arc::default());
-        let tensor = TensorSpec { name, shape, offset, fan_in, initial, listed };
+        let (offset, listed, positions) = (self.total, Arc::default(), Arc::default());
+        let tensor = TensorSpec { name, shape, offset, fan_in, initial, listed, positions };
         self.total += tensor.len();
         self.tensors.push(tensor);
     }
@@ -146,6 +150,12 @@ impl ParameterLayout {
             match tensor.initial {
                 Initial::Constant(value) => out.resize(out.len() + tensor.len(), value as f32),
                 Initial::Listed => out.extend_from_slice(&tensor.listed),
+                Initial::Sparse => {
+                    let start = out.len();
+                    out.resize(start + tensor.len(), 0.0);
+                    let entries = tensor.positions.iter().zip(&*tensor.listed);
+                    entries.for_each(|(position, value)| out[start + position] = *value);
+                }
                 Initial::Uniform => {
                     tensor.draw_uniform(seed, 1.0 / (tensor.fan_in.max(1) as f64).sqrt(), &mut out);
                 }

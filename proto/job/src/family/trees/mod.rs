@@ -172,9 +172,10 @@ impl Trees {
     pub fn column_cardinalities(data: &DataSpec) -> Vec<u32> {
         let cardinalities = |feature: &FeatureSpec| match feature {
             FeatureSpec::Numeric { .. } => vec![0],
-            FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {
-                vec![0; feature.width()]
-            }
+            FeatureSpec::Block { .. }
+            | FeatureSpec::Vector { .. }
+            | FeatureSpec::Words { .. }
+            | FeatureSpec::Array { .. } => vec![0; feature.width()],
             FeatureSpec::Category { values, .. } => vec![values.len() as u32],
         };
         data.features.iter().flat_map(cardinalities).collect()

@@ -24,7 +24,8 @@ pub struct ModelState {
     /// The momentum buffer (Adam's first moment), with the same length as `parameters`. Calibration rounds reuse it to
     /// store their fit so far.
     pub momentum: Vec<f32>,
-    /// The second moment of Adam or of an adaptive server rule, with the same length as `parameters`; absent with SGD.
+    /// The second moment of Adam or of an adaptive server rule, with the same length as `parameters`. With SGD it is absent,
+    /// unless it holds the sum of each parameter's steps for `training.shrinkage`.
     pub second_moment: Option<Vec<f32>>,
     /// SCAFFOLD's server control variate c, the mean of the agencies' control variates; absent without SCAFFOLD.
     pub control: Option<Vec<f32>>,
@@ -227,13 +228,6 @@ impl ModelState {
         self.clip_factor = Some(factor.min(MAX_CLIP_FACTOR));
     }
 
-    /// Applies the statistics round: `sums` are integers in units of `1/scale`.
-    pub fn apply_statistics(&mut self, sums: &[i64], scale: f64, noise: Noise) {
-        let values: Vec<f64> = sums.iter().map(|v| *v as f64 / scale).collect();
-        self.normalisation = Normalisation::from_sums(&values, noise);
-        self.completed += 1;
-    }
-
     /// Applies one training round with the gradient `sum / (scale * batch)`. A state without a second moment uses
     /// heavy-ball SGD; otherwise the job's server rule or Adam is used. `sums` has one value per parameter, which is an
     /// integer except with the compact encoding, whose random rotation the caller has already inverted.
@@ -253,13 +247,22 @@ impl ModelState {
             let kept = 1.0 - rate * training.weight_decay;
             self.parameters.iter_mut().for_each(|parameter| *parameter *= kept);
         }
-        let divisor = scale * batch;
+        let (divisor, threshold) = (scale * batch, training.shrinkage.unwrap_or(0.0));
         let gradients = sums.map(|v| (v / divisor) as f32);
         let parameters_and_momentum = self.parameters.iter_mut().zip(&mut self.momentum);
         match (&mut self.second_moment, &training.server) {
             (Some(second_moments), Some(rule)) => {
                 for (((p, m), v), g) in parameters_and_momentum.zip(second_moments).zip(gradients) {
                     rule.step(rate, g, p, m, v);
+                }
+            }
+            (Some(steps), None) if threshold > 0.0 => {
+                let excess = |sum: f32| sum - sum.clamp(-threshold, threshold);
+                for (((p, m), sum), g) in parameters_and_momentum.zip(steps).zip(gradients) {
+                    *m = training.momentum * *m + g;
+                    let before = excess(*sum);
+                    *sum -= rate * *m;
+                    *p += excess(*sum) - before;
                 }
             }
             (Some(second_moments), None) => {
@@ -393,6 +396,27 @@ mod tests {
     }
 
     #[test]
+    fn shrinkage_keeps_a_parameter_at_its_start_until_its_steps_exceed_the_threshold() {
+        let training = TrainingSpec {
+            rounds: 9,
+            learning_rate: 1.0,
+            shrinkage: Some(1.0),
+            ..TrainingSpec::default()
+        };
+        let (parameters, zeros) = (vec![5.0; 3], vec![0.0; 3]);
+        let mut s = ModelState {
+            parameters,
+            momentum: zeros.clone(),
+            second_moment: Some(zeros),
+            ..state()
+        };
+        s.apply_training(&training, 0, [0.75, 0.75, -3.0].into_iter(), 1.0, 1.0);
+        assert_eq!(s.parameters, [5.0, 5.0, 7.0]);
+        s.apply_training(&training, 1, [0.75, -1.0, 2.5].into_iter(), 1.0, 1.0);
+        assert_eq!(s.parameters, [4.5, 5.0, 5.0]);
+    }
+
+    #[test]
     fn clip_norm_follows_the_quantile_and_is_encoded_with_the_state() {
         let rule = AdaptiveClip { quantile: 0.5, learning_rate: 0.2, ..AdaptiveClip::default() };
         let mut s = state();
@@ -457,6 +481,7 @@ mod tests {
             weighting: None,
             max_agency_weight: None,
             min_weight_share: None,
+            shrinkage: None,
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
@@ -494,6 +519,7 @@ mod tests {
             weighting: None,
             max_agency_weight: None,
             min_weight_share: None,
+            shrinkage: None,
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
@@ -532,6 +558,7 @@ mod tests {
             weighting: None,
             max_agency_weight: None,
             min_weight_share: None,
+            shrinkage: None,
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,

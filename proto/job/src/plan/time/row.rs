@@ -61,7 +61,8 @@ impl RowSeconds {
     /// Estimates a row with this many tokens, or else of full length, for a model with `parameters` trained parameters.
     pub(super) fn new(spec: &JobSpec, parameters: f64, tokens: Option<f64>) -> Self {
         let data = &spec.data;
-        let inputs = data.input_width() as f64;
+        let inputs =
+            if data.has_words() { data.max_nonzero_inputs() } else { data.input_width() } as f64;
         let tokens = data.text.as_ref().map(|text| tokens.unwrap_or(text.context.into()));
         let (reading, fetching) = match (tokens, spec.model.image()) {
             (Some(tokens), _) => (STORING + TOKEN * tokens, FETCHING),
@@ -91,6 +92,14 @@ impl RowSeconds {
                 let levels =
                     f64::from(model.candidates.max(model.trees_per_round)) * f64::from(model.depth);
                 TREE_STEP * levels * spec.data.output_width().max(1) as f64
+            }
+            // Only the weights of a record's own inputs are read in the first layer.
+            ModelSpec::Mlp(model) if spec.data.has_words() => {
+                let data = &spec.data;
+                let width =
+                    model.hidden.first().map_or(data.output_width(), |w| *w as usize) as f64;
+                let upper = parameters - width * data.input_width() as f64;
+                3.0 * (SMALL_STEP * width * data.max_nonzero_inputs() as f64 + MATRIX_STEP * upper)
             }
             _ => 3.0 * MATRIX_STEP * parameters,
         };

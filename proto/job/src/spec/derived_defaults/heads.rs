@@ -1,11 +1,11 @@
 //! Default learning rate and clip norm of one linear layer on scaled embeddings: a head on a frozen encoder, or a
-//! regression on a column of vectors.
+//! regression on a column of vectors or of words.
 //!
 //! The constants are stated for inputs of norm 1, so they hold for every encoder and every `embedding_norm`. They were
 //! chosen on bird strike remarks with MiniLM, on MNIST with DINOv2 and on synthetic classes, which
 //! `benchmarks/training/classifiers.py` therefore does not use.
 
-use super::{DefaultSettings, JobSpec, WrittenJob, round_to_two_digits};
+use super::{DefaultSettings, JobSpec, WrittenJob, networks, round_to_two_digits, total_records};
 use crate::family::ModelSpec;
 use crate::spec::FeatureSpec;
 
@@ -42,15 +42,67 @@ const CLASSES: HeadDefaults = HeadDefaults { clip: 0.25, noise: 2.0, max_step: 3
 /// A squared error has four times the curvature of a cross-entropy, and its noise does not hide behind a margin.
 const NUMBERS: HeadDefaults = HeadDefaults { clip: 1.0, noise: 0.6, max_step: 25.0, rate: 25.0 };
 
+/// Hashed words are almost orthogonal, so they tolerate far longer steps than embeddings. These constants were chosen on
+/// validation records of job titles, and of reports of adverse events.
+const WORD_CLASSES: HeadDefaults =
+    HeadDefaults { clip: 0.25, noise: 2.5, max_step: 4000.0, rate: 400.0 };
+
+/// A yes-or-no task ranks all records, so noise matters also far from its threshold.
+const WORD_ANSWERS: HeadDefaults = HeadDefaults { noise: 1.0, ..WORD_CLASSES };
+
+/// Few rounds need a shorter memory.
+const WORD_MOMENTUM: f32 = 0.8;
+
+/// The fewest and the most default rounds on words. Each round sums a large table of weights.
+const WORD_ROUNDS: (f64, f64) = (32.0, 64.0);
+
+/// The default of `training.shrinkage`, in standard deviations of the noise that a weight accumulates.
+const SHRINKAGE_DEVIATIONS: f64 = 1.5;
+
+/// Returns the default of `training.shrinkage` for a job whose other settings are final.
+pub(super) fn default_shrinkage(job: &JobSpec, declared: &[u64]) -> Option<f32> {
+    let (training, privacy) = (&job.training, &job.privacy);
+    input_norm(job).filter(|_| has_only_sparse_inputs(job) && privacy.mode.is_private())?;
+    // The mean gradient of each of R rounds has a noise of `sqrt(R) / signal` clip norms.
+    let signal = total_records(declared).max(1) as f64 * networks::mu(job);
+    let noise = privacy.clip_norm * f64::from(training.rounds).sqrt() / signal;
+    // The rate falls linearly, so this is the mean of its square.
+    let first = f64::from(training.learning_rate);
+    let last = training.final_learning_rate.map_or(first, f64::from);
+    let squares =
+        f64::from(training.fitting_rounds()) * (first * first + first * last + last * last) / 3.0;
+    let accumulated = noise * squares.sqrt() / f64::from(1.0 - training.momentum);
+    let threshold = round_to_two_digits(SHRINKAGE_DEVIATIONS * accumulated) as f32;
+    Some(threshold).filter(|threshold| threshold.is_normal() && !training.has_second_moment())
+}
+
+/// Returns the constants for a job's label and inputs.
+fn constants(job: &JobSpec) -> HeadDefaults {
+    let has_classes = || job.data.label.tasks().iter().any(|task| !task.is_yes_or_no());
+    match (job.data.label.is_number(), has_only_sparse_inputs(job)) {
+        (true, _) => NUMBERS,
+        (false, false) => CLASSES,
+        (false, true) if has_classes() => WORD_CLASSES,
+        (false, true) => WORD_ANSWERS,
+    }
+}
+
+/// Whether a classifier reads words, and no embedding.
+pub(super) fn has_only_sparse_inputs(job: &JobSpec) -> bool {
+    job.data.has_words() && !job.data.has_vectors() && !job.data.label.is_number()
+}
+
 /// Returns the typical L2 norm of the layer's input, including the 1 of its bias, or `None` for any other model.
 pub(in crate::spec) fn input_norm(job: &JobSpec) -> Option<f64> {
     let square = |feature: &FeatureSpec| match feature {
-        FeatureSpec::Vector { norm, .. } => norm * norm,
+        FeatureSpec::Vector { norm, .. } | FeatureSpec::Words { norm, .. } => norm * norm,
         FeatureSpec::Category { .. } => 1.0,
         other => other.width() as f64,
     };
     let squares = match &job.model {
-        ModelSpec::Mlp(model) if model.hidden.is_empty() && job.data.has_vectors() => {
+        ModelSpec::Mlp(model)
+            if model.hidden.is_empty() && (job.data.has_vectors() || job.data.has_words()) =>
+        {
             job.data.features.iter().map(square).sum()
         }
         other => other.embedding_norm()?.powi(2),
@@ -83,30 +135,39 @@ pub(super) fn adjust(
 ) -> DefaultSettings {
     let has_words = job.model.text_features().is_some();
     let may_merge = written.stated.rounds.is_none() || written.is_independent();
-    let defaults = if has_words && may_merge && job.privacy.mode.is_private() {
+    let HeadDefaults { clip, noise, max_step, rate } = constants(job);
+    let is_sparse = has_only_sparse_inputs(job);
+    let defaults = if is_sparse && job.privacy.mode.is_private() {
+        let needed = noise * signal / (max_step * (1.0 + FINAL_RATE_FRACTION) / 2.0);
+        let rounds = needed.clamp(WORD_ROUNDS.0, WORD_ROUNDS.1) as u32;
+        DefaultSettings { rounds, sampling_rate: 1.0, ..defaults }
+    } else if has_words && may_merge && job.privacy.mode.is_private() {
         merge_rounds(defaults, job.data.output_width(), signal)
     } else {
         defaults
     };
-    let HeadDefaults { clip, noise, max_step, rate } =
-        if job.data.label.is_number() { NUMBERS } else { CLASSES };
     // Edition 2 adapts the rate to a stated clip norm later, when the default one is final.
     let stated = written.stated.clip_norm.filter(|_| !written.is_independent());
     let clip_norm = stated.unwrap_or_else(|| round_to_two_digits(clip * norm));
-    let momentum = if written.derives_momentum() { MOMENTUM } else { job.training.momentum };
+    let usual_momentum = if is_sparse { WORD_MOMENTUM } else { MOMENTUM };
+    let momentum = if written.derives_momentum() { usual_momentum } else { job.training.momentum };
     let effective_rate = if job.privacy.mode.is_private() {
         let rounds = f64::from(written.stated.rounds.unwrap_or(defaults.rounds).max(1));
         let mean_fraction =
             if written.has_usual_steps() { (1.0 + FINAL_RATE_FRACTION) / 2.0 } else { 1.0 };
         // Few rounds cannot recover from a long first step.
-        let recoverable = if has_words { TEXT_STEP_PER_ROUND * rounds } else { rounds };
+        let recoverable = match (is_sparse, has_words) {
+            (true, _) => max_step * rounds / WORD_ROUNDS.0,
+            (false, true) => TEXT_STEP_PER_ROUND * rounds,
+            (false, false) => rounds,
+        };
         let step = (noise * signal / rounds / mean_fraction).min(max_step).min(recoverable);
         step / (clip_norm * norm)
     } else {
         rate / (norm * norm)
     };
     // With less momentum, a higher learning rate would be unstable.
-    let first_rate = effective_rate * f64::from(1.0 - momentum.max(MOMENTUM));
+    let first_rate = effective_rate * f64::from(1.0 - momentum.max(usual_momentum));
     DefaultSettings {
         learning_rate: round_to_two_digits(first_rate) as f32,
         final_learning_rate: Some(round_to_two_digits(first_rate * FINAL_RATE_FRACTION) as f32),

@@ -82,6 +82,8 @@ impl WrittenJob {
             fourteen::fill_dependent(&mut job, self);
             sixteen::fill_dependent(&mut job, self);
         }
+        job.training.shrinkage =
+            job.training.shrinkage.or(heads::default_shrinkage(&job, declared));
         JobSpec { passes: None, defaults: None, ..job }
     }
 

@@ -313,7 +313,9 @@ pub(super) fn widen_clip_norm(
     let is_classifier =
         (is_head || matches!(job.model, ModelSpec::Mlp(_))) && !job.data.label.is_number();
     let is_calibrated = job.training.calibration_rounds > 0;
-    if !(uses_defaults && is_clipped && is_classifier) || (is_head && is_calibrated) {
+    if !(uses_defaults && is_clipped && is_classifier)
+        || (is_head && (is_calibrated || heads::has_only_sparse_inputs(job)))
+    {
         return defaults;
     }
     let factor = if is_calibrated { 2.0 } else { 4.0 };
@@ -482,7 +484,7 @@ pub(super) fn mu(job: &JobSpec) -> f64 {
 /// Returns the number of classes over whose weights a gradient is spread.
 fn classes(job: &JobSpec) -> f64 {
     match &job.data.label.values {
-        LabelValues::Classes(classes) => classes.len().max(1) as f64,
+        LabelValues::Classes(_) | LabelValues::Targets(_) => job.data.output_width().max(1) as f64,
         _ => 1.0,
     }
 }

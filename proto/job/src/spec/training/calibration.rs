@@ -2,6 +2,7 @@
 //! in [`crate::calibration`].
 
 use crate::data::LabelValues;
+use crate::data::Task;
 use crate::family::layout::OutputLayer;
 use crate::spec::JobSpec;
 use crate::validation::{ErrorCollector, SpecError};
@@ -37,8 +38,19 @@ impl Response {
             LabelValues::Classes(classes) => Some(Self::Classes(classes.len())),
             LabelValues::Number { .. } => Some(Self::Number),
             LabelValues::Count { .. } => Some(Self::Rate),
-            LabelValues::NextToken => None,
+            LabelValues::Targets(_) | LabelValues::NextToken => None,
         }
+    }
+
+    /// Returns the response of each task. A single label has one, and a job without a label none.
+    pub(crate) fn of_tasks(spec: &JobSpec) -> Vec<Self> {
+        if !spec.data.label.has_targets() {
+            return Vec::from_iter(Self::from_job(spec));
+        }
+        let response = |task: Task| {
+            if task.is_yes_or_no() { Self::Binary } else { Self::Classes(task.outputs.len()) }
+        };
+        spec.data.label.tasks().into_iter().map(response).collect()
     }
 
     /// Returns the number of scores per record.
@@ -125,20 +137,22 @@ pub(super) fn check_mechanism(spec: &JobSpec) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Returns the response type and output layer to recalibrate, or the reason why the job does not support it.
-pub(crate) fn check_support(spec: &JobSpec) -> Result<(Response, OutputLayer), &'static str> {
+/// Returns the response of each task and the output layer to recalibrate, or the reason why the job does not support it.
+pub(crate) fn check_support(spec: &JobSpec) -> Result<(Vec<Response>, OutputLayer), &'static str> {
     check_mechanism(spec)?;
-    let response = Response::from_job(spec).ok_or("the model predicts no label")?;
+    let responses = Response::of_tasks(spec);
+    let response = *responses.first().ok_or("the model predicts no label")?;
+    let stored_len: usize = responses.iter().map(|response| response.stored_len()).sum();
     let no_layer = "the model does not end in a linear layer with its own bias term";
     let output_layer = spec.model.family().output_layer(&spec.data).ok_or(no_layer)?;
     let parameters = spec.model.parameters(spec.data.input_width(), spec.data.output_width());
     let sum_len = spec.model.family().forest().map(|trees| trees.sum_len(response.outputs()));
-    let is_large_enough = parameters.is_some_and(|count| count >= response.stored_len() as u64)
+    let is_large_enough = parameters.is_some_and(|count| count >= stored_len as u64)
         && sum_len.is_none_or(|length| length >= response.coordinates());
     if !is_large_enough {
         return Err(
             "the model has too few parameters: the calibration statistics do not fit into its update vector",
         );
     }
-    Ok((response, output_layer))
+    Ok((responses, output_layer))
 }

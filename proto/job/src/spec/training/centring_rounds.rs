@@ -63,7 +63,7 @@ pub(crate) fn check_support(spec: &JobSpec) -> Result<f64, &'static str> {
     let has_classes =
         matches!(Response::from_job(spec), Some(Response::Binary | Response::Classes(_)));
     let has_pairs = matches!(&spec.model, ModelSpec::Encoder(model) if model.pairs);
-    heads::input_norm(spec).filter(|_| has_classes && !has_pairs).ok_or(
+    heads::input_norm(spec).filter(|_| has_classes && !has_pairs && !spec.data.has_words()).ok_or(
         "only a classifier without hidden layers on a column of vectors, or on a frozen encoder with \
          model.embedding_norm, can be centred",
     )

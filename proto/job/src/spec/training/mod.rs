@@ -73,6 +73,12 @@ pub struct TrainingSpec {
     /// not apply to trees. Needs manifest version 15.
     #[serde(skip_serializing_if = "is_default")]
     pub weight_decay: f32,
+    /// Soft thresholding, as in regularised dual averaging (Xiao 2010): a parameter stays at its initial value until its steps
+    /// add up to more than this amount, and then moves by the excess. That removes the noise from the weights of rare words at no
+    /// privacy cost. It needs the optimiser `sgd`. The default of a private linear classifier on words is 1.5 times the noise
+    /// that a weight accumulates, and otherwise 0. Needs manifest version 17.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shrinkage: Option<f32>,
     /// The server's optimiser. Without a derived default, it is `sgd`.
     #[serde(alias = "optimizer", skip_serializing_if = "is_default")]
     pub optimiser: OptimiserKind,
@@ -181,6 +187,12 @@ impl TrainingSpec {
         self.server.is_some() || self.optimiser == OptimiserKind::Adam
     }
 
+    /// Whether the model state has a vector beside the parameters and their momentum: a second moment, or the steps before
+    /// their shrinkage.
+    pub fn has_third_vector(&self) -> bool {
+        self.has_second_moment() || self.shrinkage.is_some_and(|threshold| threshold > 0.0)
+    }
+
     /// Returns the weight, at most 1, of the model update of an agency that declares `records`. `max_records` is the
     /// largest count that any agency declares.
     #[must_use]
@@ -228,6 +240,16 @@ impl TrainingSpec {
             || (self.weight_decay > 0.0 && self.weight_decay * largest_rate < 1.0);
         let text = "must be at least 0, and below 1 divided by the learning rate";
         errors.require(is_decay_valid, "training.weight_decay", text);
+        if let Some(threshold) = self.shrinkage.filter(|threshold| *threshold != 0.0) {
+            let is_plain = !self.has_second_moment() && self.local.is_none();
+            let text =
+                "must be finite and at least 0, and needs the optimiser sgd without training.local";
+            errors.require(
+                is_valid_learning_rate(threshold) && is_plain,
+                "training.shrinkage",
+                text,
+            );
+        }
         if let Some(rule) = &self.server {
             errors.check(rule.validate().map_err(|error| error.within("training.server")));
             let text = "is replaced by training.server.beta1: remove training.momentum";

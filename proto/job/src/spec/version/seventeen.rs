@@ -2,11 +2,50 @@
 //! them.
 
 use super::feature::Feature;
+use crate::data::MAX_CLASSES;
 
 /// Every feature that version 17 introduced.
-pub(super) static ALL: &[Feature] = &[Feature {
-    is_used_by: |spec| spec.training.min_weight_share.is_some(),
-    field: "training.min_weight_share",
-    name: "a minimum share of the agencies' weight",
-    outdated_message: "the installed version cannot read training.min_weight_share",
-}];
+pub(super) static ALL: &[Feature] = &[
+    Feature {
+        is_used_by: |spec| spec.training.min_weight_share.is_some(),
+        field: "training.min_weight_share",
+        name: "a minimum share of the agencies' weight",
+        outdated_message: "the installed version cannot read training.min_weight_share",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.label.has_targets(),
+        field: "data.label.targets",
+        name: "several targets",
+        outdated_message: "the installed version cannot train a model with several targets",
+    },
+    Feature {
+        is_used_by: |spec| !spec.data.optional_targets.is_empty(),
+        field: "data.optional_targets",
+        name: "targets that an agency may lack",
+        outdated_message: "the installed version cannot train a network whose targets some agencies lack",
+    },
+    Feature {
+        is_used_by: |spec| spec.training.shrinkage.is_some(),
+        field: "training.shrinkage",
+        name: "the shrinkage of steps",
+        outdated_message: "the installed version cannot read training.shrinkage",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.has_words(),
+        field: "data.features",
+        name: "texts as hashed words",
+        outdated_message: "the installed version cannot read a text as hashed words",
+    },
+    Feature {
+        is_used_by: |spec| !spec.data.label.titles.is_empty(),
+        field: "data.label.titles",
+        name: "titles of classes",
+        outdated_message: "the installed version cannot read the titles of classes",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.class_count().is_some_and(|count| count > MAX_CLASSES),
+        field: "data.label.classes",
+        name: "more than 1,000 classes",
+        outdated_message: "the installed version cannot train a model with more than 1,000 classes",
+    },
+];

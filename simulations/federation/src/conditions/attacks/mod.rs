@@ -135,9 +135,10 @@ fn classes(label: &LabelSpec) -> Vec<String> {
             vec![negative, positive.clone()]
         }
         LabelValues::Classes(values) => values.clone(),
-        LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {
-            Vec::new()
-        }
+        LabelValues::Number { .. }
+        | LabelValues::Count { .. }
+        | LabelValues::Targets(_)
+        | LabelValues::NextToken => Vec::new(),
     }
 }
 

@@ -175,7 +175,8 @@ impl AttackSection {
             names.map(|name| job.data.source_column(&name).to_owned())
         };
         let label = &job.data.label;
-        let has_classes = job.data.has_label() && label.duration.is_none() && !label.is_number();
+        let has_classes =
+            job.data.has_single_label() && label.duration.is_none() && !label.is_number();
         if columns().next().is_none() || !has_classes {
             return Err("attacks.kind: \"backdoor\" needs a job with features and classes".into());
         }
