@@ -2,6 +2,7 @@
 //! program to save link time.
 
 mod adapt;
+mod adapt_classifier;
 mod calibration;
 mod cards;
 mod classifiers;
@@ -20,5 +21,6 @@ mod query_files;
 mod sites;
 mod states;
 mod sweep;
+mod targets;
 mod trainer;
 mod tuning;

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde_json::Value;
 use tributary_job::family::Export;
-use tributary_job::spec::ModelSpec;
-use tributary_render::{Section, Text};
+use tributary_job::spec::{DataSpec, ModelSpec, Words};
+use tributary_render::{Section, Table, Text};
 
 use crate::card::{self, Details};
 use crate::description::ModelDescription;
@@ -66,7 +66,39 @@ pub(crate) fn render(description: &ModelDescription, card: &str, is_merged: bool
     );
     let facts = [("size", Text::from(size))].into_iter().chain(details.facts());
     let export = Section::new("This export").facts(facts).paragraphs(licence).markdown();
-    format!("---\n{lines}tags: [tributary, federated-learning]\n---\n{MARK}\n\n{card}\n{export}")
+    let usage = usage(data).map(|section| format!("\n{}", section.markdown())).unwrap_or_default();
+    format!(
+        "---\n{lines}tags: [tributary, federated-learning]\n---\n{MARK}\n\n{card}\n{export}{usage}"
+    )
+}
+
+/// Describes the inputs and outputs of a model that reads hashed words or has several targets.
+fn usage(data: &DataSpec) -> Option<Section> {
+    let inputs = data.features.iter().filter_map(|feature| {
+        let Words { buckets, max_words, norm } = feature.words()?;
+        Some(format!(
+            "The first {max_words} distinct words of {:?} are hashed into {buckets} inputs, and scaled to the norm {norm}.",
+            feature.name()
+        ))
+    });
+    let targets = data.label.targets();
+    let outputs = targets.iter().filter(|_| data.label.has_targets()).flat_map(|target| {
+        let function =
+            if target.classes.is_empty() { "sigmoid" } else { "softmax over the target" };
+        let titles = target.titles.iter().cloned().chain(std::iter::repeat(String::new()));
+        let names = target.output_columns().into_iter().zip(titles);
+        names.map(move |(name, title)| [name, title, function.to_owned()])
+    });
+    let table = Table::new_text("Outputs, in order", ["output", "title", "probability"]);
+    (data.has_words() || data.label.has_targets()).then(|| {
+        Section::new("Inputs and outputs")
+            .paragraph(Text::from_markdown(
+                "The file's metadata `tributary.data` lists the features and the outputs in order. Tributary's \
+                 `docs/reference/training/words.py` has the rules for words, and predicts without Tributary.",
+            ))
+            .paragraphs(inputs)
+            .table(table.rows(outputs))
+    })
 }
 
 fn hub_metadata(description: &ModelDescription, is_merged: bool) -> Vec<(&'static str, &str)> {
@@ -90,9 +122,10 @@ fn hub_metadata(description: &ModelDescription, is_merged: bool) -> Vec<(&'stati
 }
 
 fn task(ModelDescription { model, data, .. }: &ModelDescription) -> Option<&'static str> {
-    let is_classifier = data.class_count().is_some();
+    let is_classifier = data.class_count().is_some() || data.label.has_targets();
     match (&data.text, model) {
         (Some(_), _) if data.has_label() => Some("text-classification"),
+        (None, _) if is_classifier && data.has_words() => Some("text-classification"),
         (Some(text), _) => Some(if text.masked { "fill-mask" } else { "text-generation" }),
         (None, ModelSpec::Graph(_)) => None,
         (None, ModelSpec::Cnn(_) | ModelSpec::Transformers(_)) => {

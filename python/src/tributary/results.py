@@ -132,14 +132,15 @@ class Run:
         """One row for each agency with test rows of its own, scored under the ``shared`` model and under its own (``alone``).
 
         ``predicted`` and ``observed`` are the means of ``outcome``. The frame is empty if the rows were split at random.
-        A tuned language model also has ``base_perplexity`` and ``shared_perplexity``.
+        A tuned language model also has ``base_perplexity`` and ``shared_perplexity``. With baselines, ``gain`` has
+        the 95 % interval ``gain_low`` to ``gain_high``, and the ``verdict`` is ``better``, ``worse`` or ``undecided``.
         """
         lines = []
         for site in self.summary.get("sites", {}).get("agencies", []):
             mean = site["mean"] or {"overall": {}}
             means = {name: mean["overall"].get(name) for name in ("predicted", "observed")}
-            scores = {name: value for name, value in site.items() if name != "mean"}
-            lines.append({**scores, "outcome": mean.get("outcome"), **means})
+            scores = {name: value for name, value in site.items() if name not in ("mean", "gain_on_base")}
+            lines.append({**scores, "outcome": mean.get("outcome"), **means, **self._gain_at(site["agency"])})
         return _table(lines)
 
     @cached_property
@@ -147,14 +148,19 @@ class Run:
         """A classifier's ``accuracy`` and ``macro_f1`` at each agency, with the agency's number of training ``records``.
 
         Here and in ``classes`` and ``automation``, the columns that end in ``_alone`` are those of the agencies' own
-        models. The three frames are empty for other models.
+        models. The three frames are empty for other models. The columns on the gain are as in ``sites``.
         """
         lines = []
         for site in self.summary.get("classification", {}).get("agencies", []):
             sizes = {name: site[name] for name in ("agency", "records", "test_records")}
             alone = {f"{name}_alone": score for name, score in (site["alone"] or {}).items()}
-            lines.append({**sizes, **site["shared"], **alone})
+            lines.append({**sizes, **site["shared"], **alone, **self._gain_at(site["agency"])})
         return _table(lines)
+
+    @cached_property
+    def targets(self) -> pandas.DataFrame:
+        """One row for each of several targets or tasks: its ``labels``, ``test_labels``, ``loss``, and ``auc`` or ``accuracy``."""
+        return _table(self.summary.get("targets", []))
 
     @cached_property
     def classes(self) -> pandas.DataFrame:
@@ -165,6 +171,13 @@ class Run:
     def automation(self) -> pandas.DataFrame:
         """The ``share`` of test records whose prediction reaches each ``confidence``, and the ``accuracy`` on them."""
         return self._class_scores("automation", ("share", "accuracy"))
+
+    def _gain_at(self, agency: str) -> dict[str, Any]:
+        gain = self.summary.get("gains", {}).get(agency)
+        if gain is None:
+            return {}
+        low, high = gain["interval"] or (None, None)
+        return {"gain": gain["value"], "gain_low": low, "gain_high": high, "verdict": gain["verdict"]}
 
     def _class_scores(self, part: str, compared: Iterable[str]) -> pandas.DataFrame:
         scores = self.summary.get("classification", {})

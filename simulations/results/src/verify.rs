@@ -11,7 +11,7 @@ use tributary_evidence::roster::{self, RosterFingerprint};
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_job::query::Answer;
-use tributary_model_files::card::{Fairness, Stages};
+use tributary_model_files::card::{Fairness, Stages, Tasks};
 use tributary_model_files::description::{KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_model_files::export::{ModelFile, read_with_metadata};
 use tributary_model_files::reading::ReadingRules;
@@ -41,6 +41,8 @@ pub struct Verdict {
     answer: Option<Answer>,
     /// The recomputed fairness results, if the job compares groups.
     fairness: Option<Fairness>,
+    /// The verified card's figures on each of several tasks, and its warnings about rows and labels.
+    tasks: Option<(Tasks, Vec<String>)>,
     /// The model's stages, if the job lists earlier ones.
     stages: Option<Stages>,
     /// A caveat that describes the model card's fairness claims that the evidence cannot confirm.
@@ -95,15 +97,17 @@ pub fn verify_with_roster(
     let card = dir.join(card::FILE);
     let card = card.is_file().then_some(card);
     let fairness = Fairness::from_state(&replay.job, &replay.state);
-    let mut not_checked = None;
+    let (mut not_checked, mut tasks) = (None, None);
     if let Some(path) = &card {
-        let stated = card::check(path, &run, &replay)?.fairness;
-        not_checked = stated.as_ref().and_then(Fairness::verification_caveat);
+        let stated = card::check(path, &run, &replay)?;
+        not_checked = stated.fairness.as_ref().and_then(Fairness::verification_caveat);
+        tasks = stated.tasks.map(|tasks| (tasks, stated.row_warnings));
     }
     let stages =
         Stages::from_job(&replay.job).map_err(|e| SimulationError::evidence("stages", e))?;
     Ok(Verdict {
         stages,
+        tasks,
         replay,
         roster,
         statement,
@@ -321,6 +325,10 @@ impl fmt::Display for Verdict {
         }
         if let Some(path) = &self.card {
             writeln!(f, "card        {}: every figure recomputed", path.display())?;
+        }
+        if let Some((tasks, warnings)) = &self.tasks {
+            tasks.lines().iter().try_for_each(|line| writeln!(f, "task        {line}"))?;
+            warnings.iter().try_for_each(|warning| writeln!(f, "warning     {warning}"))?;
         }
         match &self.statement {
             Some((path, Some(epsilon))) => write!(

@@ -9,10 +9,12 @@ use tributary_audit::{
     Effort, NodePipeline, Shifts, Subject, add_calibration, add_planted, add_planted_analyses,
     built_in_job, measure_rounds, run_releases,
 };
-use tributary_data::Assets;
+use tributary_data::{Assets, Dataset};
 use tributary_dp::sum::{Accumulator, Bound};
 use tributary_federation::trainers::{self, TrainerKind};
+use tributary_job::evaluation::{Bins, TaskCounts};
 use tributary_job::{JobSpec, Operation, Plan, WrittenJob};
+use tributary_training::scoring::quality::contribution;
 use tributary_training::{Batch, Rows, SelectedUnits};
 
 const DECLARED: [u64; 5] = [1000; 5];
@@ -199,6 +201,48 @@ fn no_unit_moves_a_time_to_event_evaluation_beyond_its_sensitivity() {
         );
         let shifts = measure_rounds(job(mode, [&model, &columns]), &subject, 1).unwrap();
         assert!((0.1..=1.0).contains(&shifts["evaluation"]), "{family}, {mode}: {shifts:?}");
+    }
+}
+
+/// The model is wrong about every negative label with certainty, and the persons have from 0 to 52 positive labels in each row.
+#[test]
+fn one_bound_covers_the_evaluation_of_all_tasks() {
+    let codes = Vec::from_iter((0..52).map(|code| format!("c{code}")));
+    let columns = format!(
+        "data.features = [{{ kind = 'category', column = 'kind', values = ['a', 'b'] }}]\n\
+         data.label.targets = [{{ column = 'y', codes = {codes:?} }}, {{ column = 'z', classes = ['p', 'q'] }}]\n"
+    );
+    let rows = (0..=52).map(|who| format!("{who},a,[{}],q\n", codes[..who].join(";")).repeat(3));
+    let table = "who,kind,y,z\n".to_owned() + &rows.collect::<String>();
+    for (mode, unit_rows, min_divisor) in
+        [("record", 1, None), ("person", 3, None), ("person", 3, Some(1.0))]
+    {
+        let spec = job(mode, [NETWORK, &columns]);
+        let plan = Plan::expected(&spec, &DECLARED, false).unwrap();
+        let operation = plan.for_operation(Operation::Evaluation).unwrap();
+        let bound = operation.release().unwrap().parameters.clip_norm;
+        let data = Dataset::read_csv(table.as_bytes(), &spec.data).unwrap();
+        let length = operation.vector_len as usize;
+        let bins = (Bins::Tasks, TaskCounts::bins_in(data.tasks(), length));
+        let mut trainer =
+            trainers::make(TrainerKind::Reference, (&spec.model, &spec.data), &Assets::none())
+                .unwrap();
+        let state = plan.initial_state(&spec.training);
+        let (parameters, norm) = (vec![20.0; state.parameters.len()], &state.normalisation);
+        let mut sum = |units: &[&[u32]]| {
+            let trainer = trainer.as_mut();
+            let sum = contribution(trainer, &parameters, &data, units, norm, bins, min_divisor);
+            sum.unwrap().into_values()
+        };
+        let rows = Vec::from_iter(0..data.len() as u32);
+        let units = Vec::from_iter(rows.chunks(unit_rows));
+        let all = sum(&units);
+        let shifts = (0..units.len()).map(|at| {
+            let others = sum(&[&units[..at], &units[at + 1..]].concat());
+            all.iter().zip(others).map(|(a, b)| (a - b).powi(2)).sum::<f64>().sqrt() / bound
+        });
+        let largest = shifts.fold(0.0, f64::max);
+        assert!(all.len() == length && (0.95..=1.0).contains(&largest), "{mode}: {largest}");
     }
 }
 

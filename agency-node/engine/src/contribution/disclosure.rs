@@ -27,7 +27,9 @@ fn describe_statistics(plan: &Plan, operation: &OperationPlan) -> String {
     let account = counts.map(|_| "counts of the rows that are used, left out or changed");
     let sizes = counts.and_then(|counts| counts.size_weight);
     let sizes = sizes.map(|_| "counts of persons by their number of rows");
-    let content: Vec<&str> = [statistics, account, sizes].into_iter().flatten().collect();
+    let labels = counts.filter(|counts| counts.targets > 0);
+    let labels = labels.map(|_| "counts of the records or persons with a label for each target");
+    let content: Vec<&str> = [statistics, account, sizes, labels].into_iter().flatten().collect();
     format!(
         "one masked vector of {} numbers for {} (up to {} attempts)",
         operation.vector_len,

@@ -8,7 +8,9 @@ use tributary_data::{Dataset, Persons};
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
 use tributary_job::OperationPlan;
-use tributary_job::evaluation::{Bins, ScoredModels, measures_person_rows, person_rows_value};
+use tributary_job::evaluation::{
+    Bins, ScoredModels, TaskCounts, measures_person_rows, person_rows_value,
+};
 use tributary_training::scoring::event_times::EventCounts;
 use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
@@ -45,8 +47,11 @@ impl Contribution for Evaluation {
             let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
             return Ok(finish(network.contribution(&scoring, &units)?, operation, &units));
         }
-        // The vector holds two histograms of equal size, followed by the loss and at most one more value.
-        let bin_count = (operation.vector_len as usize).saturating_sub(1) / 2;
+        let bin_count = match data.tasks() {
+            // The vector holds two histograms of equal size, followed by the loss and at most one more value.
+            [] => (operation.vector_len as usize).saturating_sub(1) / 2,
+            tasks => TaskCounts::bins_in(tasks, operation.vector_len as usize),
+        };
         let bins = match input.trainer.outputs() {
             1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
             1 => Bins::Probability,

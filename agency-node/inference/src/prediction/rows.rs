@@ -97,6 +97,11 @@ pub(super) fn load(
     }
     if are_records {
         warnings.extend(reading_warnings(&mapped.notes(), &skipped));
+    } else if let Some(text) = spec.text.as_ref().filter(|_| skipped.cut_texts > 0) {
+        warnings.push(format!(
+            "column {:?} is longer than {} tokens in {} of the rows: the model ignores the rest",
+            text.column, text.context, skipped.cut_texts
+        ));
     }
     warnings.extend(unscored_warning(source, &observed, model_data));
     if data.is_empty() {

@@ -7,21 +7,23 @@
 //! The result is sensitive and leaves an agency only through the privacy mechanism. The caller adds the noise.
 
 use tributary_job::Normalisation;
-use tributary_job::evaluation::{Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN};
+use tributary_job::evaluation::{
+    Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN, TaskCounts,
+};
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use crate::batch::Rows;
-use crate::numerics::softmax;
 use crate::scoring::evaluation::predict;
-use crate::scoring::metrics::{is_unlisted, predicted_class};
 use crate::scoring::numeric_targets;
+use crate::scoring::record_counts::{coordinate_and_loss, score_tasks};
 use crate::scoring::units::{divisor, sum_scored_units, write_rows};
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
 /// Sums the records' contributions, with each privacy unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A
 /// classifier's result has two counts per bin and the loss; without labels, the result has [`TOKENS_LEN`] values.
-/// `units` lists each unit's row indices, and `bins` is the binning scheme with the number of bins.
+/// `units` lists each unit's row indices, and `bins` is the binning scheme with the number of bins. Several targets
+/// have the vector and the bound of [`TaskCounts`].
 ///
 /// The more similar a unit's predictions are, the larger its vector's norm, and the more clipping reduces its weight.
 /// With `min_divisor`, a unit's total is divided by that number or by the unit's number of records, whichever is larger,
@@ -66,6 +68,21 @@ pub fn contribution(
         });
     }
     let classes = trainer.outputs();
+    if let tasks @ [_, ..] = dataset.tasks() {
+        let counts = TaskCounts::new(tasks, bins.1);
+        let score = |rows: &[u32]| {
+            let probabilities = predict(trainer, parameters, dataset, rows, normalisation)?;
+            let labels = dataset.task_labels(rows);
+            let records = probabilities.chunks(classes).zip(labels.chunks(tasks.len()));
+            let scores = records.map(|(row, labels)| score_tasks(tasks, row, labels, bins.1));
+            Ok(scores.map(|scores| counts.record_entries(&scores)).collect())
+        };
+        let sum = Accumulator::new(counts.vector_len(), Bound::new(counts.record_norm()));
+        return sum_scored_units(sum, units, 1, score, |records: &[Vec<_>], out| {
+            let weight = 1.0 / divisor(records.len(), min_divisor);
+            records.iter().flatten().for_each(|(at, value)| out.add(*at, weight * value));
+        });
+    }
     let score = |rows: &[u32]| {
         let probabilities = predict(trainer, parameters, dataset, rows, normalisation)?;
         let records = probabilities.chunks(classes).zip(dataset.labels(rows));
@@ -105,34 +122,6 @@ fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64;
     let correct = (window.correct as f64).min(tokens);
     let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
     [tokens - correct, correct, loss].map(|v| v / full_window_tokens)
-}
-
-/// Returns the index of the count that a record increments, and the record's loss divided by [`LOSS_CAP`]. The second
-/// half of the counts is for positive records or, for a multiclass model, for correct predictions. Returns `None` for
-/// an invalid prediction or label.
-fn coordinate_and_loss(
-    row: &[f32],
-    label: f32,
-    (bins, bin_count): (Bins, usize),
-) -> Option<(usize, f64)> {
-    let (probability, in_second_half, true_class_probability) = match row {
-        [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
-        // The sum cannot leave a record out of the loss alone, so it gets the loss of guessing.
-        _ if is_unlisted(label, row.len()) => {
-            (predicted_class(row)?.1, false, 1.0 / row.len() as f32)
-        }
-        _ => {
-            let ((best, confidence), class) =
-                (predicted_class(row)?, softmax::class(label, row.len())?);
-            (confidence, best == class, *row.get(class)?)
-        }
-    };
-    if row.iter().any(|p| !p.is_finite()) || !(0.0..=1.0).contains(&probability) {
-        return None;
-    }
-    let bin = bins.bin(f64::from(probability), bin_count);
-    let loss = (-f64::from(true_class_probability).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
-    Some((bin + if in_second_half { bin_count } else { 0 }, loss))
 }
 
 #[cfg(test)]

@@ -147,6 +147,10 @@ pub struct JobStatus {
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
+    /// The labels and the metric of the first of several tasks. Present only for a completed job, and never when the status is
+    /// part of a job list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tasks: Vec<String>,
     /// The mean share of the job's weight that took part in a round. Present only for a finished training job, and never when
     /// the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -232,6 +236,7 @@ impl JobStatus {
             row_account: None,
             row_note: None,
             row_warnings: Vec::new(),
+            tasks: Vec::new(),
             mean_weight_share: None,
             tables_hash: None,
             specification: None,
@@ -456,6 +461,7 @@ impl JobStatus {
         facts.extend(self.mean_weight_share.map(|share| ("weight", describe_weight_share(share))));
         let rows = self.row_account.as_ref().map(RowAccount::summary);
         facts.extend(rows.into_iter().chain(self.row_note.clone()).map(|line| ("data", line)));
+        facts.extend(self.tasks.iter().map(|line| ("task", line.clone())));
         let warnings = self.row_warnings.iter();
         facts.extend(warnings.map(|warning| ("warning", warning.clone())));
         facts.push(("fairness", self.describe_fairness()));

@@ -67,6 +67,14 @@ pub async fn status(
             status.mean_weight_share = share.ok().flatten();
         }
     }
+    if status.state == JobState::Done
+        && job.spec().is_ok_and(|spec| spec.data.label.has_targets())
+        && let Some(Ok(planned)) = job.manifest.as_deref().map(tributary_job::Job::from_canonical)
+        && let Ok(sources) = lineage::sources::load_statements(store, &job.id).await
+        && let Ok(Some(tasks)) = published_sums::tasks(store, &job.id, &planned, &sources).await
+    {
+        status.tasks = tasks.lines();
+    }
     if status.state == JobState::Done {
         let versions = TableVersions::load(store, &job.id).await;
         status.tables_hash = versions.ok().and_then(|versions| versions.digest());

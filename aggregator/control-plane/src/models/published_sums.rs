@@ -4,7 +4,9 @@ use tributary_job::account::RowAccount;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::evaluation::Keep;
 use tributary_job::model::history::{BestEvaluation, Evaluations};
+use tributary_job::source::{SignedSource, Withheld};
 use tributary_job::{Job, ModelState, Normalisation, Operation, Plan};
+use tributary_model_files::card::Tasks;
 use tributary_store::{Store, StoreError};
 
 /// Builds the state after `completed` rounds, without parameters. A model card needs only the state's round count,
@@ -114,6 +116,24 @@ pub async fn counted_rows(store: &Store, id: &str, job: &Job) -> Result<CountedR
         );
     }
     Ok(CountedRows { account, warnings })
+}
+
+/// Loads the figures on each task of a job with several targets. `sources` are the job's source statements.
+///
+/// # Errors
+/// From the store.
+pub async fn tasks(
+    store: &Store,
+    id: &str,
+    job: &Job,
+    sources: &[SignedSource],
+) -> Result<Option<Tasks>, StoreError> {
+    let sums = evaluation_sums(store, id, job.plan()).await?;
+    let completed = sums.last().map_or(1, |(round, _)| round + 1);
+    let mut state = state_without_parameters(job.plan(), completed, &sums, &[]);
+    load_row_counts(store, id, job.plan(), &mut state).await?;
+    let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
+    Ok(Tasks::new(job, &state, &Withheld::reportable_sums(job, sources, sums)))
 }
 
 /// Returns the warning that a job's model does not predict means, or that this was not measured.

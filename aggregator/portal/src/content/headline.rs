@@ -142,6 +142,7 @@ mod tests {
                 auc: Some(interval(auc)),
                 calibration_error: None,
                 misses: None,
+                averages_tasks: false,
             });
             EvaluationPoint { round, trained: round, measured, among_all: None }
         };

@@ -33,6 +33,8 @@ pub enum Bins {
     Confidence,
     /// Numeric targets of a custom network: one bin, with a loss but no accuracy.
     Numbers,
+    /// Several targets: one bin with a loss, which the [counts of each task](super::TaskCounts) follow.
+    Tasks,
     /// Censored records and events of a time-to-event model: by the period in which their follow-up ended, and within it by
     /// the logarithm of their predicted cumulative hazard.
     Times {
@@ -55,6 +57,9 @@ impl Bins {
     pub fn from_spec(spec: &JobSpec, version: Version) -> Self {
         if spec.data.targets_are_features() {
             return Self::Numbers;
+        }
+        if spec.data.label.has_targets() {
+            return Self::Tasks;
         }
         if spec.data.label.duration.is_some() {
             let limit = MAX_PERIODS[usize::from(spec.privacy.mode.is_private())];
@@ -84,7 +89,11 @@ impl Bins {
             Self::LogOdds => NOISELESS_BINS,
             Self::Times { periods } if private => periods * bins,
             Self::Times { periods } => periods * NOISELESS_RISKS,
-            Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => bins,
+            Self::Probability
+            | Self::Confidence
+            | Self::Numbers
+            | Self::Tasks
+            | Self::Regression { .. } => bins,
         }
     }
 
@@ -96,16 +105,18 @@ impl Bins {
 
     /// Whether predictions are either correct or wrong, so that accuracy is defined.
     pub(super) fn has_accuracy(self) -> bool {
-        !matches!(self, Self::Numbers | Self::Times { .. } | Self::Regression { .. })
+        !matches!(self, Self::Numbers | Self::Tasks | Self::Times { .. } | Self::Regression { .. })
     }
 
     /// Returns the index, among `bins` bins, for a probability in `[0, 1]`.
     #[must_use]
     pub fn bin(self, probability: f64, bins: usize) -> usize {
         let share = match self {
-            Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => {
-                probability
-            }
+            Self::Probability
+            | Self::Confidence
+            | Self::Numbers
+            | Self::Tasks
+            | Self::Regression { .. } => probability,
             Self::Times { .. } => {
                 let [low, high] = LOG_HAZARDS;
                 ((-(-probability).ln_1p()).ln() - low) / (high - low)
@@ -128,7 +139,11 @@ impl Bins {
     /// of the last.
     pub(super) fn probability_at(self, share: f64) -> f64 {
         match self {
-            Self::Probability | Self::Confidence | Self::Numbers | Self::Regression { .. } => share,
+            Self::Probability
+            | Self::Confidence
+            | Self::Numbers
+            | Self::Tasks
+            | Self::Regression { .. } => share,
             Self::Times { .. } => {
                 let [low, high] = LOG_HAZARDS;
                 -(-(low + share * (high - low)).exp()).exp_m1()

@@ -77,6 +77,9 @@ pub struct EvaluationMetrics {
     /// Regression metrics, for numeric and count labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub misses: Option<RegressionMetrics>,
+    /// Whether the model has several targets. The AUC and the accuracy are then [means over the tasks](super::TaskResults).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub averages_tasks: bool,
 }
 
 impl Interval {
@@ -102,7 +105,7 @@ impl EvaluationMetrics {
     /// Returns the concordance of a time-to-event model, the only kind that ranks records but has no accuracy.
     #[must_use]
     pub fn concordance(&self) -> Option<Interval> {
-        self.auc.filter(|_| self.accuracy.is_none())
+        self.auc.filter(|_| self.accuracy.is_none() && !self.averages_tasks)
     }
 
     /// Computes the metrics from a sum, as [`super::Quality::from_sum`] does. `deviations` is the intervals' z-score,
@@ -151,6 +154,7 @@ impl EvaluationMetrics {
                 .calibration_error()
                 .map(|error| Interval::around(error, calibration, 1.0)),
             misses: RegressionMetrics::from_counts(&counts, source, deviations),
+            averages_tasks: source.bins == Bins::Tasks,
         })
     }
 }

@@ -9,7 +9,8 @@
 //!   manifest version 15, it has the vector of [`NetworkScoring`];
 //! - for a numeric or count label, four fractions that sum to 1 and encode the error (`regression_contribution`).
 //!
-//! With `evaluation.per_record`, a language model has the vector of [`unit_vector`] instead.
+//! With `evaluation.per_record`, a language model has the vector of [`unit_vector`] instead. A model with several
+//! targets has that of [`TaskCounts`].
 //!
 //! The holdout split is derived from the values that the job reads from each record, so this job never trains on
 //! held-out records. A job that reads other columns holds out different records. This module accesses neither records
@@ -28,6 +29,7 @@ mod person_rows;
 mod quality;
 mod regression;
 mod stopping;
+mod tasks;
 
 use crate::spec::JobSpec;
 use crate::spec::evaluation::EvaluationKind;
@@ -48,6 +50,7 @@ pub use person_rows::{measures_person_rows, person_rows_value};
 pub use quality::Quality;
 pub use regression::{RegressionMetrics, regression_contribution};
 pub use stopping::{SelectionRules, StoppingState};
+pub use tasks::{TaskCounts, TaskResults};
 
 /// Maximum L2 norm of one record's contribution: 1 in a bin, and at most 1 (its loss divided by [`LOSS_CAP`]) in the
 /// last coordinate.
@@ -90,6 +93,9 @@ impl EvaluationSpec {
         }
         if let Some(scoring) = NetworkScoring::for_rounds(spec, version) {
             return scoring.vector_len();
+        }
+        if let Some(counts) = TaskCounts::for_job(spec) {
+            return counts.vector_len();
         }
         if spec.data.label.is_number() {
             return REGRESSION_LEN;

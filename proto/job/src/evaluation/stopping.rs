@@ -93,7 +93,7 @@ impl SelectionRules {
     #[must_use]
     pub fn in_records(&self, sum: &[i64]) -> Vec<f64> {
         let length = match self.bins {
-            Bins::Numbers => TOKENS_LEN,
+            Bins::Numbers | Bins::Tasks => TOKENS_LEN,
             _ => sum.len().saturating_sub(usize::from(self.measures_person_rows)),
         };
         sum.iter().take(length).map(|v| *v as f64 / self.scale).collect()

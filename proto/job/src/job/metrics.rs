@@ -5,8 +5,8 @@ use tributary_dp::Unit;
 use super::Job;
 use crate::evaluation::{
     Bins, Calibration, EvaluationMetrics, LossComparison, NetworkResults, NetworkScoring, Quality,
-    ScoreSums, ScoredModels, SumProperties, TOKENS_LEN, measures_person_rows, smoothed_auc,
-    take_variance_factor, z_score,
+    ScoreSums, ScoredModels, SumProperties, TOKENS_LEN, TaskCounts, TaskResults,
+    measures_person_rows, smoothed_auc, take_variance_factor, z_score,
 };
 use crate::model::label_scale::LabelScale;
 use crate::model::state::{ModelState, Normalisation};
@@ -37,6 +37,9 @@ impl Job {
                 }
                 if let Some(scoring) = self.network_scoring() {
                     metrics.log_loss = metrics.log_loss.map(|loss| scoring.in_loss_unit(loss));
+                }
+                if let Some(tasks) = self.task_results(lanes, deviations) {
+                    (metrics.auc, metrics.accuracy) = (tasks.auc, tasks.accuracy);
                 }
                 Some(metrics)
             };
@@ -89,6 +92,12 @@ impl Job {
             quality.accuracy_within =
                 Quality::from_sum(&values, &independent_records)?.accuracy_within;
         }
+        if let Some(TaskResults { auc, accuracy, .. }) = self.task_results(sum, z_score(1)) {
+            (quality.auc, quality.auc_between) =
+                (auc.map(|auc| auc.value), auc.map(|auc| [auc.low, auc.high]));
+            (quality.accuracy, quality.accuracy_within) =
+                (accuracy.map(|mean| mean.value), accuracy.map(|mean| mean.margin()));
+        }
         Some(quality)
     }
 
@@ -100,7 +109,7 @@ impl Job {
         sums: impl IntoIterator<Item = (u32, &'a [u8])>,
     ) -> Option<String> {
         let data = &self.spec().data;
-        if !data.has_label() || data.person_column.is_some() {
+        if !data.has_single_label() || data.person_column.is_some() {
             return None;
         }
         let is_evaluation =
@@ -180,15 +189,27 @@ impl Job {
         self.network_scoring()?.read(&values, &self.evaluation_source()?, deviations)
     }
 
+    /// Reads the packed sum of an evaluation of several targets, assuming that all agencies added noise. `deviations` is the
+    /// intervals' z-score.
+    #[must_use]
+    pub fn task_results(&self, sum: &[u8], deviations: f64) -> Option<TaskResults> {
+        let counts = TaskCounts::for_job(self.spec())?;
+        let (_, source) = self.read_sum(sum, self.evaluation_source()?)?;
+        counts.read(&decode_sum(self.plan.evaluation()?, sum)?, &source, deviations)
+    }
+
     /// Returns the values of a packed sum from which metrics are computed, and their properties. These are those of
     /// `source`, with the weight of a person if the sum measures it.
     fn read_sum(&self, sum: &[u8], mut source: SumProperties) -> Option<(Vec<f64>, SumProperties)> {
         let operation = self.plan.evaluation()?;
         let mut values = decode_sum(operation, sum)?;
-        if source.bins == Bins::Numbers {
+        let measures_rows = measures_person_rows(self.spec(), operation.version);
+        if matches!(source.bins, Bins::Numbers | Bins::Tasks) {
+            let last = values.last().copied().filter(|_| measures_rows);
             values.truncate(TOKENS_LEN);
+            values.extend(last);
         }
-        if measures_person_rows(self.spec(), operation.version) {
+        if measures_rows {
             source.weight = take_variance_factor(&mut values, &source)?;
         }
         Some((values, source))

@@ -23,7 +23,16 @@ impl Plan {
             && spec.training.local.is_none();
         self.main.release().filter(|_| sums_gradients)?;
         let noise = self.main.noise_in_units(usize::from(self.thresholds.n));
-        Some(noise * (self.layout.total() as f64).sqrt() / (self.batch * spec.privacy.clip_norm))
+        // A prediction reads only the weights of a text's own words, so the noise in the other buckets does not reach it.
+        let read_share = if spec.data.has_words() {
+            spec.data.max_nonzero_inputs() as f64 / spec.data.input_width() as f64
+        } else {
+            1.0
+        };
+        Some(
+            noise * (read_share * self.layout.total() as f64).sqrt()
+                / (self.batch * spec.privacy.clip_norm),
+        )
     }
 
     /// Returns a warning if the noise is too large for the job to learn, or to beat an agency that trains alone.

@@ -22,7 +22,8 @@ pub struct EvaluationSpec {
     #[serde(default = "default_holdout")]
     pub holdout: f64,
     /// Number of prediction bins in which records are counted: an even number from 2 to 200. A binary model uses twice
-    /// this number of bins (or 1000 in a job without noise), evenly spaced in log-odds. Omit the setting if the job
+    /// this number of bins (or 1000 in a job without noise), evenly spaced in log-odds. With several targets, each
+    /// yes-or-no task has this number of such bins (or 200). Omit the setting if the job
     /// trains a language model, sets `model.target`, or has a numeric or count label; such jobs have no prediction
     /// bins.
     #[serde(default = "default_bins")]
@@ -107,6 +108,8 @@ pub(crate) enum EvaluationKind {
     Binary,
     /// The most probable class.
     Classes,
+    /// The outputs of several targets.
+    Tasks,
     /// The tokens of a text.
     Tokens,
     /// Numeric predictions.
@@ -119,6 +122,7 @@ impl EvaluationKind {
         match data.output_width() {
             _ if data.is_language_model() => Self::Tokens,
             _ if data.has_numeric_predictions() => Self::Numbers,
+            _ if data.label.has_targets() => Self::Tasks,
             1 => Self::Binary,
             _ => Self::Classes,
         }
@@ -126,7 +130,7 @@ impl EvaluationKind {
 
     /// Whether records are binned by predicted probability.
     pub(crate) fn has_bins(self) -> bool {
-        matches!(self, Self::Binary | Self::Classes)
+        matches!(self, Self::Binary | Self::Classes | Self::Tasks)
     }
 }
 
@@ -221,6 +225,9 @@ impl JobSpec {
 
 impl StoppingSpec {
     fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
+        let problem = "several targets (data.label.targets) are compared only by log_loss";
+        let is_supported = self.metric == Metric::LogLoss || kind != EvaluationKind::Tasks;
+        require(is_supported, "stopping.metric", problem)?;
         let (field, problem) = ("stopping.metric", "\"auc\" needs a binary label; use log_loss");
         require(self.metric != Metric::Auc || kind == EvaluationKind::Binary, field, problem)?;
         let problem =
@@ -258,6 +265,7 @@ mod tests {
             Some("stopping.metric")
         );
         assert_eq!(invalid_field(by_accuracy, EvaluationKind::Tokens), None);
+        assert_eq!(invalid_field(by_accuracy, EvaluationKind::Tasks).unwrap(), "stopping.metric");
         for (text, field) in [
             ("every = 0", "every"),
             ("every = 2\nsingle_attempt = true", "single_attempt"),

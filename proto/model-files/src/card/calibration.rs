@@ -48,7 +48,7 @@ impl CardCalibration {
         sums: &[(u32, &[u8])],
     ) -> Option<Self> {
         let data = &job.spec().data;
-        let is_scored = data.has_label() || job.network_scoring().is_some();
+        let is_scored = data.has_single_label() || job.network_scoring().is_some();
         // The evaluation of a time-to-event model has no observed rates.
         let counts_events = data.label.duration.is_some() && job.spec().evaluation.is_some();
         if !is_scored

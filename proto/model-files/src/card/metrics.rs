@@ -180,6 +180,7 @@ pub(super) fn quality(
     let figures: Vec<Figure> = match (&scores, &scale) {
         (Some(scores), _) => per_record::figures(job, scores, choice.planned_evaluations),
         (None, Some(_)) => regression_figures,
+        (None, None) if pointwise.averages_tasks => task_figures(auc, accuracy, loss),
         (None, None) => {
             sum.and_then(|(_, sum)| network_figures(job, sum, losses)).unwrap_or_else(|| {
                 [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
@@ -214,6 +215,21 @@ pub(super) fn quality(
         base: scores.map(|scores| per_record::base_figures(job, &scores)).unwrap_or_default(),
         optimism,
     })
+}
+
+/// Describes the metrics of a model with several targets as the means that they are.
+fn task_figures(auc: Option<Figure>, accuracy: Option<Figure>, loss: Figure) -> Vec<Figure> {
+    let method = "mean of the tasks' intervals, in which only the noise averages out; conservative";
+    let mean = |figure: Option<Figure>, unit: &str| {
+        Some(Figure { unit: unit.to_owned(), method: method.to_owned(), ..figure? })
+    };
+    let unit = "nats per label, averaged within each record; each loss is clipped at 8".to_owned();
+    let figures = [
+        mean(auc, "mean over the measured yes-or-no tasks"),
+        mean(accuracy, "mean over the measured tasks with classes"),
+        Some(Figure { unit, ..loss }),
+    ];
+    figures.into_iter().flatten().collect()
 }
 
 /// See [`Quality::largest_agency_percent`].

@@ -16,6 +16,7 @@ mod participation;
 mod per_record;
 mod regression;
 mod stages;
+mod tasks;
 mod text;
 
 use std::path::{Path, PathBuf};
@@ -45,6 +46,7 @@ pub use metrics::{Figure, Quality};
 pub use participation::{describe_weight_share, mean_weight_share};
 pub use per_record::BaseFigure;
 pub use stages::Stages;
+pub use tasks::{TaskFigures, Tasks};
 
 /// Format identifier and version. Version 1 has the same fields in [`Wording::Legacy`].
 pub const FORMAT: &str = "tributary-model-card/2";
@@ -83,6 +85,9 @@ pub struct ModelCard {
     pub training: Training,
     /// Evaluation metrics; absent if the job has no evaluation or no usable result.
     pub quality: Option<Quality>,
+    /// The labels and the metric of each task; absent unless the model has several targets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tasks: Option<Tasks>,
     /// Calibration of the predictions; absent for models without a label, and on cards that were
     /// written before calibration was reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -258,6 +263,7 @@ impl ModelCard {
         };
         let (name, interval) =
             (figure.name.replace("auc", "AUC").replace('_', " "), figure.interval);
+        let name = if self.tasks.is_some() { format!("mean {name}") } else { name };
         let earlier = if quality.of_released { "" } else { ", of an earlier round" };
         format!(
             "{name} {:.3} ({:.3} to {:.3}){earlier}",
@@ -325,6 +331,7 @@ impl ModelCard {
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
             quality,
+            tasks: Tasks::new(job, state, &sums),
             calibration: CardCalibration::new((job, state), &choice, &sums),
             means: plan
                 .mean_check(spec, Some(state))
@@ -468,7 +475,7 @@ fn label(spec: &JobSpec, wording: Wording) -> String {
             wording.pick("masked tokens", legacy::MASKED_TOKENS).to_owned()
         }
         Some(_) if data.is_language_model() => "the next token".to_owned(),
-        _ if !data.targets_are_features() => data.label.column.clone(),
+        _ if !data.targets_are_features() => data.label.name(),
         _ if columns(spec, true).next().is_some() => {
             columns(spec, true).collect::<Vec<_>>().join(", ")
         }

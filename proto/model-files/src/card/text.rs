@@ -92,6 +92,7 @@ impl ModelCard {
         let base =
             self.quality.iter().filter_map(|q| per_record::base_section(&q.figures, &q.base));
         let middle = base
+            .chain(self.tasks.iter().map(super::Tasks::section))
             .chain(calibration)
             .chain(means)
             .chain(self.evaluations_section(wording))
@@ -260,7 +261,8 @@ impl ModelCard {
                 Some(vec![format_with_margin(&m.log_loss), concordance])
             });
         }
-        if measured.clone().any(|m| m.accuracy.is_none() && m.misses.is_none()) {
+        if measured.clone().any(|m| m.accuracy.is_none() && m.misses.is_none() && !m.averages_tasks)
+        {
             return (vec!["records", OWN_LOSS], |m| Some(vec![format_with_margin(&m.log_loss)]));
         }
         // `misses` holds the regression metrics of a numeric or count label.

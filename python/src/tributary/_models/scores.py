@@ -48,6 +48,8 @@ def score(files: ModelFiles, table: Any, y: Any, classes: NDArray[Any] | None, o
     label = files.description["data"].get("label")
     if not label:
         raise ValueError("this model predicts no label, so it has no accuracy or R squared: use evaluate()")
+    if "targets" in label:
+        raise ValueError("this model has several targets, so it has no single accuracy: compare() scores each task")
     if "duration" in label:
         raise ValueError("accuracy ignores censoring: evaluate() gives the concordance of a time-to-event model")
     answers = predict(files, table, options)

@@ -85,7 +85,7 @@ def with_names(description: Mapping[str, Any], table: Table, layouts: Sequence[S
             return table
         if len(own) == 1:
             return {own[0]: table}
-    is_wide = "text" in data or any(feature["kind"] in ("vector", "array") for feature in data.get("features", []))
+    is_wide = "text" in data or any(feature["kind"] in ("vector", "array", "words") for feature in data.get("features", []))
     is_series = library_of(table) in ("pandas", "polars") and not hasattr(table, "columns")
     if is_wide and len(own) == 1 and (is_series or not has_names(table)):
         return {own[0]: list(table)}

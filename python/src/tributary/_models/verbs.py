@@ -17,7 +17,7 @@ from .._program import call
 from .._progress import without_progress
 from .._scenario import AnyPath, temporary_folder
 from .._units import in_column_order, scales
-from . import prediction, scores, tables
+from . import prediction, scores, tables, targets
 from .files import CARD_FILE, CARD_JSON, ModelFiles
 
 if TYPE_CHECKING:
@@ -90,15 +90,26 @@ class ModelVerbs:
 
         Arguments are those of ``Model.predict``. An array may also have the columns that ``fit`` was given, with or without
         the target. The label of a row without a usable text or vector is ``None``.
+
+        With several targets, the result is a data frame with a column for each. A list of codes has those whose probability
+        is at least one half.
         """
+        if targets.targets_of(self.description):
+            answers: NDArray[Any] = targets.answers(self.description, self._outputs(table, more))
+            return answers
         if self.classes_ is None:
             return self._outputs(table, more)
         return scores.most_probable(self.classes_, self.predict_proba(table, **more))
 
     def predict_proba(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
-        """The probability of each label, ``[rows, labels]`` in the order of ``classes_``."""
+        """The probability of each label, ``[rows, labels]`` in the order of ``classes_``.
+
+        With several targets, the result is a data frame with a column for each output, such as ``hospital`` or ``series=0810``.
+        """
         import numpy
 
+        if targets.targets_of(self.description):
+            return self._outputs(table, more)
         if self.classes_ is None:
             if tables.is_language_model(self.description):
                 raise AttributeError("a language model predicts no label: use generate()")
@@ -174,7 +185,7 @@ class ModelVerbs:
         return dataclasses.replace(stage, classes_=self.classes_) if isinstance(stage, Fitted) else stage
 
     def adapt(self, data: Any, **options: Any) -> Any:
-        """Trains a language model further, or a ``head`` on a custom network, on one agency's records and without noise.
+        """Adapts a classifier or a language model to one agency's records, without noise.
 
         ``tributary.adapt`` describes the options and the result.
         """
@@ -310,4 +321,7 @@ class ModelVerbs:
 
     def _outputs(self, table: Table, options: dict[str, Any]) -> NDArray[numpy.float32]:
         rows = prediction.predict(self._stored, self._named(table), options)
+        if targets.targets_of(self.description):
+            named: NDArray[numpy.float32] = targets.probabilities(self.description, rows)
+            return named
         return rows if tables.has_own_loss(self.description) or rows.shape[1] > 1 else rows[:, 0]

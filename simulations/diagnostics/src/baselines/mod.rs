@@ -11,9 +11,10 @@ use std::path::PathBuf;
 
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_job::JobSpec;
+use tributary_job::spec::DataSpec;
 use tributary_model_files::release::has_federated_base;
 use tributary_training::Evaluation;
-use tributary_training::alone::{Candidate, Method, Task};
+use tributary_training::alone::{Candidate, Method, Task, own};
 use tributary_training::local::Source;
 use tributary_training::scoring::parts::Scores;
 
@@ -101,13 +102,23 @@ pub fn run(
     kind: TrainerKind,
     done: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<Baselines, SimulationError> {
+    // Without noise, a classifier of words can use far more buckets than the job.
+    let wide = own::widen(&job.data).filter(|_| own::serves_as_alone(&job.data));
+    let agencies: Vec<String> = tables.silos.iter().map(|(name, _)| name.clone()).collect();
+    let load = |spec: &DataSpec| {
+        let own_tests = tables.data.load_own_tests(&agencies[..own_tests.len().min(agencies.len())], spec)?;
+        Ok::<_, SimulationError>((tables.data.load(&agencies, spec)?, own_tests))
+    };
+    let reloaded = wide.as_ref().map(load).transpose()?;
+    let (tables, own_tests) = reloaded.as_ref().map_or((tables, own_tests), |all| (&all.0, &all.1[..]));
+    let data = wide.as_ref().unwrap_or(&job.data);
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
     // The pooled group is the largest, so start it first. Otherwise it would finish long after the single-agency
     // baselines.
     let single_agency_groups = all_agencies.iter().map(|index| vec![*index]);
     let groups: Vec<Vec<usize>> =
         [all_agencies.clone()].into_iter().chain(single_agency_groups).collect();
-    let baseline = BaselineTrainer { job, kind, tables, start, method: Method::Best };
+    let baseline = BaselineTrainer { job, data, kind, tables, start, method: Method::Best };
     let tests = |group: &[usize]| {
         let own = if let [agency] = group { own_tests.get(*agency) } else { None };
         [&tables.test].into_iter().chain(own.into_iter().flatten()).collect()
@@ -136,7 +147,7 @@ pub fn train(
         BaselineModels::SameNetwork => Method::Brief,
         BaselineModels::Best => Method::Best,
     };
-    let ranked_by_group = BaselineTrainer { job, kind, tables, start: Start::default(), method }
+    let ranked_by_group = BaselineTrainer { job, data: &job.data, kind, tables, start: Start::default(), method }
         .train(groups, |_| tests.to_vec(), &|_, _| {})?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(ranked_by_group.into_iter().filter_map(best).collect())
@@ -157,7 +168,7 @@ pub fn train_cyclic(
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
     let baseline =
-        BaselineTrainer { job, kind, tables, start: Start::default(), method: Method::Cyclic };
+        BaselineTrainer { job, data: &job.data, kind, tables, start: Start::default(), method: Method::Cyclic };
     Ok(baseline
         .train_and_rank(&all_agencies, tests)?
         .into_iter()
@@ -167,6 +178,8 @@ pub fn train_cyclic(
 
 struct BaselineTrainer<'a> {
     job: &'a JobSpec,
+    /// The specification with which the tables were read.
+    data: &'a DataSpec,
     kind: TrainerKind,
     tables: &'a Tables,
     start: Start<'a>,
@@ -195,7 +208,7 @@ impl BaselineTrainer<'_> {
         let find = |sha256: &str| tables.assets.find("base model", sha256).ok();
         Task {
             model: &job.model,
-            data: &job.data,
+            data: self.data,
             drops_base: is_alone && has_federated_base(&job.model, find),
             start: start.released.filter(|_| !is_alone).or(start.carried),
             seed: job.training.seed,
@@ -220,7 +233,7 @@ impl BaselineTrainer<'_> {
         if is_alone && method == Method::Best && omits_rows {
             let _tokenizers = TokenizerCache::enable();
             paths = tables.data.own_tables(&tables.silos[agencies[0]].0);
-            let load = |path: &PathBuf| tables.data.load_whole(path, &job.data);
+            let load = |path: &PathBuf| tables.data.load_whole(path, self.data);
             whole = paths.iter().map(load).collect::<Result<_, _>>()?;
             datasets = whole.iter().collect();
         }
@@ -237,7 +250,7 @@ impl BaselineTrainer<'_> {
             let score = |dataset: &&Dataset| {
                 model.score(
                     trainer.as_mut(),
-                    &job.data,
+                    self.data,
                     Source { dataset, rows: &all_rows(dataset) },
                 )
             };

@@ -2,11 +2,14 @@
 //! agency's own model or, if none was trained, than guessing.
 
 use tributary_data::Dataset;
-use tributary_diagnostics::shortfall;
 use tributary_federation::tables::data::all_rows;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_training::Evaluation;
+use tributary_training::local::Source;
+use tributary_training::scoring::evaluation::has_auc;
+use tributary_training::scoring::gain::p_value;
 use tributary_training::scoring::numeric_targets::evaluate_constant;
+use tributary_training::scoring::parts::{Scores, parts};
 
 use crate::summary::sites::FALSE_ALARM_DIVISOR;
 
@@ -18,7 +21,7 @@ const MIN_SHORTFALL: f64 = 0.05;
 pub(super) struct Reference {
     /// The score on all test rows of the agency.
     whole: f64,
-    /// The score on each of the [`shortfall::parts`].
+    /// The score on each of the [`parts`].
     parts: Vec<Option<f64>>,
 }
 
@@ -26,28 +29,28 @@ impl Reference {
     /// The scores of the agency's own model.
     pub(super) fn from_model(
         data: &DataSpec,
-        whole: &Evaluation,
-        parts: &[Evaluation],
+        Scores { whole, parts, .. }: &Scores,
     ) -> Option<Self> {
         let parts = parts.iter().map(|part| score(data, part)).collect();
         Some(Self { whole: score(data, whole)?, parts })
     }
 
     /// The score of guessing, which for a number or a count is to predict the agency's mean. A model without a label
-    /// has none.
+    /// has none, and neither has one whose several targets all have classes.
     pub(super) fn from_guessing(data: &DataSpec, test: &Dataset) -> Option<Self> {
-        let parts = shortfall::parts(test);
+        let source = Source { dataset: test, rows: &all_rows(test) };
         let whole = match data.label.values {
             _ if !test.has_labels() => return None,
-            LabelValues::Binary { .. } => 0.5,
+            _ if has_auc(data) => 0.5,
+            LabelValues::Targets(_) => return None,
             LabelValues::Number { .. } | LabelValues::Count { .. } => {
-                let parts: Vec<_> =
-                    parts.iter().map(|rows| evaluate_constant(test, rows)).collect();
-                return Self::from_model(data, &evaluate_constant(test, &all_rows(test)), &parts);
+                let constant =
+                    Scores::from_rows(data, source, |rows| evaluate_constant(test, rows));
+                return Self::from_model(data, &constant);
             }
             _ => 1.0 / data.output_width() as f64,
         };
-        Some(Self { whole, parts: vec![Some(whole); parts.len()] })
+        Some(Self { whole, parts: vec![Some(whole); parts(data, source).len()] })
     }
 
     /// Whether the shared model's shortfall on all test rows is large enough to matter.
@@ -70,17 +73,17 @@ impl Reference {
         let pairs = self.parts.iter().zip(shared_parts);
         let shortfalls: Vec<f64> =
             pairs.filter_map(|(own, shared)| Some((*own)? - score(data, shared)?)).collect();
-        shortfall::p_value(&shortfalls) * agencies as f64 * f64::from(FALSE_ALARM_DIVISOR) <= 1.0
+        p_value(&shortfalls) * agencies as f64 * f64::from(FALSE_ALARM_DIVISOR) <= 1.0
     }
 }
 
 /// Returns the primary metric or, for numeric predictions, the negated loss. That ranks models as the share of explained
 /// variation does, and is also defined on a few rows.
 fn score(data: &DataSpec, evaluation: &Evaluation) -> Option<f64> {
-    let value = match data.label.values {
-        _ if data.has_numeric_predictions() => evaluation.log_loss.map(|loss| -loss),
-        LabelValues::Binary { .. } => evaluation.auc,
-        _ => evaluation.accuracy,
+    let value = if data.has_numeric_predictions() {
+        evaluation.log_loss.map(|loss| -loss)
+    } else {
+        evaluation.primary_metric(data)
     };
     value.filter(|value| value.is_finite())
 }

@@ -12,6 +12,7 @@ mod replay_evaluator;
 mod sites;
 mod submitted;
 mod summarise;
+mod tasks;
 mod tree_comparison;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use tributary_data::Dataset;
-use tributary_diagnostics::baselines::{self, Baselines};
+use tributary_diagnostics::baselines::{self, Baselines, Start};
 use tributary_evidence::replay::{Replay, StateHashes, replay_with};
 use tributary_federation::error::{SimulationError, make_folder, to_json_bytes, write_file};
 use tributary_federation::evidence::{JOB_LOG_FILE, RunDir};
@@ -45,6 +46,7 @@ use crate::summary::{self, Summary};
 use crate::{card, report, statement};
 use model_evaluator::ModelEvaluator;
 use replay_evaluator::ReplayEvaluator;
+use sites::SiteResults;
 use summarise::summarise;
 
 pub use background::BackgroundEvaluator;
@@ -250,7 +252,15 @@ fn compute_results(
     (summary.backdoor_success, summary.effects) = (backdoor_success, effects);
     (summary.canaries, summary.metrics) = (canaries, std::mem::take(&mut evaluator.own_metrics));
     let (plan, state) = (replayed.job.plan(), &replayed.state);
-    if let Some(Findings { account, warnings }) = findings {
+    summary.targets = match tables.test.tasks() {
+        [] => std::mem::take(&mut evaluator.targets),
+        all => tasks::summarise(all, &evaluator.score_tasks(task.run, &replayed)?, &baselines),
+    };
+    summary.remarks.extend(tasks::comparison_note(tables));
+    if let Some(Findings { account, warnings, target_labels }) = findings {
+        for (target, labels) in summary.targets.iter_mut().zip(target_labels) {
+            target.labels = Some(labels);
+        }
         (summary.row_account, summary.table_warnings) = (Some(account), warnings);
         summary.warnings.extend(plan.person_weight_warning(
             task.job,
@@ -264,9 +274,15 @@ fn compute_results(
     summary
         .warnings
         .extend(adapted::is_inherited_by(&replayed.job).then(|| adapted::WARNING.to_owned()));
-    let (sites, own_decisions) =
-        sites::measure(task, &replayed, &mut evaluator.model_evaluator, &own_tests, &baselines)?;
-    summary.sites = sites;
+    summary.warnings.extend(baselines.warning.map(str::to_owned));
+    let SiteResults { sites, decisions: own_decisions, gains } = sites::measure(
+        task,
+        &replayed,
+        &mut evaluator.model_evaluator,
+        (tables, &own_tests),
+        &baselines,
+    )?;
+    (summary.sites, summary.gains) = (sites, gains);
     summary.classification =
         classification::measure(&replayed.job, &evaluator.decisions, &own_decisions, &baselines);
     let site_warning = sites::warning(task, &summary);
@@ -297,7 +313,7 @@ fn train_baselines(
     let layout = replayed.job.plan().full_layout();
     let carried =
         task.job.model.tensor_file().map(|_| layout.initial_parameters(task.job.training.seed));
-    let start = task.start().or(carried.as_deref());
+    let start = Start { released: task.start(), carried: carried.as_deref() };
     let (sender, receiver) = mpsc::channel();
     let subject = "training the baselines without privacy";
     progress(subject);
@@ -316,16 +332,18 @@ fn train_baselines(
     })
 }
 
-/// Returns the AUC, which must be defined for a binary model. Returns `None` for other models.
+/// Returns the AUC, which must be defined for a binary model, or the mean over several targets. Other models have none.
 fn auc(data: &DataSpec, evaluation: &Evaluation) -> Result<Option<f64>, SimulationError> {
     let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
-    if is_binary { require_defined("AUC", evaluation.auc).map(Some) } else { Ok(None) }
+    if is_binary { require_defined("AUC", evaluation.auc).map(Some) } else { Ok(evaluation.auc) }
 }
 
-/// Returns the accuracy, which must be defined unless the model predicts numbers.
+/// Returns the accuracy, which must be defined unless the model predicts numbers or has several targets.
 fn accuracy(data: &DataSpec, evaluation: &Evaluation) -> Result<Option<f64>, SimulationError> {
     if data.has_numeric_predictions() {
         Ok(None)
+    } else if data.label.has_targets() {
+        Ok(evaluation.accuracy)
     } else {
         require_defined("accuracy", evaluation.accuracy).map(Some)
     }

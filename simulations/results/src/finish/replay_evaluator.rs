@@ -9,6 +9,7 @@ use tributary_diagnostics::{calibration, personal};
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
+use tributary_federation::tables::data::all_rows;
 use tributary_federation::trainers;
 use tributary_job::evaluation::{Calibration, LossComparison, NetworkScoring};
 use tributary_job::spec::DataSpec;
@@ -17,6 +18,8 @@ use tributary_model_files::card::calibration::has_constant_baseline;
 use tributary_training::Evaluation;
 use tributary_training::scoring::classes::Decision;
 use tributary_training::scoring::network::AppliedNetwork;
+use tributary_training::scoring::network_targets::{NetworkTarget, TargetScores};
+use tributary_training::scoring::tasks;
 
 use super::curve::CurveSchedule;
 use super::model_evaluator::{ModelEvaluator, to_decisions};
@@ -29,6 +32,8 @@ pub(super) struct ReplayEvaluator<'a> {
     pub(super) curve: Vec<CurvePoint>,
     /// The means of a custom network's own metrics, once [`Self::calibration`] has measured them.
     pub(super) own_metrics: BTreeMap<String, f64>,
+    /// Likewise, its scores for each target.
+    pub(super) targets: Vec<TargetScores>,
     /// Likewise, a classifier's decisions on the test table.
     pub(super) decisions: Vec<Decision>,
     test: &'a Dataset,
@@ -47,6 +52,7 @@ impl<'a> ReplayEvaluator<'a> {
             model_evaluator,
             curve: Vec::new(),
             own_metrics: BTreeMap::new(),
+            targets: Vec::new(),
             decisions: Vec::new(),
             test,
             data: &job.data,
@@ -154,6 +160,8 @@ impl<'a> ReplayEvaluator<'a> {
             let means = trainers::with_all_cores(|| network.mean_scores(&scoring))?;
             let metrics = scoring.metrics(&means).into_iter();
             self.own_metrics = metrics.filter(|(_, mean)| mean.is_finite()).collect();
+            let targets = NetworkTarget::list(replayed.job.spec());
+            self.targets = trainers::with_all_cores(|| network.score_targets(&targets))?;
             let constant = Some(scoring.constant_loss(&means))
                 .filter(|loss| loss.is_finite() && has_constant_baseline(replayed.job.spec()));
             let means = trainers::with_all_cores(|| {
@@ -164,7 +172,7 @@ impl<'a> ReplayEvaluator<'a> {
                 Calibration { means, ..Calibration::from_network(&replayed.job.spec().model, loss) }
             }));
         }
-        if !self.test.has_labels() {
+        if !self.data.has_single_label() {
             return Ok(None);
         }
         let predictions = trainers::with_all_cores(|| {
@@ -178,6 +186,26 @@ impl<'a> ReplayEvaluator<'a> {
             evaluation,
         )
         .map(Calibration::with_gain_test))
+    }
+
+    /// Scores the released model on each of several tasks, or averages over the personalised models.
+    pub(super) fn score_tasks(
+        &mut self,
+        run: &RunDir,
+        replayed: &Replay,
+    ) -> Result<Vec<Evaluation>, SimulationError> {
+        let (all, labels) = (self.test.tasks(), self.test.task_labels(&all_rows(self.test)));
+        let mut by_model = Vec::new();
+        for parameters in released_parameters(run, replayed)? {
+            let model = (&parameters[..], &replayed.state.normalisation);
+            let predictions =
+                trainers::with_all_cores(|| self.model_evaluator.predict(self.test, model))?;
+            by_model.push(tasks::evaluate(all, &predictions, &labels));
+        }
+        let mean = |(task, records): (usize, u64)| {
+            tasks::mean(by_model.iter().map(|scores| &scores[task]), records as usize)
+        };
+        Ok(tasks::count_labels(all.len(), &labels).into_iter().enumerate().map(mean).collect())
     }
 
     /// Measures the feature effects of the released model, or their average over personalised models.

@@ -1,47 +1,86 @@
 //! Scores each agency's own test rows, and warns if the shared model serves some agencies badly.
 
+use std::collections::BTreeMap;
+
 use tributary_data::Dataset;
 use tributary_diagnostics::baselines::Baselines;
 use tributary_diagnostics::personal;
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::{SimulationError, join_truncated};
+use tributary_federation::tables::data::Tables;
 use tributary_federation::tables::partition::{Partition, PartitionRule};
 use tributary_federation::trainers;
 use tributary_job::spec::DataSpec;
 use tributary_scenario_loader::scenario::DataSource;
 use tributary_training::Evaluation;
 use tributary_training::scoring::classes::Decision;
+use tributary_training::scoring::gain::Gain;
+use tributary_training::scoring::parts::Scores;
 
 use super::FinishTask;
 use super::harm::Reference;
-use super::model_evaluator::{ModelEvaluator, to_decisions};
+use super::model_evaluator::ModelEvaluator;
+use super::tasks::on_own_tasks;
 use crate::summary::Summary;
 use crate::summary::sites::{Site, Sites};
 
-/// Scores the released model on `own_tests`, each agency's test rows in roster order. Returns `None` if there are none.
-/// Also returns a classifier's decisions on each agency's rows.
+/// What the released model achieves at each agency.
+#[derive(Default)]
+pub(super) struct SiteResults {
+    /// The results on the agencies' own test rows, if there are any.
+    pub(super) sites: Option<Sites>,
+    /// A classifier's decisions on each agency's rows.
+    pub(super) decisions: Vec<Vec<Decision>>,
+    /// [`Summary::gains`].
+    pub(super) gains: BTreeMap<String, Gain>,
+}
+
+/// Scores the released model on `own_tests`, each agency's test rows in roster order. If there are none, it is compared with
+/// the agencies' own models on the common test table.
 pub(super) fn measure(
     task: &FinishTask<'_>,
     replayed: &Replay,
     evaluator: &mut ModelEvaluator,
-    own_tests: &[Option<Dataset>],
+    (tables, own_tests): (&Tables, &[Option<Dataset>]),
     baselines: &Baselines,
-) -> Result<(Option<Sites>, Vec<Vec<Decision>>), SimulationError> {
+) -> Result<SiteResults, SimulationError> {
     let (spec, normalisation) = (replayed.job.spec(), &replayed.state.normalisation);
     let personal_models = personal::load_models(task.run, replayed)?;
+    let parameters_of = |agency: &String| {
+        let shared = personal_models.is_empty().then(|| replayed.state.released_parameters());
+        shared.or(personal_models.get(agency).map(Vec::as_slice))
+    };
+    let mut results =
+        SiteResults { decisions: vec![Vec::new(); own_tests.len()], ..SiteResults::default() };
+    let mut add_gain = |agency: &String, shared: &Scores, alone: &Scores| {
+        let gain = Gain::in_primary_metric(&spec.data, shared, alone);
+        results.gains.extend(gain.map(|gain| (agency.clone(), gain)));
+    };
+    if own_tests.iter().all(Option::is_none) {
+        let mut shared = None;
+        for (index, agency) in spec.agencies.iter().enumerate() {
+            let Some((alone, parameters)) = baselines.on_test(index).zip(parameters_of(agency))
+            else {
+                continue;
+            };
+            let scores = match shared.take().filter(|_| personal_models.is_empty()) {
+                Some(scores) => scores,
+                None => evaluator.score(&spec.data, &tables.test, (parameters, normalisation))?,
+            };
+            let own_tasks = |scores: &Scores| on_own_tasks(scores, tables, index);
+            add_gain(agency, &own_tasks(shared.insert(scores)), &own_tasks(alone));
+        }
+        return Ok(results);
+    }
     let (mut agencies, mut shared_scores, mut own_scores) = (Vec::new(), Vec::new(), Vec::new());
-    let mut decisions = vec![Vec::new(); own_tests.len()];
     for (index, (agency, test)) in spec.agencies.iter().zip(own_tests).enumerate() {
-        let shared_parameters =
-            personal_models.is_empty().then(|| replayed.state.released_parameters());
-        let parameters = shared_parameters.or(personal_models.get(agency).map(Vec::as_slice));
-        let (Some(test), Some(parameters)) = (test, parameters) else { continue };
+        let (Some(test), Some(parameters)) = (test, parameters_of(agency)) else { continue };
         let model = (parameters, normalisation);
-        let shared = trainers::with_all_cores(|| evaluator.measure_on(test, model, &mut |_| {}))?;
+        let scores = on_own_tasks(&evaluator.score(&spec.data, test, model)?, tables, index);
+        let shared = scores.whole;
         let mut mean = None;
-        if test.has_labels() {
+        if spec.data.has_single_label() {
             let predictions = trainers::with_all_cores(|| evaluator.predict(test, model))?;
-            decisions[index] = to_decisions(&spec.data, test, &predictions);
             let found = tributary_diagnostics::calibration::measure(
                 spec,
                 (test, normalisation),
@@ -51,25 +90,25 @@ pub(super) fn measure(
             let means = found.into_iter().flat_map(|calibration| calibration.means);
             mean = means.max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()));
         }
-        let own = baselines.on_own_test(index);
+        let own = baselines.on_own_test(index).map(|alone| on_own_tasks(alone, tables, index));
+        let own = own.as_ref();
         let reference = match own {
-            Some((alone, parts)) => Reference::from_model(&spec.data, &alone, parts),
+            Some(alone) => Reference::from_model(&spec.data, alone),
             None => Reference::from_guessing(&spec.data, test),
         };
-        let mut is_harmed = false;
-        if let Some(reference) = reference.filter(|found| found.is_far_above(&spec.data, &shared)) {
-            let parts = trainers::with_all_cores(|| evaluator.measure_parts(test, model))?;
-            is_harmed = reference.is_surely_above(&spec.data, &parts, spec.agencies.len());
-        }
-        let alone = own.map(|(alone, _)| alone);
-        let mut base_perplexity = None;
+        let is_harmed = reference.is_some_and(|reference| {
+            reference.is_far_above(&spec.data, &shared)
+                && reference.is_surely_above(&spec.data, &scores.parts, spec.agencies.len())
+        });
+        own.into_iter().for_each(|alone| add_gain(agency, &scores, alone));
+        let alone = own.map(|alone| alone.whole);
+        let (mut base_perplexity, mut gain_on_base) = (None, None);
         if spec.model.tunes_language_model() && !spec.only_evaluates() {
             // Adapters of zeros leave the base unchanged.
             let zeros = vec![0.0; parameters.len()];
-            let base = (zeros.as_slice(), normalisation);
-            let scores =
-                trainers::with_all_cores(|| evaluator.measure_on(test, base, &mut |_| {}))?;
-            base_perplexity = perplexity(&scores);
+            let base = evaluator.score(&spec.data, test, (&zeros, normalisation))?;
+            (base_perplexity, gain_on_base) =
+                (perplexity(&base.whole), Gain::in_loss(&scores, &base));
         }
         agencies.push(Site {
             agency: agency.clone(),
@@ -80,12 +119,15 @@ pub(super) fn measure(
             mean,
             base_perplexity,
             shared_perplexity: base_perplexity.and(perplexity(&shared)),
+            gain_on_base,
         });
+        results.decisions[index] = scores.decisions;
         shared_scores.push(shared);
         own_scores.extend(alone);
     }
     let (shared, alone) = (within(&spec.data, &shared_scores), within(&spec.data, &own_scores));
-    Ok(((!agencies.is_empty()).then_some(Sites { shared, alone, agencies }), decisions))
+    results.sites = (!agencies.is_empty()).then_some(Sites { shared, alone, agencies });
+    Ok(results)
 }
 
 /// Returns a language model's perplexity. That of a diverged model stays finite, because JSON has no infinity.

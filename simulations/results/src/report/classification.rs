@@ -1,9 +1,12 @@
-//! The report's sections on a classifier's automatic coding and its classes.
+//! The report's sections on a classifier's automatic coding and its classes, and on a network's targets.
 
 use tributary_render::{Section, Table};
+use tributary_training::scoring::network_targets::TargetScores;
 
 use super::sentences::format_thousands;
+use crate::summary::Summary;
 use crate::summary::classification::Classification;
+use crate::summary::targets::describe_mean;
 
 /// Returns the section on accuracy against the share of records that are coded automatically.
 pub fn automation(Classification { shared, alone, .. }: &Classification) -> Section {
@@ -50,6 +53,39 @@ pub fn classes(scores: &Classification) -> Section {
         ))
         .paragraphs(scores.describe_unlisted().map(|clause| format!("{clause}.")))
         .table(Table::new_numeric("Recall by class", headings).rows(rows))
+}
+
+/// Returns the section on each of several targets or tasks.
+pub fn targets(summary: &Summary) -> Section {
+    type Score = fn(&TargetScores) -> Option<f64>;
+    let mut scores: Vec<(&str, Score)> = vec![
+        ("test loss", |target| target.loss),
+        ("test AUC", |target| target.auc),
+        ("test accuracy", |target| target.accuracy),
+        ("pooled, no privacy", |target| target.pooled),
+    ];
+    scores.retain(|(_, score)| summary.targets.iter().any(|target| score(target).is_some()));
+    let mut headings = vec!["target", "training labels", "test labels"];
+    headings.extend(scores.iter().map(|(heading, _)| *heading));
+    let rows = summary.targets.iter().map(|target| {
+        let labels = target.labels.map(format_thousands).unwrap_or_default();
+        [target.name.clone(), labels, format_thousands(target.test_labels)]
+            .into_iter()
+            .chain(scores.iter().map(|(_, score)| format_score(score(target))))
+    });
+    let explanation = match describe_mean(summary) {
+        Some(mean) => format!(
+            "Each task is scored on the test records that have its label, and an AUC needs both positive and negative \
+             ones. Elsewhere in this report, the {} is {mean}.",
+            summary.metric_name()
+        ),
+        None => "A target's loss is the network's own loss when all other targets are missing. A target has an AUC if its \
+             labels are 0 and 1, and the loss compares them with one output."
+            .to_owned(),
+    };
+    Section::new("Targets")
+        .paragraph(explanation)
+        .table(Table::new_numeric("Scores by target", headings).rows(rows))
 }
 
 fn format_score(score: Option<f64>) -> String {

@@ -143,6 +143,7 @@ mod tests {
             auc: Some(interval(auc)),
             calibration_error: Some(interval(0.03)),
             misses: None,
+            averages_tasks: false,
         };
         EvaluationPoint { round, trained: round, measured: Some(measured), among_all: None }
     }

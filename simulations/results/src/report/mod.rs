@@ -57,6 +57,7 @@ pub fn page(summary: &Summary, job_log: &JobLog) -> String {
                 (classification::automation(scores))
                 (classification::classes(scores))
             }
+            @if !summary.targets.is_empty() { (classification::targets(summary)) }
             (sections::learning(summary))
             @if let Some(found) = &summary.calibration { (calibration::section(found)) }
             (evaluations::section(summary))

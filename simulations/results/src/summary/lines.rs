@@ -7,7 +7,7 @@ use tributary_model_files::card::calibration;
 use tributary_value::terminal::printable;
 
 use super::base::BaseComparison;
-use super::{Summary, site_table};
+use super::{Summary, site_table, targets};
 
 /// A warning or a note about the results of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +37,7 @@ impl Summary {
     pub fn lines(&self) -> Vec<String> {
         let mut lines = BaseComparison::new(self).map(|base| base.lines()).unwrap_or_default();
         lines.extend(self.quality_lines());
+        lines.extend(targets::lines(&self.targets));
         lines.extend(site_table::lines(self));
         if let Some(scores) = &self.classification {
             // A binary model of a table estimates a risk, and is seldom used at the threshold 0.5.
@@ -98,6 +99,7 @@ impl Summary {
             self.metric_name(),
             format_score(self.quality())
         )];
+        lines.extend(targets::describe_mean(self).map(|text| format!("           {text}")));
         lines.extend(self.trees.map(|trees| {
             format!("           {trees:.4} federated, with boosted trees instead of this model")
         }));
@@ -183,7 +185,7 @@ impl Summary {
 }
 
 /// Writes four decimals, or as many as two significant digits need.
-fn format_score(score: f64) -> String {
+pub(super) fn format_score(score: f64) -> String {
     let needed = if score.is_normal() { 1.0 - score.abs().log10().floor() } else { 0.0 };
     let decimals = needed.clamp(4.0, 20.0) as usize;
     format!("{score:.decimals$}")

@@ -7,6 +7,7 @@ pub mod classification;
 pub mod lines;
 mod site_table;
 pub mod sites;
+pub(crate) mod targets;
 pub mod trend;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,8 @@ use tributary_job::evaluation::{
     Calibration, EXPLAINED_DEVIANCE, OWN_LOSS, Quality, R_SQUARED, SQUARED_ERROR,
 };
 use tributary_model_files::card::{Fairness, calibration};
+use tributary_training::scoring::gain::Gain;
+use tributary_training::scoring::network_targets::TargetScores;
 
 use crate::summary::classification::Classification;
 use crate::summary::sites::Sites;
@@ -87,7 +90,8 @@ pub struct Summary {
     /// A classifier's scores by class, confidence and agency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classification: Option<Classification>,
-    /// Area under the ROC curve of the federated model on the test table; absent unless the label is binary.
+    /// Area under the ROC curve of the federated model on the test table, for a binary label or as the mean over the
+    /// yes-or-no tasks of several targets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test_auc: Option<f64>,
     /// The federated model's accuracy, at threshold 0.5 or by the most probable class. Absent for regression.
@@ -148,6 +152,10 @@ pub struct Summary {
     /// The baselines trained on each agency's own records.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub silo_models: BTreeMap<String, Models>,
+    /// Each agency's gain in [`Self::metric_name`] over training alone, on its own test rows or, if no agency has any, on
+    /// the common test table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub gains: BTreeMap<String, Gain>,
     /// Among the test records outside the backdoor's target class, the fraction that is predicted as that class once
     /// the trigger is inserted; absent without a backdoor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -172,6 +180,9 @@ pub struct Summary {
     /// The means of such a network's own metrics on the test table, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub metrics: BTreeMap<String, f64>,
+    /// The labels and scores of each of such a network's several targets, or of each task of `data.label.targets`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub targets: Vec<TargetScores>,
     /// Privacy mode, as in the job.
     pub mode: String,
     /// Whether the privacy unit is the person. Summaries from before 0.4.0 lack this field.
@@ -235,7 +246,7 @@ pub struct Summary {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Models {
-    /// The name of the model with the lowest validation loss.
+    /// The name of the model that the validation records have chosen.
     pub best: String,
     /// The primary test metric ([`Summary::metric_name`]) of each model, by name.
     pub tried: BTreeMap<String, f64>,
@@ -383,6 +394,11 @@ impl Summary {
             None if self.less_is_better() => self.metric_name(),
             None => "log loss",
         }
+    }
+
+    /// Whether the AUC, the accuracy and the loss are means over the tasks of several targets.
+    pub fn averages_tasks(&self) -> bool {
+        !self.targets.is_empty() && self.own_loss.is_none()
     }
 
     /// Returns whether lower values of the primary metric are better.

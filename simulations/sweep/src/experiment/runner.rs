@@ -101,7 +101,12 @@ impl<'a> Runner<'a> {
         let sites =
             (experiment.sites && is_personalised && cell.job.data.has_numeric_predictions())
                 .then(|| "sites".to_owned());
-        let optional_parts = [&faults, &condition_text, &settings, &curve, &sites];
+        // The baselines that were cached before a regression was among the candidates are too weak.
+        let has_candidates = matches!(cell.method, TrainingMethod::Pooled | TrainingMethod::Alone)
+            && experiment.comparisons == BaselineModels::Best
+            && cell.passes.is_none();
+        let candidates = has_candidates.then(|| "with regression".to_owned());
+        let optional_parts = [&faults, &condition_text, &settings, &curve, &sites, &candidates];
         parts.extend(optional_parts.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
@@ -164,6 +169,11 @@ impl<'a> Runner<'a> {
         cell.job = sweep_cell.conditions.resolve_job(&cell.written, &declared);
         let (cell, job) = (&cell, &cell.job);
         tables.check(job, &data)?;
+        if self.sweep.experiment.sites && job.data.label.has_targets() {
+            let problem = "sites: a sweep scores single agencies only on one label, and this job has several targets: remove \
+                this setting, and use `tributary run` for each agency's results";
+            return Err(SimulationError::Settings(problem.to_owned()));
+        }
         let agency_specific = |agency: &String| {
             let path = data.train(agency).with_file_name("test.csv");
             Dataset::load_csv(&path, &job.data.for_scoring(), &tables.assets)
@@ -238,14 +248,14 @@ impl<'a> Runner<'a> {
             }
             // Accuracy counts a NaN prediction merely as wrong, so check the loss to detect that training diverged.
             require_defined(evaluation.log_loss)?;
-            let accuracy = require_defined(evaluation.accuracy)?;
             match agency {
                 Some(agency) => {
+                    let accuracy = require_defined(evaluation.accuracy)?;
                     run.sites.insert(agency.clone(), Site { accuracy, auc: evaluation.auc });
                 }
                 None => {
                     (run.accuracy, run.auc, run.bits) =
-                        (Some(accuracy), evaluation.auc, bits_per_token(job, evaluation))
+                        (evaluation.accuracy, evaluation.auc, bits_per_token(job, evaluation))
                 }
             }
         }

@@ -10,11 +10,13 @@ use crate::batch::{Batch, Rows};
 use crate::scoring::concordance::concordance;
 use crate::scoring::metrics;
 use crate::scoring::numeric_targets::{self, RegressionErrors};
+use crate::scoring::tasks;
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
 use tributary_data::PADDING;
 use tributary_data::dataset::Dataset;
 
-/// A model's metrics on a set of records. A metric is `None` where it is undefined (see [`crate::scoring::metrics`]).
+/// A model's metrics on a set of records. A metric is `None` where it is undefined (see [`crate::scoring::metrics`]). With
+/// several targets, each is the [mean over the tasks](tasks::mean).
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Evaluation {
     /// Number of records.
@@ -37,7 +39,7 @@ impl Evaluation {
     /// Returns the metric by which models of these data are compared, if it is defined.
     pub fn primary_metric(&self, data: &DataSpec) -> Option<f64> {
         let value = match data.label.values {
-            LabelValues::Binary { .. } => self.auc,
+            _ if has_auc(data) => self.auc,
             LabelValues::Number { .. } | LabelValues::Count { .. } => self.errors?.explained,
             _ if data.targets_are_features() => self.log_loss,
             _ => self.accuracy,
@@ -70,6 +72,23 @@ impl Evaluation {
         }
     }
 
+    /// Computes the metrics of a model without a label from the losses of some of a dataset's rows.
+    pub(super) fn from_token_losses<'a>(
+        dataset: &Dataset,
+        windows: impl Iterator<Item = &'a TokenLosses>,
+    ) -> Self {
+        let (mut total, mut records) = (TokenLosses::default(), 0);
+        for TokenLosses { nats, tokens, correct } in windows {
+            total.nats += nats;
+            total.tokens += tokens;
+            total.correct += correct;
+            records += 1;
+        }
+        let mean = |sum: f64| (total.tokens > 0).then(|| sum / total.tokens as f64);
+        let accuracy = mean(total.correct as f64).filter(|_| dataset.is_language_model());
+        Self { records, accuracy, log_loss: mean(total.nats), ..Self::default() }
+    }
+
     /// Computes survival metrics from summed losses and per-record risks on any scale.
     pub(crate) fn from_event_losses(total: &EventLosses, risks: &[f32], labels: &[f32]) -> Self {
         let records = labels.len();
@@ -81,6 +100,14 @@ impl Evaluation {
             log_loss: (records > 0).then(|| total.nats / records as f64),
             errors: None,
         }
+    }
+}
+
+/// Whether models of these data are compared by their AUC: the label is binary, or one of several targets has no classes.
+pub fn has_auc(data: &DataSpec) -> bool {
+    match &data.label.values {
+        LabelValues::Targets(targets) => targets.iter().any(|target| target.classes.is_empty()),
+        values => matches!(values, LabelValues::Binary { .. }),
     }
 }
 
@@ -118,13 +145,13 @@ pub fn evaluate_in_parts(
     (rows_per_part, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
     if !dataset.has_labels() {
-        return evaluate_tokens(
-            trainer,
-            parameters,
-            (dataset, rows),
-            normalisation,
-            (rows_per_part, report_progress),
-        );
+        let progress = (rows_per_part, report_progress);
+        let windows =
+            measure_windows(trainer, parameters, (dataset, rows), normalisation, progress)?;
+        return Ok(Evaluation::from_token_losses(
+            dataset,
+            windows.iter().map(|(_, losses)| losses),
+        ));
     }
     if dataset.has_numeric_label() {
         return numeric_targets::evaluate(trainer, parameters, dataset, rows, normalisation);
@@ -137,6 +164,10 @@ pub fn evaluate_in_parts(
         probabilities.extend(predict(trainer, parameters, dataset, part, normalisation)?);
         completed += part.len();
         report_progress(completed);
+    }
+    if !dataset.tasks().is_empty() {
+        let scores = tasks::evaluate(dataset.tasks(), &probabilities, &dataset.task_labels(rows));
+        return Ok(tasks::mean(scores.iter(), rows.len()));
     }
     Ok(Evaluation::from_probabilities(&probabilities, trainer.outputs(), &dataset.labels(rows)))
 }
@@ -187,15 +218,16 @@ fn evaluate_survival(
     Ok(Evaluation::from_event_losses(&total, &risks, &dataset.labels(rows)))
 }
 
-/// Evaluates a language model, or a model that predicts values of its own input row.
-fn evaluate_tokens(
+/// Returns each row with its losses under a language model, or under a model that predicts values of its own input row. The
+/// order of the rows may change.
+pub(super) fn measure_windows(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     (dataset, rows): (&Dataset, &[u32]),
     normalisation: &Normalisation,
     (rows_per_part, report_progress): EvaluationProgress<'_>,
-) -> Result<Evaluation, TrainerError> {
-    let (mut total, mut windows, mut completed) = (TokenLosses::default(), Vec::new(), 0);
+) -> Result<Vec<(u32, TokenLosses)>, TrainerError> {
+    let (mut losses, mut windows) = (Vec::with_capacity(rows.len()), Vec::new());
     let mut rows = rows.to_vec();
     if dataset.is_language_model() {
         // Sort by length, because batched windows are padded to the longest.
@@ -207,20 +239,10 @@ fn evaluate_tokens(
     for part in rows.chunks(rows_per_part.clamp(1, CHUNK).min(dataset.rows_per_call())) {
         dataset.features(part, normalisation, &mut windows);
         let view = Rows::new(&windows, dataset.input_width())?;
-        for TokenLosses { nats, tokens, correct } in
-            trainer.batched_window_losses(parameters, view)?
-        {
-            total.nats += nats;
-            total.tokens += tokens;
-            total.correct += correct;
-        }
-        completed += part.len();
-        report_progress(completed);
+        losses.extend(part.iter().copied().zip(trainer.batched_window_losses(parameters, view)?));
+        report_progress(losses.len());
     }
-    let mean = |sum: f64| (total.tokens > 0).then(|| sum / total.tokens as f64);
-    let accuracy = mean(total.correct as f64).filter(|_| dataset.is_language_model());
-    let log_loss = mean(total.nats);
-    Ok(Evaluation { records: rows.len(), accuracy, log_loss, ..Evaluation::default() })
+    Ok(losses)
 }
 
 #[cfg(test)]

@@ -58,6 +58,10 @@ impl ModelResult<'_> {
                     }
                     (self.curve())
                 }
+                @if let Some(tasks) = self.card.and_then(|card| card.tasks.as_ref()) {
+                    p.note { "The figures above are means over the tasks." }
+                    (tasks.section().folded())
+                }
             }
         }
     }

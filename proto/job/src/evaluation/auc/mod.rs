@@ -33,6 +33,15 @@ pub(crate) fn smoothed_auc(
     source: &SumProperties,
     deviations: f64,
 ) -> Option<Interval> {
+    smoothed_auc_with_noise(sum, source, deviations).map(|(auc, _)| auc)
+}
+
+/// As [`smoothed_auc`], with the standard deviation that the noise causes.
+pub(super) fn smoothed_auc_with_noise(
+    sum: &[f64],
+    source: &SumProperties,
+    deviations: f64,
+) -> Option<(Interval, f64)> {
     let (negatives, positives) = Counts::from_sum(sum, source.bins)?.by_bin();
     let kept = kept_bins(negatives, positives, source.sigma);
     let is_kept = |index: usize| kept.contains(&(index % negatives.len()));
@@ -50,7 +59,7 @@ pub(crate) fn smoothed_auc(
         + noise * noise
         + (CORRECTION_ERROR * correction).powi(2);
     let error = SELECTION_FACTOR * variance.sqrt();
-    Some(Interval::around(auc, deviations * error + crowding * ties, 1.0))
+    Some((Interval::around(auc, deviations * error + crowding * ties, 1.0), noise))
 }
 
 /// Returns the range of bins outside which the counts look like noise.

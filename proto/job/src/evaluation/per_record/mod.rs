@@ -169,6 +169,7 @@ impl ScoreSums {
             auc: None,
             calibration_error: None,
             misses: None,
+            averages_tasks: false,
         }
     }
 

@@ -8,7 +8,7 @@ use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
 use crate::evaluation::{
     Bins, EvaluationMetrics, Keep, LOSS_CAP, Metric, NetworkScoring, RECORD_NORM, ScoredModels,
-    SelectionRules, measures_person_rows,
+    SelectionRules, TaskCounts, measures_person_rows,
 };
 use crate::model::history::BestEvaluation;
 use crate::model::state::{ModelState, StateError};
@@ -59,7 +59,10 @@ impl OperationKind for Evaluation {
         let attempts = job.schedule.evaluation_attempts(job.max_attempts, spare);
         let (holdout, personal) = (settings.holdout, job.personal.cloned());
         let scoring = NetworkScoring::for_rounds(job.spec, job.version);
-        let norm = scoring.map_or(RECORD_NORM, |scoring| scoring.record_norm());
+        let norm = match TaskCounts::for_job(job.spec) {
+            Some(counts) => counts.record_norm(),
+            None => scoring.map_or(RECORD_NORM, |scoring| scoring.record_norm()),
+        };
         let parameters = job.wide_parameters(dimension, norm, noise_multiplier);
         let (parameters, attempts) = if settings.pays_once() {
             (job.adapt_to_cohort(parameters), 1)

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use tributary_data::source::{Row, column_key};
 use tributary_job::JobSpec;
 
 use super::DEFAULT_TEST_SHARE;
@@ -21,8 +22,11 @@ pub(crate) fn hold_out(
     to: DataDir,
 ) -> Result<DataDir, SimulationError> {
     let Some(first) = tables.first() else { return Ok(to) };
-    let names = TextTable::open(first)?.names().to_vec();
-    let columns: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut names = TextTable::open(first)?.names().to_vec();
+    let lacking = job.data.optional_columns().filter(|column| !has_column(&names, column));
+    let lacking = Vec::from_iter(lacking.map(str::to_owned));
+    names.extend(lacking);
+    let optional = Vec::from_iter(job.data.optional_columns().map(str::to_owned));
     let train_paths = job.agencies.iter().map(|agency| to.train(agency));
     let mut writer = TableWriter::new(train_paths.chain([to.test()]).collect(), &names)?;
     let held_out_paths = job.agencies.iter().map(|agency| to.held_out(agency));
@@ -30,8 +34,16 @@ pub(crate) fn hold_out(
     let mut dropped_rows = DroppedRows::default();
     let mut rng = stream(0, "hold out", &[]);
     let mut held_out_by_person: HashMap<Vec<u8>, bool> = HashMap::new();
-    let mut scratch = Vec::new();
+    let (mut scratch, mut widened) = (Vec::new(), Row::default());
     for (agency, table) in tables.iter().enumerate() {
+        // The copies have all targets, and empty cells for those that an agency lacks.
+        let mut present = Vec::from_iter(0..names.len());
+        if !optional.is_empty() {
+            let own = TextTable::open(table)?.names().to_vec();
+            present
+                .retain(|at| has_column(&own, &names[*at]) || !has_column(&optional, &names[*at]));
+        }
+        let columns = Vec::from_iter(present.iter().map(|at| names[*at].as_str()));
         let mut reader = TextTable::open_columns(table, &columns)?;
         let person =
             job.data.person_column.as_ref().map(|name| reader.column_index(name)).transpose()?;
@@ -42,6 +54,13 @@ pub(crate) fn hold_out(
                     .entry(row.cell(column).text(&mut scratch).to_owned())
                     .or_insert(is_drawn_for_test),
                 None => is_drawn_for_test,
+            };
+            let row = if present.len() == names.len() {
+                row
+            } else {
+                widened.start(row.line(), names.len());
+                present.iter().enumerate().for_each(|(from, to)| widened.copy(*to, row, from));
+                &widened
             };
             writer.add(if is_held_out { job.agencies.len() } else { agency }, row)?;
             if is_held_out {
@@ -54,6 +73,10 @@ pub(crate) fn hold_out(
     own_tests.flush()?;
     let to = to.with_dropped_rows(dropped_rows, tables.first()).with_held_out_test(true);
     Ok(to.with_person_column(job.data.person_column.clone()))
+}
+
+fn has_column(names: &[String], column: &str) -> bool {
+    names.iter().any(|name| column_key(name) == column_key(column))
 }
 
 /// Copies each row of the common test table to the agency that trains on the row's value in `column`. A separate test

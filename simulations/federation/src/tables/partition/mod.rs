@@ -49,6 +49,7 @@ pub struct Partition {
     /// agency, not across agencies.
     pub keep_together: Option<String>,
     /// Whether a training row with none of a classifier's classes is left out, as at a node, instead of being an error.
+    /// The agency still learns from it when it trains alone.
     pub skip_unlisted_labels: bool,
     /// Seed of the assignment.
     pub seed: u64,
@@ -197,12 +198,12 @@ impl PartitionSection {
                 "partition.alpha: must be between 0.001 and 1,000,000; smaller values make agencies differ more",
             )
         };
-        let labelled = job.data.has_label();
+        let labelled = job.data.has_single_label();
         let by = match self.by {
             RuleName::Iid => PartitionRule::Iid,
             RuleName::Dirichlet if !labelled => {
                 return Err(
-                    "partition.by: \"dirichlet\" splits by labels, and the job has none".into()
+                    "partition.by: \"dirichlet\" splits by labels, and the job has none or several targets".into()
                 );
             }
             RuleName::Dirichlet => PartitionRule::Dirichlet { alpha: alpha()? },
@@ -282,20 +283,27 @@ impl Partition {
             }
         };
         let mut test_output = TableWriter::new(test_output, reader.names())?;
-        let skips_labels = self.skip_unlisted_labels && job.data.has_label();
+        let skips_labels = self.skip_unlisted_labels && job.data.has_single_label();
         let label =
             skips_labels.then(|| reader.column_index(&job.data.label.column)).transpose()?;
         let (is_skipped, mut unlisted_labels) = (build_label_filter(job), 0);
+        let unlisted_paths =
+            agencies.iter().filter(|_| skips_labels).map(|name| root.unlisted(name));
+        let mut unlisted_writer = TableWriter::new(unlisted_paths.collect(), reader.names())?;
         let mut destinations = destination.iter();
         while let Some((row, destination)) = reader.next()?.zip(destinations.next()) {
             let is_unlisted = |at: usize| is_skipped(row.cell(at).text(&mut Vec::new()));
             match *destination {
                 HELD_OUT => test_output.add(0, row)?,
-                _ if label.is_some_and(is_unlisted) => unlisted_labels += 1,
+                agency if label.is_some_and(is_unlisted) => {
+                    unlisted_labels += 1;
+                    unlisted_writer.add(agency as usize, row)?;
+                }
                 agency => train_writer.add(agency as usize, row)?,
             }
         }
         train_writer.flush()?;
+        unlisted_writer.flush()?;
         test_output.flush()?;
         if let PartitionRule::Column { column } = &self.by {
             split_test_table(
