@@ -41,6 +41,21 @@ class Predictions(unittest.TestCase):
         loss = -numpy.log(numpy.where(right, said, 1 - said.astype(float))).mean()
         self.assertAlmostEqual(loss, self.run_.summary["learning_curve"][-1]["test_log_loss"], 6)
 
+    def test_several_targets_have_named_columns_and_the_scores_of_the_summary(self):
+        kinds = FEATURES[2]["values"]
+        targets = [{"column": "y", "positive": "1", "negative": "0"}, {"column": "kind", "classes": kinds}]
+        data = {"features": FEATURES[:2], "label": {"targets": targets}}
+        scenario = {**SCENARIO, "job": {**JOB, "data": data}}
+        with tempfile.TemporaryDirectory() as folder:
+            run = tributary.simulate(scenario, folder, progress=False, trainer="reference", no_comparisons=True)
+            table = self.rows[["x1", "x2"]]
+            said, scores = run.model.predict_proba(table), run.targets.set_index("name")
+            answers = tributary.Fitted(run, None).predict(table)
+        self.assertEqual(list(said.columns), ["y", *(f"kind={kind}" for kind in kinds)])
+        self.assertAlmostEqual((answers["kind"] == self.rows["kind"]).mean(), scores.accuracy["kind"])
+        loss = -numpy.log(numpy.where(self.rows["y"] == 1, said["y"], 1 - said["y"].astype(float))).mean()
+        self.assertAlmostEqual(loss, scores.loss["y"], 6)
+
     def test_inputs_are_those_that_the_network_reads(self):
         model = self.run_.model
         inputs, tensors = model.inputs(self.test), model.tensors

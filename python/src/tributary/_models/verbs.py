@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from .._language_model import Prompt, generate_text, save_merged
 from .._messages import warn
@@ -95,8 +95,8 @@ class ModelVerbs:
         is at least one half.
         """
         if targets.targets_of(self.description):
-            answers: NDArray[Any] = targets.answers(self.description, self._outputs(table, more))
-            return answers
+            outputs = cast("pandas.DataFrame", self._outputs(table, more))
+            return cast("NDArray[Any]", targets.answers(self.description, outputs))
         if self.classes_ is None:
             return self._outputs(table, more)
         return scores.most_probable(self.classes_, self.predict_proba(table, **more))
@@ -322,6 +322,5 @@ class ModelVerbs:
     def _outputs(self, table: Table, options: dict[str, Any]) -> NDArray[numpy.float32]:
         rows = prediction.predict(self._stored, self._named(table), options)
         if targets.targets_of(self.description):
-            named: NDArray[numpy.float32] = targets.probabilities(self.description, rows)
-            return named
+            return cast("NDArray[numpy.float32]", targets.probabilities(self.description, rows))
         return rows if tables.has_own_loss(self.description) or rows.shape[1] > 1 else rows[:, 0]

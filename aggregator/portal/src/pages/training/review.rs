@@ -127,7 +127,7 @@ fn summary(Review { preview, study, .. }: &Review) -> Markup {
         ("dataset", spec.dataset.clone()),
         ("periods", tributary_job::period::list(&spec.periods)),
         ("pretrained model", spec.model.base_name().unwrap_or_default().to_owned()),
-        ("target", text.map_or(&spec.data.label.column, |text| &text.column).clone()),
+        ("target", text.map_or_else(|| spec.data.label.name(), |text| text.column.clone())),
         ("columns", join_truncated(columns, MAX_NAMES).unwrap_or_default()),
         ("agencies", join_truncated(&spec.agencies, MAX_NAMES).unwrap_or_default()),
         ("secure rounds", preview.plan.rounds.to_string()),
