@@ -26,6 +26,7 @@ use tributary_messages::warning;
 pub use self::research::catalogue::Catalogue;
 pub use self::research::command::{MemberCommand, ModelReport, ResearchCommand};
 pub use self::research::evaluate::Evaluate;
+pub use self::research::first_job::ReadCodes;
 pub use self::research::job::JobCommand;
 pub use self::research::model::Model;
 pub use self::research::query::{AGENCIES_HEADING, Question};
@@ -86,6 +87,8 @@ pub struct Cli {
     command: Command,
     #[arg(skip)]
     pin: Option<PinFile>,
+    #[arg(skip)]
+    read_codes: Option<ReadCodes>,
 }
 
 impl Cli {
@@ -94,11 +97,17 @@ impl Cli {
     pub fn with_pin(self, pin: PinFile) -> Self {
         Self { pin: Some(pin), ..self }
     }
+
+    /// Lets the command read the lists of codes for the jobs that it drafts.
+    #[must_use]
+    pub fn with_code_reader(self, read_codes: ReadCodes) -> Self {
+        Self { read_codes: Some(read_codes), ..self }
+    }
 }
 
 impl From<ResearchCommand> for Cli {
     fn from(command: ResearchCommand) -> Self {
-        Self { command: Command::Research(command), pin: None }
+        Self { command: Command::Research(command), pin: None, read_codes: None }
     }
 }
 
@@ -250,7 +259,7 @@ impl Cli {
             Command::Certificate(certificate) => certificate.run().await,
             Command::Ca(ca) => ca.run().await,
             Command::Keys(keys) => keys.run().await,
-            Command::Research(command) => command.run(self.pin).await,
+            Command::Research(command) => command.run(self.pin, self.read_codes).await,
             Command::Audit(audit) => audit.run().await,
             Command::Follow(command) => administration::follow::run(command).await,
             Command::Backup(backup) => backup.run().await,

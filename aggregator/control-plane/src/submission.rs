@@ -203,6 +203,7 @@ pub async fn preview(
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
+    catalogue::job_cards::check_targets(spec, &entries).map_err(OperationError::Invalid)?;
     if spec.has_name_of_another_query() {
         return Err(OperationError::Invalid(format!(
             "name: {} has the form that is reserved for the generated names of queries: choose another name",

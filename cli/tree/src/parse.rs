@@ -8,7 +8,7 @@ use clap::{ArgMatches, Command, Error, FromArgMatches};
 use tributary_command_line::{ShellSupport, TRIBUTARY};
 use tributary_commands::{Evaluate, Question, ResearchCommand, WithTarget};
 use tributary_node::program as node;
-use tributary_simulator::program::{LocalFiles, Task, pin, pin_file};
+use tributary_simulator::program::{LocalFiles, Task, pin, pin_file, read_codes};
 
 use crate::aliases::{self, Program};
 use crate::questions::{self, Sources};
@@ -126,7 +126,9 @@ fn aggregator_command(matches: &ArgMatches) -> Result<Invocation, Error> {
 }
 
 fn with_pinning(cli: tributary_commands::Cli) -> Invocation {
-    Invocation::Aggregator(Box::new(cli.with_pin(pin_file)))
+    Invocation::Aggregator(Box::new(
+        cli.with_pin(pin_file).with_code_reader(|path| Ok(read_codes(path)?)),
+    ))
 }
 
 /// If the unknown first word is a command within a group, such as `verify`, suggests its whole path.

@@ -41,6 +41,8 @@ pub enum Topic {
     Privacy,
     /// How the job fits into the time that the user allows.
     Time,
+    /// The agencies that have labels for a target.
+    Suppliers,
 }
 
 /// One choice that was made for the user.
@@ -70,6 +72,25 @@ impl Decision {
     #[must_use]
     pub fn about_job(topic: Topic, text: &str) -> Self {
         Self { column: None, ..Self::new(topic, "", text) }
+    }
+
+    /// Creates the note on who has labels for these targets: `agencies` out of `all`.
+    #[must_use]
+    pub fn about_suppliers(targets: &[&str], agencies: &[&str], all: usize) -> Self {
+        const SHOWN: usize = 8;
+        let list = |names: &[&str]| match names.split_at_checked(SHOWN) {
+            Some((shown, [_, more @ ..])) => {
+                format!("{} and {} more", shown.join(", "), more.len() + 1)
+            }
+            _ => names.join(", "),
+        };
+        let suppliers = match agencies.len() {
+            count if count == all => format!("all {all} agencies"),
+            0 => "no agency".to_owned(),
+            count => format!("{count} of {all} agencies: {}", list(agencies)),
+        };
+        let text = format!("The labels of {} come from {suppliers}.", list(targets));
+        Self::about_job(Topic::Suppliers, &text).warn_if(agencies.is_empty())
     }
 
     /// Adds the option that changes the decision.

@@ -34,6 +34,8 @@ pub enum Reason {
     Dates,
     /// The cards give it no common description, for this reason.
     Cards(String),
+    /// The cards give it no type, as this text says, so it may hold texts.
+    Untyped(String),
     /// The study with this short hash does not cover it.
     OutsideStudy(String),
     /// The card describes it, but the table lacks it.
@@ -110,6 +112,9 @@ impl LeftOut {
         let Self { column, reason, .. } = self;
         let text = match reason {
             Reason::Cards(problem) => format!("Column {column:?} is left out: {problem}."),
+            Reason::Untyped(problem) => format!(
+                "Column {column:?} is left out: {problem}. If it holds texts, a model can read their words."
+            ),
             _ => format!("Column {column:?} is left out: it {reason}."),
         };
         let decision = |text: &str| Decision::new(Topic::LeftOut, column, text);
@@ -148,9 +153,7 @@ impl LeftOut {
                 Remedy::Step("To use it too, join the texts in one column.")
             }
             Reason::Messages => Remedy::Step("To tune a model on it, make it the target."),
-            Reason::FreeText if self.has_only_rare_values => {
-                Remedy::Step("To use it, tune a language model with the column in its prompt.")
-            }
+            Reason::FreeText | Reason::Untyped(_) => Remedy::Option("--text", &self.column),
             Reason::NoCommonValue(_) => Remedy::Step(list_values),
             _ if self.has_only_rare_values => Remedy::Step(list_values),
             _ => Remedy::Option("--keep", &self.column),
@@ -193,7 +196,7 @@ impl fmt::Display for Reason {
             Self::Exposure => "holds the exposure",
             Self::Site => "identifies the agency. As a feature it would let the model learn each agency's level",
             Self::Dates => "holds dates, from which the time, month and weekday are derived on request",
-            Self::Cards(problem) => problem,
+            Self::Cards(problem) | Self::Untyped(problem) => problem,
             Self::OutsideStudy(hash) => return write!(f, "is not covered by study {hash}"),
             Self::NotInTable => "is on the card, but not in the table",
             Self::Unreadable => {

@@ -4,12 +4,14 @@
 //! `tributary-profile` produces findings on the agency's side and `tributary-drafting` consumes them on the central
 //! side, and neither may depend on the other. This crate reads no table and no card.
 
+mod codes;
 mod decision;
 mod hints;
 mod kind;
 mod left_out;
 mod options;
 
+pub use self::codes::{Code, CodeList};
 pub use self::decision::{Ask, Decision, Question, Topic, split_words};
 pub use self::hints::{ProposedColumn, TableHints};
 pub use self::kind::Kind;

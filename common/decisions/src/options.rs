@@ -5,6 +5,7 @@
 use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
+use crate::codes::CodeList;
 use crate::kind::Kind;
 use crate::left_out::Reason;
 
@@ -16,6 +17,14 @@ const NO_PERSON: &str = "none";
 pub struct JobOptions {
     /// The column to predict. A tuning job may omit it if its column of texts has a conventional name.
     pub target: Option<String>,
+    /// The further targets of a job with several.
+    pub more_targets: Vec<String>,
+    /// The targets whose cells list any number of codes.
+    pub multilabel: Vec<String>,
+    /// The public list of the targets' codes and titles.
+    pub codes: CodeList,
+    /// Columns to read as texts: as hashed words, or with the encoder.
+    pub text: Vec<String>,
     /// The column with each record's follow-up time. The target then states whether an event occurred.
     pub duration: Option<String>,
     /// With `duration`, the value of the target that means that the event happened.
@@ -61,8 +70,10 @@ pub struct EarlierModel {
     pub target: Option<String>,
     /// The positive class of a binary label.
     pub positive: Option<String>,
-    /// The columns that it reads, with only the first of each block.
+    /// The columns that it needs, with only the first of each block.
     pub columns: Vec<String>,
+    /// Its several targets, which an agency may lack.
+    pub optional_targets: Vec<String>,
     /// Its job's person column.
     pub person: Option<String>,
 }
@@ -119,8 +130,12 @@ impl JobOptions {
         };
         // Cards need not describe the columns that only identify a person or an agency.
         let spelled = |name: &str| find_name(names, name).unwrap_or(name).to_owned();
+        let mut targets = all("--target", &self.split_targets(names))?.into_iter();
         let mut resolved = Self {
-            target: one("--target", &self.target)?,
+            target: targets.next(),
+            more_targets: targets.collect(),
+            multilabel: all("--multilabel", &self.multilabel)?,
+            text: all("--text", &self.text)?,
             duration: one("--duration", &self.duration)?,
             exposure: one("--exposure", &self.exposure)?,
             person: self.person_column(names, None).map(spelled),
@@ -133,8 +148,88 @@ impl JobOptions {
             ..self.clone()
         };
         resolved.check_conflicts()?;
+        resolved.check_lists()?;
         resolved.person = self.person_column(names, card_person).map(spelled);
         Ok(resolved)
+    }
+
+    /// Returns the options with these targets.
+    #[must_use]
+    pub fn with_targets(self, targets: Vec<String>) -> Self {
+        let mut targets = targets.into_iter();
+        Self { target: targets.next(), more_targets: targets.collect(), ..self }
+    }
+
+    /// Returns the options of a job that has only one of the targets, and no positive class.
+    #[must_use]
+    pub fn for_target(&self, column: &str) -> Self {
+        Self { positive: None, ..self.clone().with_targets(vec![column.to_owned()]) }
+    }
+
+    /// Returns all targets.
+    pub fn targets(&self) -> impl Iterator<Item = &String> {
+        self.target.iter().chain(&self.more_targets)
+    }
+
+    /// Returns all targets, with `a,b` read as two unless one of the columns `names` is called so.
+    #[must_use]
+    pub fn split_targets(&self, names: &[&str]) -> Vec<String> {
+        let is_column = |name: &str| find_name(names, name.trim()).is_some();
+        let split = |target: &String| {
+            if is_column(target) || !target.split(',').any(is_column) {
+                return vec![target.clone()];
+            }
+            target.split(',').map(|name| name.trim().to_owned()).collect()
+        };
+        self.targets().flat_map(split).collect()
+    }
+
+    /// Whether a column is one of the targets.
+    #[must_use]
+    pub fn is_target(&self, column: &str) -> bool {
+        self.targets().any(|name| name == column)
+    }
+
+    /// Whether a target's cells list any number of codes.
+    #[must_use]
+    pub fn is_multilabel(&self, column: &str) -> bool {
+        lists(&self.multilabel, column)
+    }
+
+    /// Whether `--text` names the column.
+    #[must_use]
+    pub fn is_text(&self, column: &str) -> bool {
+        lists(&self.text, column)
+    }
+
+    /// Whether the job has several tasks: several targets, or a list of codes. Any of their labels may be missing.
+    #[must_use]
+    pub fn has_tasks(&self) -> bool {
+        !self.more_targets.is_empty() || !self.multilabel.is_empty()
+    }
+
+    /// Returns the first option that asks for texts, codes or several tasks, if there is one.
+    #[must_use]
+    pub fn coding_option(&self) -> Option<&'static str> {
+        let options = [
+            ("--text", !self.text.is_empty()),
+            ("--codes", !self.codes.is_empty()),
+            ("--multilabel", !self.multilabel.is_empty()),
+            ("a second --target", !self.more_targets.is_empty()),
+        ];
+        options.into_iter().find_map(|(option, is_given)| is_given.then_some(option))
+    }
+
+    /// Whether the job reads its classes as codes with titles. Other jobs run on nodes that know neither.
+    #[must_use]
+    pub fn uses_titles(&self) -> bool {
+        self.coding_option().is_some()
+    }
+
+    /// Whether the job needs the family `mlp`, unless it has a base.
+    #[must_use]
+    pub fn needs_mlp(&self) -> bool {
+        self.has_tasks() || !self.text.is_empty()
     }
 
     /// Returns the column that identifies the person: the option's, or else `card_person`. `names` are the dataset's
@@ -220,7 +315,7 @@ impl JobOptions {
             (is(&self.person), Reason::Person),
             (is(&self.duration), Reason::Duration),
             (is(&self.exposure), Reason::Exposure),
-            (is(&self.site) && !self.keeps(column), Reason::Site),
+            (is(&self.site) && !self.keeps(column) && !self.is_text(column), Reason::Site),
             (lists(&self.ignore, column), Reason::Ignored),
             (!self.columns.is_empty() && !lists(&self.columns, column), Reason::NotChosen),
         ]
@@ -228,9 +323,28 @@ impl JobOptions {
         .find_map(|(applies, reason)| applies.then_some(reason))
     }
 
+    /// Checks the options that name several targets or texts.
+    fn check_lists(&self) -> Result<(), String> {
+        let targets: Vec<&String> = self.targets().collect();
+        for (flag, names) in [("--target", &targets), ("--text", &self.text.iter().collect())] {
+            let is_repeated = |at: &usize| names.iter().take(*at).any(|own| *own == names[*at]);
+            if let Some(at) = (0..names.len()).find(is_repeated) {
+                return Err(format!("{flag} names column {:?} twice: name it once", names[at]));
+            }
+        }
+        if let Some(name) = self.multilabel.iter().find(|name| !self.is_target(name)) {
+            return Err(format!(
+                "--multilabel names column {name:?}, which is no target: add it with --target, or read it with --text"
+            ));
+        }
+        self.codes.check_targets(&targets)
+    }
+
     fn check_conflicts(&self) -> Result<(), String> {
+        let targets: Vec<String> = self.targets().cloned().collect();
         let roles = [
-            ("--target", self.target.as_slice()),
+            ("--target", targets.as_slice()),
+            ("--text", &self.text),
             ("--person", self.person.as_slice()),
             ("--duration", self.duration.as_slice()),
             ("--exposure", self.exposure.as_slice()),
@@ -240,6 +354,8 @@ impl JobOptions {
             ("--ignore", self.ignore.as_slice()),
             ("--category", &self.category),
             ("--number", &self.number),
+            ("--text", &self.text),
+            ("--multilabel", &self.multilabel),
         ];
         let keeping = [("--ignore", self.ignore.as_slice()), ("--keep", &self.keep)];
         // Within each group, a column may be named by only one option.

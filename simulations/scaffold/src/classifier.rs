@@ -20,7 +20,13 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     let label = text_column(&cards, &source.resolved).map_err(|problem| source.error(&problem))?;
 
     let mut names = vec![label.clone()];
-    for name in source.resolved.person.iter().chain(&source.resolved.site) {
+    for name in source
+        .resolved
+        .more_targets
+        .iter()
+        .chain(&source.resolved.person)
+        .chain(&source.resolved.site)
+    {
         if !names.contains(name) {
             names.push(name.clone());
         }
@@ -30,7 +36,7 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     let mut columns = source.count_with_codes(open, &names)?;
     let options = JobOptions {
         target: Some(label.clone()),
-        kind: Some(Kind::Classes),
+        kind: (!source.resolved.has_tasks()).then_some(Kind::Classes),
         ..source.resolved.clone()
     };
     let mut of_label = prediction::propose(source, &options, &mut columns, ask)?;
@@ -38,8 +44,11 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     let TableHints { kind, is_card_from_records, decisions, .. } = of_label.hints;
     (proposal.hints.kind, proposal.hints.is_card_from_records) = (kind, is_card_from_records);
     proposal.hints.decisions.extend(decisions);
-    proposal.hints.proposed.extend(of_label.hints.proposed.remove_entry(&label));
-    proposal.codebook.columns.extend(of_label.codebook.columns.remove_entry(&label));
+    for name in options.targets() {
+        proposal.hints.proposed.remove(name);
+        proposal.hints.proposed.extend(of_label.hints.proposed.remove_entry(name));
+        proposal.codebook.columns.extend(of_label.codebook.columns.remove_entry(name));
+    }
     (proposal.conditions, proposal.rules) = (of_label.conditions, of_label.rules);
     proposal.common_classes = of_label.common_classes;
     prediction::complete(source, proposal, &columns, ask)

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_data::Classes;
 use tributary_data::source::{Number, Row};
 use tributary_drafting::{Decision, TableHints, Target, Topic};
 use tributary_federation::error::{SimulationError, join_truncated};
@@ -28,12 +29,16 @@ pub(super) struct Skipped {
 
 /// What a job requires of a cell.
 enum Requirement {
+    /// Nothing.
+    Nothing,
     /// Anything, unless the card declares it missing. The proposal has dealt with all other cells.
     NotMarked,
     /// Any value.
     Present,
     /// One of these values.
     Listed(ValueIndex),
+    /// One of these classes.
+    Class(Classes),
     /// A number that passes this test.
     Number(fn(f64) -> bool),
 }
@@ -70,7 +75,10 @@ pub(super) fn read_durations(
 
 /// Whether the target is that of a classifier which names all of its classes.
 pub(super) fn lists_classes(target: &Target) -> bool {
-    matches!(target, Target::Pair { .. } | Target::Classes(_))
+    match target {
+        Target::Titled(spec) => spec.positive.is_none() || spec.negative.is_some(),
+        other => matches!(other, Target::Pair { .. } | Target::Classes(_)),
+    }
 }
 
 /// Finds the rows whose target, duration, exposure or person is unusable according to the card beside the table.
@@ -91,6 +99,12 @@ pub(super) fn find_unusable_rows(
         Target::Pair { positive, negative } => (listed(&[positive, negative]), None),
         Target::OneAgainstRest { .. } => (Requirement::Present, None),
         Target::Classes(classes) => (listed(&Vec::from_iter(classes)), None),
+        Target::Titled(spec) => {
+            let classes = spec.to_label().map(|label| Classes::from_label(&label, false));
+            (classes.map_or(Requirement::Present, Requirement::Class), None)
+        }
+        // A record trains the targets for which it has a label.
+        Target::Several(_) => (Requirement::Nothing, None),
         Target::Number { .. } => (Requirement::Number(|_| true), None),
         Target::Count { exposure, .. } => (
             Requirement::Number(|count| count >= 0.0 && count.fract() == 0.0),
@@ -106,8 +120,12 @@ pub(super) fn find_unusable_rows(
     let person = source.resolved.person.as_ref().map(|name| (name, Requirement::NotMarked));
     let mut skipped = Skipped::default();
     for (column, requirement) in [(label, target)].into_iter().chain(follow_up).chain(person) {
-        // The base of a stage takes the place of a card.
-        let inherited = source.resolved.earlier.as_ref().map(|_| ColumnCard::default());
+        if matches!(requirement, Requirement::Nothing) {
+            continue;
+        }
+        // The base of a stage, or a public list of codes, takes the place of a card.
+        let is_listed = column == label && !source.resolved.codes.is_empty();
+        let inherited = (is_listed || source.resolved.earlier.is_some()).then(ColumnCard::default);
         let Some(card) = source.card.columns.get(column).or(inherited.as_ref()) else { continue };
         let requirement =
             if hints.is_proposed(column) { Requirement::NotMarked } else { requirement };
@@ -152,11 +170,16 @@ impl Skipped {
             spellings.insert(spelling);
         }
         let unexpected = join_truncated(unexpected, ", ");
+        let is_listed = source.resolved.is_target(column) && !source.resolved.codes.is_empty();
+        let origin = if is_listed { "list of codes" } else { "card" };
         if usable_rows == 0 {
-            let problem = format!("no row of column {column:?} has a value that its card allows");
+            let problem =
+                format!("no row of column {column:?} has a value that its {origin} allows");
             let found =
                 if unexpected_rows > 0 { format!("; it has {unexpected}") } else { String::new() };
-            return Err(source.error(&format!("{problem}{found}. Correct the card or the table")));
+            return Err(
+                source.error(&format!("{problem}{found}. Correct the {origin} or the table"))
+            );
         }
         if missing_rows + unexpected_rows == 0 {
             return Ok(());
@@ -178,7 +201,9 @@ impl Skipped {
         if unexpected_rows > 0 {
             let rows = count_of_rows(unexpected_rows);
             report(
-                format!("has {unexpected} in {rows}, which its card or its role does not allow"),
+                format!(
+                    "has {unexpected} in {rows}, which its {origin} or its role does not allow"
+                ),
                 true,
             );
         }
@@ -190,6 +215,8 @@ impl Requirement {
     /// Whether the only cell of `row` meets the requirement. `raw` is that row before the card is applied.
     fn admits(&self, row: &Row, raw: &Row, scratch: &mut Vec<u8>) -> bool {
         match self {
+            Self::Nothing => true,
+            Self::Class(classes) => classes.find(row.cell(0).text(scratch)).is_some(),
             Self::NotMarked => {
                 !row.cell(0).text(scratch).is_empty() || raw.cell(0).text(scratch).is_empty()
             }

@@ -15,6 +15,7 @@ mod sites;
 mod source;
 mod split;
 mod stage;
+mod targets;
 mod tuning;
 
 use std::collections::HashMap;
@@ -37,6 +38,7 @@ use tributary_value::terminal::printable;
 pub use self::options::Options;
 use self::source::{Source, dataset_name};
 pub use self::split::{Split, scenario_text};
+pub use self::targets::read_codes;
 
 /// The file beside the job that lists the decisions.
 const DECISIONS_FILE: &str = "decisions.json";
@@ -80,6 +82,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     }
     let earlier = stage::open_base(options)?;
     let mut job_options = options.for_job();
+    job_options.codes = options.codes.as_deref().map(read_codes).transpose()?.unwrap_or_default();
     // Loading the scenario below reports a base model that is not available.
     job_options.tuning.is_encoder = match options.base.as_deref().map(is_encoder) {
         Some(Err(error @ HubError::Timm(_))) => {
@@ -168,7 +171,10 @@ fn draft(
     job: &JobOptions,
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
-    with_source(&with_picture_size(options, job), job, &NumberColumns::every(), |source| {
+    let targets = job.targets().flat_map(|target| target.split(',').chain([target.as_str()]));
+    let is_tuning = options.base.is_some() && !is_classifier(job);
+    let numbers = NumberColumns::every().with_lists(targets.filter(|_| !is_tuning));
+    with_source(&with_picture_size(options, job), job, &numbers, |source| {
         let contents = match (&options.network, &options.base) {
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
@@ -228,7 +234,7 @@ impl DraftContents {
         let (summary, settings) = match &job.task {
             Task::Prediction(draft) => {
                 let (target, read, left_out) =
-                    (&draft.column, draft.inputs.len(), draft.left_out.len());
+                    (draft.target.name(&draft.column), draft.inputs.len(), draft.left_out.len());
                 (
                     format!("predicts {target}; columns read: {read}, left out: {left_out}"),
                     &draft.settings,
@@ -237,7 +243,7 @@ impl DraftContents {
             Task::Classifier(draft) => (
                 format!(
                     "predicts {} with {}",
-                    draft.column,
+                    draft.target.name(&draft.column),
                     source.options.base.as_ref().unwrap_or(&draft.base)
                 ),
                 &draft.settings,

@@ -1,10 +1,12 @@
 //! `tributary new --network`: drafts the job of a researcher's own network, and proposes the shapes and bounds that the
 //! table's card does not state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_data::source::LABEL;
-use tributary_drafting::{Decision, ProposedColumn, TableHints, Topic, network_columns};
+use tributary_data::source::{LABEL, Row};
+use tributary_drafting::{
+    Decision, ProposedColumn, TableHints, Task, Topic, network_columns, several_network_targets,
+};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
 use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, PICTURE};
@@ -12,9 +14,11 @@ use tributary_job::spec::ImageShape;
 use tributary_profile::conformance::ColumnCounter;
 use tributary_profile::training::{TrainingProposal, folder_classes};
 use tributary_profile::{Proposals, Ranges, propose_codebook};
+use tributary_value::matching::is_missing;
 
 use crate::DraftContents;
 use crate::source::Source;
+use crate::targets::{describe_suppliers, read_text};
 
 /// Drafts the job for the network whose section `[model]` has the text `model`.
 ///
@@ -25,8 +29,49 @@ pub(super) fn draft(source: &Source<'_>, model: &str) -> Result<DraftContents, S
     let mut proposal = propose(source, names.clone())?;
     let notes = describe_ranges(source, names, &proposal.codebook)?;
     proposal.hints.decisions.extend(notes);
-    let job = source.draft(&mut proposal, &source.count_sites()?, &mut |_| None)?;
+    let targets = several_network_targets(model);
+    let has_labels = find_labels_by_site(source, &targets)?;
+    if !has_labels.is_empty() {
+        proposal.hints.decisions.extend(describe_suppliers(targets.iter(), &has_labels));
+    }
+    let mut job = source.draft(&mut proposal, &source.count_sites()?, &mut |_| None)?;
+    if let Task::Network(draft) = &mut job.task {
+        let is_absent = |at: usize| has_labels.values().any(|flags| flags.get(at) == Some(&false));
+        let absent = targets.into_iter().enumerate().filter(|(at, _)| is_absent(*at));
+        draft.optional_targets.extend(absent.map(|(_, target)| target));
+    }
     DraftContents::new(source, &job)
+}
+
+/// Returns, by site, whether it has a label for each target. The result is empty without a site column or targets.
+fn find_labels_by_site(
+    source: &Source<'_>,
+    targets: &[String],
+) -> Result<BTreeMap<String, Vec<bool>>, SimulationError> {
+    let mut has_labels = BTreeMap::<String, Vec<bool>>::new();
+    let Some(site) = source.resolved.site.as_ref().filter(|_| !targets.is_empty()) else {
+        return Ok(has_labels);
+    };
+    let names = Vec::from_iter(targets.iter().chain([site]).map(String::as_str));
+    let mut table = TextTable::open_columns(source.file, &names)?;
+    while let Some(row) = table.next()? {
+        let site = read_text(row, targets.len());
+        let flags = has_labels.entry(site).or_insert_with(|| vec![false; targets.len()]);
+        for (at, flag) in flags.iter_mut().enumerate() {
+            *flag = *flag || has_label(row, at);
+        }
+    }
+    has_labels.remove("");
+    Ok(has_labels)
+}
+
+fn has_label(row: &Row, at: usize) -> bool {
+    if row.is_array(at) {
+        let mut elements = Vec::new();
+        return row.read_array(at, &mut elements).is_ok() && elements.iter().any(|v| !v.is_nan());
+    }
+    let text = read_text(row, at);
+    !text.is_empty() && !is_missing(text.as_bytes())
 }
 
 /// Returns the size in which a network reads a folder's pictures.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
 use tributary_drafting::hours::parse_hours;
-use tributary_drafting::{EpsilonTarget, FAMILIES, JobOptions, Kind, TuningOptions};
+use tributary_drafting::{CodeList, EpsilonTarget, FAMILIES, JobOptions, Kind, TuningOptions};
 use tributary_federation::tables::user_tables::TableFormat;
 use tributary_settings::edit::Setting;
 
@@ -19,13 +19,27 @@ pub struct Options {
     pub table: PathBuf,
     /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
     /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
+    /// Repeat the option, or write `a,b`, for several targets. Each of them holds classes, yes or no, or lists of codes, and
+    /// any of its cells may be empty.
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network", "describe"])]
-    pub target: Option<String>,
+    pub target: Vec<String>,
+    /// Read a column of texts as hashed words, beside the other columns. The model is then a regression, whose weights start
+    /// from the classes' titles or names. Repeatable; name the most telling text first. With an encoder as --base, the one
+    /// column that it reads.
+    #[arg(long, value_name = "COLUMN")]
+    pub text: Vec<String>,
+    /// A public list of the target's codes: a table with the columns `code` and `title`, and `target` if the job has
+    /// several. Every listed code is learned, however rare.
+    #[arg(long, value_name = "FILE")]
+    pub codes: Option<PathBuf>,
+    /// A target whose cells list any number of codes, as in `0801;0850`, `a|b` or `["a", "b"]`. Repeatable.
+    #[arg(long, value_name = "COLUMN")]
+    pub multilabel: Vec<String>,
     /// Train your own network: FILE is what `tributary.export(...).save(FILE)` writes in Python for a module and
     /// its loss. The network names the columns that it reads.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::read_to_string(path), conflicts_with_all = [
         "target", "base", "duration", "exposure", "positive", "kind", "family", "keep", "keep_all", "ignore", "category",
-        "number",
+        "number", "text", "codes", "multilabel",
     ])]
     pub network: Option<String>,
     /// Print the columns as a network reads them, as JSON, and write nothing. The Python package uses this before it exports.
@@ -102,7 +116,7 @@ pub struct Options {
     /// Epsilon of the privacy guarantee, or `none` to train without differential privacy.
     #[arg(epsilon_option(), default_value_t, value_parser = |text: &str| parse_epsilon(text).map(EpsilonTarget))]
     pub epsilon: EpsilonTarget,
-    /// The model family [default: trees].
+    /// The model family [default: trees, or mlp with --text or several targets].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
     /// Shorten the job until its estimated time on one processor core of the largest agency is at most this many hours, and
@@ -137,7 +151,11 @@ impl Options {
             folder.map_or_else(|| base.clone(), |path| path.to_string_lossy().into_owned())
         };
         JobOptions {
-            target: self.target.clone(),
+            target: self.target.first().cloned(),
+            more_targets: self.target.iter().skip(1).cloned().collect(),
+            multilabel: self.multilabel.clone(),
+            codes: CodeList::default(),
+            text: self.text.clone(),
             duration: self.duration.clone(),
             event: self.event.clone(),
             positive: self.positive.clone(),

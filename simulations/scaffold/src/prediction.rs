@@ -34,10 +34,8 @@ fn describe_ranges(
     let mut ranges = Ranges::default();
     for column in &columns.all {
         let name = &column.name;
-        let is_label = [&options.target, &options.duration, &options.exposure]
-            .into_iter()
-            .flatten()
-            .any(|role| role == name);
+        let follow_up = [&options.duration, &options.exposure].into_iter().flatten();
+        let is_label = options.targets().chain(follow_up).any(|role| role == name);
         let is_feature = options.exclusion(name).is_none()
             && proposal.hints.left_out.iter().all(|left_out| left_out.column != *name);
         if let Some(card) = proposal.codebook.columns.get(name)
@@ -68,6 +66,7 @@ pub(super) fn propose(
         card: &source.card,
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
         strings: &strings,
+        code_counts: &source.targets.counts,
         mapping: source.file.mapping(),
         epsilon: source.options.epsilon.0,
         // The first model family is boosted trees.

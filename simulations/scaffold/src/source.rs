@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 
 use tributary_data::DataError;
-use tributary_data::source::{PERSON, column_key, table_name};
+use tributary_data::source::{PERSON, column_key, list_of_field, table_name};
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{
-    Ask, DEFAULT_FAMILY, Decision, DraftedJob, JobOptions, JobSettings, LeftOut, Reason, Topic,
-    default_delta, draft_job, sanitise_name,
+    Ask, Decision, DraftedJob, JobOptions, JobSettings, LeftOut, Reason, Topic, default_delta,
+    default_family, draft_job, sanitise_name,
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
@@ -20,6 +20,7 @@ use tributary_value::terminal::printable;
 
 use crate::options::Options;
 use crate::sites::{Sites, numbered_agencies};
+use crate::targets::TargetSurvey;
 
 /// What stands for the agency in messages about the card beside a table.
 pub(super) const CARD_OWNER: &str = "the card";
@@ -37,6 +38,8 @@ pub(super) struct Source<'a> {
     job: JobOptions,
     /// The options, resolved against `names`.
     pub resolved: JobOptions,
+    /// The findings about the targets. A job with one target and neither texts nor codes needs none.
+    pub targets: TargetSurvey,
     /// The columns of the file that cannot be read.
     unreadable: Vec<LeftOut>,
 }
@@ -72,20 +75,43 @@ impl<'a> Source<'a> {
         let pixels = later_pixels(&card);
         names.retain(|name| !pixels.contains(&column_key(name)));
         let spellings: Vec<&str> = names.iter().map(String::as_str).collect();
-        let single = [&job.target, &job.site, &job.duration, &job.exposure].into_iter().flatten();
-        let repeated = [&job.keep, &job.ignore, &job.category, &job.number].into_iter().flatten();
+        let mut job = job.clone().with_targets(job.split_targets(&spellings));
+        let single =
+            job.targets().chain([&job.site, &job.duration, &job.exposure].into_iter().flatten());
+        let repeated =
+            [&job.keep, &job.ignore, &job.category, &job.number, &job.text, &job.multilabel];
+        let repeated = repeated.into_iter().flatten();
         let person = job.person_column(&spellings, card.person.as_deref());
+        let unreadable = unreadable_columns(file, table.names());
+        let is_list = |name: &&String| {
+            let mut lists = unreadable.iter().filter_map(|leaf| list_of_field(leaf));
+            lists.any(|list| column_key(list) == column_key(name))
+        };
+        if let Some(name) = job.targets().find(is_list) {
+            return Err(SimulationError::Data(format!(
+                "column {name:?} holds Parquet's lists of texts, which cannot be read: join each list into one text with \
+                 \";\", and write \"none\" for an empty list"
+            )));
+        }
         for name in single.chain(repeated).map(String::as_str).chain(person) {
             // The reader's error names the file and suggests a similar column.
             table.column_index(name)?;
         }
         let resolved = job.resolve(&spellings, card.person.as_deref());
-        let resolved = resolved.map_err(SimulationError::Settings)?;
-        let unreadable = unreadable_columns(file, table.names());
+        let mut resolved = resolved.map_err(SimulationError::Settings)?;
+        let mut targets = TargetSurvey::default();
+        if resolved.uses_titles() && resolved.earlier.is_none() {
+            // A card from the records lists whole cells, even if they are lists.
+            let is_public = file.card().is_none_or(|card| !card.is_from_records);
+            let public = if is_public { &card } else { &Codebook::default() };
+            targets = TargetSurvey::read(file, public, &resolved)?;
+            job.multilabel.extend_from_slice(&targets.lists);
+            resolved.multilabel.extend_from_slice(&targets.lists);
+        }
         let unreadable = unreadable.iter().map(|name| LeftOut::new(name, Reason::Unreadable));
         let nested = table.nested_fields().iter().map(|name| LeftOut::new(name, Reason::Nested));
         let unreadable = unreadable.chain(nested).collect();
-        Ok(Self { options, file, card, names, job, resolved, unreadable })
+        Ok(Self { options, file, card, names, job, resolved, targets, unreadable })
     }
 
     /// Opens the table with the columns `names`.
@@ -135,7 +161,7 @@ impl<'a> Source<'a> {
 
     /// Returns the model family of a prediction job.
     pub fn family(&self) -> &str {
-        self.options.family.as_deref().unwrap_or(DEFAULT_FAMILY)
+        self.options.family.as_deref().unwrap_or_else(|| default_family(&self.resolved))
     }
 
     /// Counts the values of `table`, whose columns are `names`.
@@ -239,6 +265,7 @@ impl<'a> Source<'a> {
     ) -> Result<DraftedJob, SimulationError> {
         let (agencies, sites) = self.choose_agencies(columns)?;
         let TrainingProposal { codebook, hints, .. } = proposal;
+        hints.decisions.extend_from_slice(&self.targets.decisions);
         hints.decisions.extend(sites.iter().flat_map(Sites::decisions));
         hints.decisions.splice(..0, self.card_note());
         hints.decisions.extend(self.file.pattern().map(|pattern| {

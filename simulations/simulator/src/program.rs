@@ -14,6 +14,7 @@ pub use crate::cli::{CatalogueCommand, Command, JobCommand, ModelCommand, Task};
 use crate::commands;
 pub use crate::commands::evaluate::pin;
 pub use crate::pinning::pin_file;
+pub use tributary_scaffold::read_codes;
 
 /// Exit code for evidence that failed verification.
 const EXIT_NOT_VERIFIED: u8 = 3;

@@ -44,7 +44,8 @@ const MAX_ROWS_PER_PERSON: f64 = 50.0;
 /// The inputs of the decision, apart from the column.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Context<'a> {
-    pub outcomes: &'a Outcomes,
+    /// The sampled values of each target that holds no lists.
+    pub outcomes: &'a [Outcomes],
     pub threshold: Threshold,
     /// Whether the model is boosted trees, which can isolate sentinels that are clamped to a bound. Other families read
     /// sentinels as missing unless one of the sentinels could be a top-coded value, such as an income of "99999 or
@@ -251,7 +252,7 @@ fn check_leak(
     plan: &mut Plan<'_>,
 ) -> Result<(), Reason> {
     let name = &column.name;
-    let reason = match context.outcomes.leak(column) {
+    let reason = match context.outcomes.iter().find_map(|outcomes| outcomes.leak(column)) {
         None => return Ok(()),
         Some(Leak::ConstantPerValue) => {
             suggest_person(column, context.threshold, plan);
@@ -329,9 +330,8 @@ fn numeric(column: &mut Column, context: Context<'_>, plan: &mut Plan<'_>) -> Fe
     }
     let numbers = Measurements::new(column, Some(FEATURE_STRICTNESS));
     let mut feature_target_pairs = Vec::new();
-    if context.outcomes.is_numeric {
-        feature_target_pairs =
-            context.outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
+    if let Some(outcomes) = context.outcomes.iter().find(|outcomes| outcomes.is_numeric) {
+        feature_target_pairs = outcomes.paired_with(column.sample.iter().map(|cell| cell.number));
         feature_target_pairs.retain(|(number, _)| (numbers.min..=numbers.max).contains(number));
     }
     let bounds::Scale { min, max, transform } = bounds::scale(&numbers, &feature_target_pairs);

@@ -1,7 +1,7 @@
 //! Proposes the classes of a target. Two classes are listed with the commoner one first, because a draft takes the
 //! second for the positive class if nothing else decides.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use tributary_decisions::{Ask, Decision, Question, Topic};
 use tributary_job::catalogue::ColumnCard;
@@ -9,6 +9,7 @@ use tributary_job::spec::MAX_CLASSES;
 use tributary_value::matching::parse_bool;
 
 use super::categories;
+use super::code_lists::looks_like_list;
 use super::label::Request;
 use super::leaks::Outcomes;
 use super::plan::{Plan, has_value, is_one_of, literal, reference};
@@ -36,11 +37,13 @@ pub(super) fn propose(
         return marked_or_empty(column, only_value, request, plan, ask);
     }
     let has_named_kind = request.options.named_kind().is_some();
-    let max = if has_named_kind { MAX_CLASSES } else { MAX_AUTOMATIC_CLASSES };
+    let max =
+        if has_named_kind || request.expects_codes { MAX_CLASSES } else { MAX_AUTOMATIC_CLASSES };
     let too_many = || {
         format!(
             "column {name:?} has more than {max} different values. A model learns up to {MAX_CLASSES} classes with --kind \
-             classes, and numbers with --kind number. To tune a language model on texts, name the model with --base"
+             classes, more with a public list (--codes), lists of codes with --multilabel, and numbers with --kind number. To \
+             tune a language model on texts, name the model with --base"
         )
     };
     // A value is common if enough persons share it. A column with more than `max` distinct values passes this check if
@@ -50,6 +53,21 @@ pub(super) fn propose(
         return Err(too_many());
     }
     plan.require_value(column);
+    let texts: HashSet<&str> = values.iter().map(|value| value.text.as_str()).collect();
+    let is_list = |value: &&Value| looks_like_list(&value.text, |part| texts.contains(part));
+    let lists: Vec<&Value> = values.iter().copied().filter(is_list).collect();
+    // `--category` already says that they are classes, and `--positive` that one of them matters.
+    if !lists.is_empty()
+        && !request.options.category.contains(name)
+        && request.options.positive_value().is_none()
+    {
+        let text = format!(
+            "Column {name:?} has {}, which may list several codes, but each is read as a class of its own.",
+            quote_values(lists)
+        );
+        let decision = Decision::new(Topic::Classes, name, text);
+        plan.decisions.push(decision.with_option("--multilabel", name).warn_if(true));
+    }
     let merged = merge_boolean_spellings(
         name,
         &values,
@@ -159,8 +177,13 @@ fn drop_rare_classes<'a>(
             .push(Decision::new(Topic::Classes, name, text).warn_if(request.epsilon.is_some()));
         return Ok(classes);
     }
+    let fate = if request.is_one_of_several {
+        "train only the other targets,"
+    } else {
+        "are not trained on"
+    };
     let text = format!(
-        "Because {rare_description}, such rows ({}) are not trained on and the model never predicts these classes.",
+        "Because {rare_description}, such rows ({}) {fate} and the model never predicts these classes.",
         count_of_rows(rare.iter().map(|value| value.rows).sum())
     );
     plan.decisions

@@ -39,6 +39,10 @@ pub(super) struct Request<'a> {
     /// The kind that the options or the card demand.
     pub kind: Option<Kind>,
     pub epsilon: Option<f64>,
+    /// Whether the job reads texts or has several targets, so that a target may well have hundreds of classes.
+    pub expects_codes: bool,
+    /// Whether the job has other targets.
+    pub is_one_of_several: bool,
     /// How many persons must share a class before the job lists it.
     pub threshold: Threshold,
 }
@@ -71,13 +75,14 @@ pub(super) fn propose(
 ) -> Result<Proposed, String> {
     if column.present() == 0 {
         return Err(format!(
-            "column {:?} is empty. If it holds lists of messages, name a language model with --base",
+            "column {:?} is empty. If it holds lists of codes, name it with --multilabel; for lists of messages, name a \
+             language model with --base",
             column.name
         ));
     }
     let kind = match request.kind {
         Some(kind) => kind,
-        None => guess_kind(column, request.threshold, ask)?,
+        None => guess_kind(column, request, ask)?,
     };
     let (card, outcomes) = match kind {
         Kind::Classes => classes::propose(column, request, plan, ask)?,
@@ -113,12 +118,18 @@ pub(super) fn number_card(min: f64, max: f64) -> ColumnCard {
 }
 
 /// Infers the kind of target from its values, and prompts the user if they are ambiguous.
-fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kind, String> {
+pub(super) fn guess_kind(
+    column: &Column,
+    request: Request<'_>,
+    ask: Ask<'_>,
+) -> Result<Kind, String> {
+    let threshold = request.threshold;
     let (name, distinct_number_count) = (&column.name, column.distinct_numbers());
     let value_count = column.values().count();
     if value_count <= 2
         || 2 * distinct_number_count < value_count
-        || (column.profile.has_numeric_codes && value_count <= MAX_AUTOMATIC_CLASSES)
+        || (column.profile.has_numeric_codes
+            && (value_count <= MAX_AUTOMATIC_CLASSES || request.expects_codes))
     {
         return Ok(Kind::Classes);
     }

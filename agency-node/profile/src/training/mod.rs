@@ -10,6 +10,7 @@ mod categories;
 mod choice;
 mod classes;
 mod cleaning;
+mod code_lists;
 mod dates;
 mod described;
 mod follow_up;
@@ -19,6 +20,7 @@ mod leaks;
 mod plan;
 mod proposer;
 mod target_bounds;
+mod targets;
 mod texts;
 
 use std::collections::BTreeSet;
@@ -27,8 +29,10 @@ use tributary_data::mapping::Mapping;
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints};
 use tributary_job::catalogue::{CategoryCard, Codebook};
 
+pub use self::code_lists::CodeCounts;
 pub use self::plan::{literal, reference};
 pub use self::proposer::propose_for_prediction;
+pub use self::targets::listed_values;
 pub use self::texts::{TextSample, has_user_message};
 
 /// What a job on a local table is meant to learn, and what is already known about the table.
@@ -43,6 +47,8 @@ pub struct Request<'a> {
     pub is_card_from_records: bool,
     /// The columns that held strings in the data frame from which the table was written.
     pub strings: &'a [String],
+    /// The single codes of the targets. Those of every target that holds lists are needed.
+    pub code_counts: &'a [CodeCounts],
     /// The mapping with which the table was read.
     pub mapping: &'a Mapping,
     /// The job's epsilon, if it has differential privacy.

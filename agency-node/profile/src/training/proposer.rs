@@ -8,7 +8,7 @@ use super::choice::{self, Context, Feature};
 use super::follow_up::{FollowUp, exposure_hint};
 use super::leaks::Outcomes;
 use super::plan::Plan;
-use super::{Request, TrainingProposal, described, label};
+use super::{Request, TrainingProposal, described, label, listed_values, targets};
 use crate::counts::{Column, Columns};
 
 /// With `--keep-all`, the job lists every category value if the table has fewer rows than this and no person column. In
@@ -45,8 +45,16 @@ pub fn propose_for_prediction(
         plan: Plan::new(request.mapping),
         threshold: Threshold::new(columns.rows, request.epsilon.is_some(), has_persons),
     };
-    let target = find(columns, &options.target).ok_or("the table has no such target column")?;
-    let outcomes = proposer.propose_target(target, ask)?;
+    let mut outcomes = Vec::new();
+    for name in options.targets() {
+        let target = columns.all.iter_mut().find(|column| column.name == *name);
+        let target = target.ok_or("the table has no such target column")?;
+        if options.is_multilabel(name) {
+            proposer.propose_codes(target)?;
+        } else {
+            outcomes.push(proposer.propose_target(target, ask)?);
+        }
+    }
     for (role, name) in
         [(FollowUp::Duration, &options.duration), (FollowUp::Exposure, &options.exposure)]
     {
@@ -69,6 +77,7 @@ pub fn propose_for_prediction(
     proposer.propose_features(columns, &outcomes);
     let Proposer { mut proposal, mut plan, .. } = proposer;
     if let Some(target) = find(columns, &options.target)
+        && !options.uses_titles()
         && !proposal.hints.proposed.is_empty()
         && !proposal.hints.is_proposed(&target.name)
         && let Some(card) = proposal.codebook.columns.get_mut(&target.name)
@@ -124,8 +133,15 @@ impl<'a> Proposer<'a> {
 
     fn propose_target(&mut self, column: &mut Column, ask: Ask<'_>) -> Result<Outcomes, String> {
         let Request { options, epsilon, .. } = *self.request;
-        if let Some(card) = self.description(column) {
+        let listed = options.codes.of_target(&column.name);
+        let from_list = (!listed.is_empty()).then(ColumnCard::default);
+        if let Some(card) = from_list.as_ref().or_else(|| self.description(column)) {
             self.plan.decisions.extend(described::check_bounds(column, card));
+            // A single code marks the positive class, beside which all values are allowed.
+            if options.has_tasks() && (listed.len() > 1 || card.category.is_some()) {
+                let values = listed_values(&column.name, self.request.card, options);
+                self.plan.decisions.extend(targets::report_unlisted(column, &values));
+            }
             return Ok(described::outcomes(column, card, options));
         }
         let stated = self.request.card.columns.get(&column.name);
@@ -136,12 +152,25 @@ impl<'a> Proposer<'a> {
         // Row filters and mapping rules see the file's own cells, which may be codes.
         column.add_spellings(code);
         let has_classes = event.is_some() || self.known_levels(column).is_some();
+        let (expects_codes, is_one_of_several) = (options.uses_titles(), options.has_tasks());
+        let alone = is_one_of_several.then(|| options.for_target(&column.name));
+        let options = alone.as_ref().unwrap_or(options);
         let kind = options.target_kind()?.or(has_classes.then_some(Kind::Classes));
-        let request = label::Request { options, kind, epsilon, threshold: self.threshold };
-        let proposed = label::propose(column, request, &mut self.plan, ask)?;
-        self.proposal.hints.kind = Some(proposed.kind);
-        self.proposal.hints.other_kind = label::other_kind(column, &proposed);
-        let mut card = ColumnCard { event: proposed.card.event.clone().or(event), ..proposed.card };
+        let threshold = self.threshold;
+        let request =
+            label::Request { options, kind, epsilon, expects_codes, is_one_of_several, threshold };
+        let (card, outcomes) = if is_one_of_several {
+            let plan = Plan::new(self.request.mapping);
+            let (card, outcomes, decisions) = targets::propose_classes(column, request, plan, ask)?;
+            self.plan.decisions.extend(decisions);
+            (card, outcomes)
+        } else {
+            let proposed = label::propose(column, request, &mut self.plan, ask)?;
+            self.proposal.hints.kind = Some(proposed.kind);
+            self.proposal.hints.other_kind = label::other_kind(column, &proposed);
+            (proposed.card, proposed.outcomes)
+        };
+        let mut card = ColumnCard { event: card.event.clone().or(event), ..card };
         if let Some(own) = &mut card.category {
             // The codes can decide which class is the event.
             own.codes = own
@@ -152,7 +181,25 @@ impl<'a> Proposer<'a> {
                 .unwrap_or_default();
         }
         self.record(column, card, ProposedColumn::default());
-        Ok(proposed.outcomes)
+        Ok(outcomes)
+    }
+
+    /// Proposes the codes of a target that holds lists, unless a public list or the card has them.
+    fn propose_codes(&mut self, column: &Column) -> Result<(), String> {
+        let (Request { options, card, code_counts, .. }, name) = (*self.request, &column.name);
+        let counts = code_counts.iter().find(|counts| counts.column == *name);
+        let counts =
+            counts.ok_or_else(|| format!("the codes of column {name:?} were not counted"))?;
+        let is_described = self.description(column).is_some_and(|card| card.category.is_some());
+        if is_described || !options.codes.of_target(name).is_empty() {
+            self.plan.decisions.extend(counts.report_unlisted(&listed_values(name, card, options)));
+            return Ok(());
+        }
+        let keeps_rare = options.keep_all || options.keeps(name);
+        let (codes, warning) = counts.propose(self.threshold, keeps_rare)?;
+        self.plan.decisions.extend(warning);
+        self.record(column, categories::card(codes), ProposedColumn::default());
+        Ok(())
     }
 
     fn propose_follow_up(&mut self, role: FollowUp, column: &mut Column) {
@@ -167,13 +214,14 @@ impl<'a> Proposer<'a> {
         self.record(column, card.unwrap_or_default(), ProposedColumn::default());
     }
 
-    fn propose_features(&mut self, columns: &mut Columns, outcomes: &Outcomes) {
+    fn propose_features(&mut self, columns: &mut Columns, outcomes: &[Outcomes]) {
         let Request { options, is_for_trees, .. } = *self.request;
         let context =
             Context { outcomes, threshold: self.threshold, is_for_trees, keeps_leaks: false };
         let mut candidates: Vec<&mut Column> = columns.all.iter_mut().collect();
         candidates.retain(|column| {
-            Some(&column.name) != options.target.as_ref()
+            !options.is_target(&column.name)
+                && !options.is_text(&column.name)
                 && options.exclusion(&column.name).is_none()
         });
         // Whether the table may exclude a described column depends on whether the job uses a proposed one.
@@ -186,7 +234,7 @@ impl<'a> Proposer<'a> {
             uses_table |= matches!(verdict, Ok(Some(_)));
             judged.push((column, verdict));
         }
-        if judged.iter().all(|(_, verdict)| verdict.is_err()) {
+        if options.text.is_empty() && judged.iter().all(|(_, verdict)| verdict.is_err()) {
             // No feature remains, so use the columns that were left out for target leakage. A model with a warning is
             // more useful than no model.
             for (column, verdict) in &mut judged {
@@ -259,7 +307,7 @@ impl<'a> Proposer<'a> {
 /// Whether a data frame's strings are categories. The numerals of a target may still be quantities.
 fn holds_texts(request: &Request<'_>, column: &Column) -> bool {
     let is_numeric_target =
-        request.options.target.as_ref() == Some(&column.name) && column.profile.numbers.count > 0;
+        request.options.is_target(&column.name) && column.profile.numbers.count > 0;
     request.strings.contains(&column.name) && column.has_plain_strings() && !is_numeric_target
 }
 

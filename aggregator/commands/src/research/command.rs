@@ -6,6 +6,7 @@ use clap::Subcommand;
 use super::catalogue::Catalogue;
 use super::evaluate::{Evaluate, PinJob};
 use super::fairness::FairnessCommand;
+use super::first_job::ReadCodes;
 use super::job::JobCommand;
 use super::lineage::LineageArgs;
 use super::model::Model;
@@ -69,9 +70,13 @@ pub enum ModelReport {
 }
 
 impl ResearchCommand {
-    pub(crate) async fn run(self, pin_file: Option<PinFile>) -> anyhow::Result<()> {
+    pub(crate) async fn run(
+        self,
+        pin_file: Option<PinFile>,
+        read_codes: Option<ReadCodes>,
+    ) -> anyhow::Result<()> {
         match self {
-            Self::Job(group) => group.command.run(&group.target, pin_file).await,
+            Self::Job(group) => group.command.run(&group.target, pin_file, read_codes).await,
             Self::Model(group) => group.command.run(&group.target).await,
             Self::Catalogue(group) => group.command.run(&group.target).await,
             Self::Question(question) => question.run().await,

@@ -1,6 +1,8 @@
 //! The `tributary job new` command. It fetches the dataset cards, project and study from which [`drafting`] generates
 //! a job file.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
@@ -11,7 +13,7 @@ use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::studies::StudyStatus;
 use tributary_control_plane::submission::declared_records;
 use tributary_drafting::hours::{TimedDraft, parse_hours};
-use tributary_drafting::{EpsilonTarget, FAMILIES, Kind, describe_earlier_model};
+use tributary_drafting::{CodeList, EpsilonTarget, FAMILIES, Kind, describe_earlier_model};
 use tributary_hub_client::HubError;
 use tributary_job::{JobSpec, Operation, WrittenJob};
 use tributary_messages::{Diagnostic, note, warning};
@@ -24,6 +26,10 @@ use super::agencies::AgencyArgs;
 use super::submit::{PinFile, pin_draft};
 use crate::client::Client;
 
+/// Reads a list of codes. The program passes it in, because the aggregator's crates must not contain the code that reads
+/// tables.
+pub type ReadCodes = fn(&Path) -> anyhow::Result<CodeList>;
+
 /// The options that describe the prediction task.
 #[derive(Debug, Clone, clap::Args)]
 pub struct JobOptions {
@@ -31,12 +37,27 @@ pub struct JobOptions {
     pub dataset: String,
     /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
     /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
+    /// Repeat the option, or write `a,b`, for several targets. Each of them holds classes, yes or no, or lists of codes, and
+    /// an agency may lack any of them.
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
-    pub target: Option<String>,
+    pub target: Vec<String>,
+    /// Read a column of texts as hashed words, beside the other columns. The model is then a regression, whose weights start
+    /// from the classes' titles or names. May be repeated; name the most telling text first. With an encoder as --base, the
+    /// one column that it reads.
+    #[arg(long, value_name = "COLUMN")]
+    pub text: Vec<String>,
+    /// A public list of the target's codes: a table with the columns `code` and `title`, and `target` if the job has
+    /// several. It takes the place of the values on the cards.
+    #[arg(long, value_name = "FILE")]
+    pub codes: Option<PathBuf>,
+    /// A target whose cells list any number of codes, as in `0801;0850`, `a|b` or `["a", "b"]`. May be repeated.
+    #[arg(long, value_name = "COLUMN")]
+    pub multilabel: Vec<String>,
     /// Train your own network: FILE is what `tributary.export(...).save(FILE)` writes in Python for a module and
     /// its loss. The network names the columns that it reads.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::read_to_string(path), conflicts_with_all = [
         "target", "base", "duration", "exposure", "positive", "kind", "family", "keep", "keep_all", "ignore", "category",
+        "text", "codes", "multilabel",
     ])]
     pub network: Option<String>,
     /// The column with each record's follow-up time. The --target column then states whether an event occurred, and the
@@ -81,7 +102,7 @@ pub struct JobOptions {
     #[arg(epsilon_option(), value_parser = |text: &str| parse_epsilon(text).map(EpsilonTarget))]
     pub epsilon: Option<EpsilonTarget>,
     /// The model family [default: trees; or mlp (cox with --duration) if more agencies allow that family than allow
-    /// trees].
+    /// trees; mlp with --text or several targets].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
     /// Hold out 10 to 30 % of the records, and measure the trained model on them. This costs no extra epsilon.
@@ -170,14 +191,39 @@ impl Changes {
     }
 }
 
+impl JobOptions {
+    /// Converts the options, and reads the list of codes that they name.
+    pub(super) fn into_request(
+        self,
+        read_codes: Option<ReadCodes>,
+    ) -> anyhow::Result<DraftRequest> {
+        let codes = match &self.codes {
+            Some(path) => {
+                let read = read_codes.context(
+                    "this program reads no tables: for --codes, run `tributary job new`",
+                )?;
+                read(path).context("--codes")?
+            }
+            None => CodeList::default(),
+        };
+        let mut request = DraftRequest::from(self);
+        request.options.codes = codes;
+        Ok(request)
+    }
+}
+
 impl From<JobOptions> for DraftRequest {
     fn from(options: JobOptions) -> Self {
         let TuningOptions { base, prompt, conversations, context } = options.tuning;
+        let mut targets = options.target.into_iter();
         Self {
             agencies: options.roster.to_choice(),
             dataset: options.dataset,
             options: tributary_drafting::JobOptions {
-                target: options.target,
+                target: targets.next(),
+                more_targets: targets.collect(),
+                multilabel: options.multilabel,
+                text: options.text,
                 duration: options.duration,
                 event: options.event,
                 positive: options.positive,
@@ -279,7 +325,7 @@ pub(super) async fn draft(
 /// Records whether the request's base model is an encoder, or the model of an earlier job.
 fn with_kind_of_base(mut request: DraftRequest) -> anyhow::Result<DraftRequest> {
     if let Some(base) = &request.options.tuning.base
-        && let Ok(Some(Release { description, .. })) = Release::open(std::path::Path::new(base))
+        && let Ok(Some(Release { description, .. })) = Release::open(Path::new(base))
     {
         let earlier = describe_earlier_model(&description.model, &description.data)
             .map_err(anyhow::Error::msg)?;

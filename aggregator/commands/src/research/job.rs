@@ -150,7 +150,12 @@ pub struct JobArg {
 }
 
 impl JobCommand {
-    pub(crate) async fn run(self, target: &TargetArgs, pin: Option<PinFile>) -> anyhow::Result<()> {
+    pub(crate) async fn run(
+        self,
+        target: &TargetArgs,
+        pin: Option<PinFile>,
+        read_codes: Option<first_job::ReadCodes>,
+    ) -> anyhow::Result<()> {
         match self {
             Self::New { options, project, study, settings, submit, wait } => {
                 anyhow::ensure!(
@@ -161,7 +166,7 @@ impl JobCommand {
                 if let Some(base) = &mut options.tuning.base {
                     *base = client.resolve_base(base).await?;
                 }
-                let request = options.into();
+                let request = options.into_request(read_codes)?;
                 let study = StudyChoice { named: study.as_deref(), joins_own: submit };
                 let draft =
                     first_job::draft(client, &request, project.as_deref(), study, &settings, pin)

@@ -1,9 +1,11 @@
 //! Finds the cards of a job's agencies, its defaults from them, and the points on which they differ about a training job's columns.
 
 use tributary_drafting::columns::{Columns, Subject};
+use tributary_drafting::find_name;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::{Diagnostic, Level};
+use tributary_settings::nearest::nearest;
 
 use super::Entry;
 
@@ -39,6 +41,28 @@ pub fn apply_cards(spec: &mut WrittenJob, catalogue: &[Entry]) -> Option<Diagnos
     };
     let text = format!("{problem} (`tributary node dataset key`): {}", lacking.join(", "));
     (!lacking.is_empty()).then(|| Diagnostic::new(level, "key_unconfirmed", text))
+}
+
+/// Refuses a job with a target that no card lists, because an agency may lack any of several targets and the model would
+/// learn nothing about it. An agency without a card may have any column.
+pub(crate) fn check_targets(spec: &JobSpec, catalogue: &[Entry]) -> Result<(), String> {
+    let cards = cards_of_job(spec, catalogue);
+    if cards.len() < spec.agencies.len() || !spec.data.label.has_targets() || spec.only_evaluates()
+    {
+        return Ok(());
+    }
+    let listed: Vec<&str> =
+        cards.iter().flat_map(|(_, card)| card.columns.keys()).map(String::as_str).collect();
+    let Some(target) = spec.data.label.columns().find(|name| find_name(&listed, name).is_none())
+    else {
+        return Ok(());
+    };
+    let similar = nearest(target, listed.iter().copied());
+    Err(format!(
+        "no card of the job's agencies lists the target {target:?}{}: remove it from data.label.targets, or ask the \
+         agencies that have it to list it",
+        similar.map(|name| format!(" (did you mean {name:?}?)")).unwrap_or_default()
+    ))
 }
 
 /// Returns the entry and the card of each of the job's agencies that has a card for its dataset.

@@ -193,10 +193,15 @@ async fn uncovered_column_notes(
     }
     let note = |(columns, agencies): (String, Vec<String>)| {
         let agencies = agencies.join(", ");
+        let remedy = if study.columns.is_empty() && spec.data.optional_columns().next().is_some() {
+            ". That holds also for a target that an agency lacks, unless the study lists it in `columns`"
+        } else {
+            ""
+        };
         note!(
             "column_unpublished",
             "no dataset card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
-             even if they have approved the study"
+             even if they have approved the study{remedy}"
         )
     };
     Ok(by_columns.into_iter().map(note).collect())

@@ -120,6 +120,17 @@ impl MergedColumn {
         }
     }
 
+    /// Returns the agencies that offer the column.
+    pub fn describing_agencies(&self) -> impl Iterator<Item = &str> {
+        self.descriptions.iter().map(|own| own.agency.as_str())
+    }
+
+    /// Returns the column as if the agencies that lack it took no part, as for one of several targets.
+    #[must_use]
+    pub fn where_present(&self) -> Self {
+        Self { absent_at: Vec::new(), ..self.clone() }
+    }
+
     /// Whether every agency can answer a query on the column.
     #[must_use]
     pub fn is_available_everywhere(&self) -> bool {

@@ -14,7 +14,7 @@ use super::prediction::{
     privacy_section, quoted,
 };
 use super::target::Target;
-use super::{JobSettings, RecordLength, label, shared_card};
+use super::{JobSettings, RecordLength, label, shared_card, targets, words};
 use crate::columns::{Columns, MergedColumn};
 
 /// What the encoder reads.
@@ -70,12 +70,21 @@ pub(super) fn derive(
             embedding in a column of vectors, and remove --base".into());
     }
     let column = text_column(columns, options)?;
-    let others: Vec<&MergedColumn> =
-        columns.iter().filter(|other| other.name() != column).collect();
+    let others: Vec<&MergedColumn> = columns
+        .iter()
+        .filter(|other| other.name() != column && !options.is_target(other.name()))
+        .collect();
+    for name in &options.text {
+        words::check_text(name, columns, hints)?;
+    }
     let chosen = choose_input(&others, options, hints)?;
     let name = chosen.name();
     let (input, text) = if let Some((shape, feature)) = chosen.card().as_pictures(name) {
         shared_card(chosen, hints).map_err(|why| format!("column {name:?}: {why}"))?;
+        if options.has_tasks() {
+            return Err("a head on an encoder of pictures learns one target of classes: name one, or train your own \
+                network with several".into());
+        }
         if options.tuning.context.is_some() {
             return Err("--context limits texts, but the encoder reads pictures: remove it".into());
         }
@@ -86,9 +95,9 @@ pub(super) fn derive(
     let as_classes = JobOptions { kind: Some(Kind::Classes), ..options.clone() };
     // Without a named kind, the event of a card remains the positive class.
     let has_event = columns.find(&column).is_some_and(|label| label.card().event.is_some());
-    let label_options = if has_event { options } else { &as_classes };
+    let label_options = if has_event || options.has_tasks() { options } else { &as_classes };
     let label::Label { target, mut decisions } =
-        label::derive(&column, columns, label_options, hints, ask)?;
+        targets::derive(&column, columns, label_options, hints, ask)?;
     // A head on an encoder predicts no other kind of target.
     decisions
         .iter_mut()
@@ -96,16 +105,21 @@ pub(super) fn derive(
         .for_each(|each| each.option = None);
     let text =
         format!("The classifier is a linear head on the frozen encoder, which reads {text}.");
-    decisions.push(Decision::new(Topic::Kind, name, text).with_option("--keep", "COLUMN"));
+    let flag = if matches!(input, EncoderInput::Texts(_)) { "--text" } else { "--keep" };
+    decisions.push(Decision::new(Topic::Kind, name, text).with_option(flag, "COLUMN"));
 
     let unused = others.iter().filter(|other| other.name() != name).map(|other| {
         let not_encoded = Reason::NotEncoded { is_text: may_be_text(other, hints) };
-        LeftOut::new(other.name(), exclusion(other, options, hints).unwrap_or(not_encoded))
+        let reason = exclusion(other, options, hints).filter(|reason| *reason != Reason::Site);
+        LeftOut::new(other.name(), reason.unwrap_or(not_encoded))
     });
     let mut left_out: Vec<LeftOut> = unused.collect();
     left_out.sort_by_cached_key(|left_out| left_out.column.to_lowercase());
     let is_from_table = hints.is_card_from_records
-        || hints.is_proposed(&column)
+        || options
+            .targets()
+            .chain([&column])
+            .any(|name| hints.is_proposed(name) && options.codes.of_target(name).is_empty())
         || (chosen.card().array.is_some() && hints.is_proposed(name));
     let draft = ClassifierDraft {
         settings,
@@ -136,9 +150,25 @@ fn choose_input<'a>(
 ) -> Result<&'a MergedColumn, String> {
     if options.tuning.prompt.is_some() {
         return Err(
-            "a classifier has no prompt: remove --prompt, and name the column of texts with --keep"
+            "a classifier has no prompt: remove --prompt, and name the column of texts with --text"
                 .into(),
         );
+    }
+    let is_named =
+        |column: &MergedColumn| options.keeps(column.name()) || options.is_text(column.name());
+    let named: Vec<&str> =
+        others.iter().filter(|other| is_named(other)).map(|other| other.name()).collect();
+    if named.len() > 1 && !options.text.is_empty() {
+        return Err(format!(
+            "an encoder reads one column, but --text and --keep name {named:?}: join the texts in one column, or remove \
+             --base to read them all as hashed words"
+        ));
+    }
+    if let Some(site) = options.site.as_ref().filter(|site| named == [site.as_str()]) {
+        return Err(format!(
+            "an encoder reads one column, so the agency's name in {site:?} would replace the texts: remove that option. \
+             Without --base, a model reads --text beside other columns"
+        ));
     }
     let mut usable = others.to_vec();
     usable.retain(|column| {
@@ -150,9 +180,8 @@ fn choose_input<'a>(
     });
     let names: Vec<&str> = usable.iter().map(|column| column.name()).collect();
     let conventional = PLAIN.iter().find_map(|name| find_name(&names, name));
-    let is_named = others.iter().any(|column| options.keeps(column.name()));
     let rules: [&dyn Fn(&MergedColumn) -> bool; 6] = [
-        &|column| options.keeps(column.name()),
+        &is_named,
         &|column| column.card().holds_pictures(column.name()),
         &|column| Some(column.name()) == conventional,
         &|column| may_be_text(column, hints),
@@ -162,7 +191,7 @@ fn choose_input<'a>(
     let matching = |rule: &&dyn Fn(&MergedColumn) -> bool| -> Vec<&'a MergedColumn> {
         usable.iter().copied().filter(|column| rule(column)).collect()
     };
-    let tried = rules.iter().take(if is_named { 1 } else { rules.len() });
+    let tried = rules.iter().take(if named.is_empty() { rules.len() } else { 1 });
     match tried.map(matching).find(|found| !found.is_empty()).as_deref() {
         Some([only]) => Ok(only),
         Some(several) => {
@@ -184,7 +213,10 @@ impl ClassifierDraft {
         if self.bounds_from == BoundsFrom::Table {
             data.push(format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\""));
         }
-        let mut image = String::new();
+        let mut model = String::new();
+        if matches!(self.target, Target::Several(_)) {
+            model += "text_features = {}     # hashed words beside the embedding, which several targets need\n";
+        }
         match &self.input {
             EncoderInput::Texts(column) => {
                 data.push(format!("\n[data.text]\ncolumn = {}", quoted(column)));
@@ -194,20 +226,21 @@ impl ClassifierDraft {
                 data.extend(feature.is_array().then(|| AS_PIXELS.to_owned()));
                 data.push(format!("features = [{}]", feature_to_toml(feature)));
                 let ImageShape { height, width, channels } = shape;
-                image = format!(
+                model = format!(
                     "image = {{ height = {height}, width = {width}, channels = {channels} }}\n"
                 );
             }
         }
         let label: String = self
-            .column
+            .target
+            .name(&self.column)
             .chars()
             .filter(|c| tributary_job::spec::is_printable(*c))
             .take(200)
             .collect();
         format!(
             "# {origin}\nname = {dataset}\ndescription = {}\nagencies = {}\ndataset = {dataset}\n{defaults}\n\n\
-             [model]\nbase = {}\n{image}lora = {{ layers = 0 }}     # the number of blocks with adapters; 0 trains only the head\n\n\
+             [model]\nbase = {}\n{model}lora = {{ layers = 0 }}     # the number of blocks with adapters; 0 trains only the head\n\n\
              {}\n[data]\n{}\n{}",
             quoted(&format!("Predicts {label} with a pretrained encoder")),
             list_to_toml(agencies),

@@ -17,6 +17,14 @@ pub struct Input {
     pub is_date: bool,
 }
 
+impl Input {
+    /// Whether the column is read as hashed words.
+    #[must_use]
+    pub fn is_text(&self) -> bool {
+        self.features.iter().any(|feature| feature.words().is_some())
+    }
+}
+
 /// The inputs of a model, and the columns that it does not read.
 #[derive(Debug, Default)]
 pub(super) struct Features {
@@ -24,9 +32,9 @@ pub(super) struct Features {
     pub left_out: Vec<LeftOut>,
 }
 
-/// Derives a feature or a reason from every column but the target. The options must be resolved.
+/// Derives a feature or a reason from every column but the targets and the texts. The options must be resolved.
 ///
-/// The features are ordered by name, because agencies' tables have no common order. If the description of one of them
+/// The features follow the `texts`, and are ordered by name, because agencies' tables have no common order. If the description of one of them
 /// was proposed from a local table, they keep the order of that table.
 ///
 /// # Errors
@@ -35,9 +43,11 @@ pub(super) fn derive(
     columns: &Columns,
     options: &JobOptions,
     hints: &TableHints,
+    texts: Vec<Input>,
 ) -> Result<Features, String> {
     let mut derived = Vec::new();
-    for column in columns.iter().filter(|column| options.target.as_deref() != Some(column.name())) {
+    let has_role = |name: &str| options.is_target(name) || options.is_text(name);
+    for column in columns.iter().filter(|column| !has_role(column.name())) {
         let name = column.name();
         let excluded = options.exclusion(name).map(|reason| LeftOut::new(name, reason));
         let result = match excluded.or_else(|| hints.exclusion(name).cloned()) {
@@ -52,7 +62,7 @@ pub(super) fn derive(
             hints.order.iter().position(|name| name == column.name()).unwrap_or(usize::MAX)
         });
     }
-    let mut all = Features::default();
+    let mut all = Features { inputs: texts, left_out: Vec::new() };
     for (column, result) in derived {
         match result {
             Ok(features) => {
@@ -67,7 +77,7 @@ pub(super) fn derive(
         let line = |left_out: &LeftOut| format!("\n  {:?} {}", left_out.column, left_out.reason);
         let reasons: String = all.left_out.iter().map(line).collect();
         return Err(format!(
-            "no usable feature columns (use --keep COLUMN to include an excluded column):{reasons}"
+            "no usable feature columns (use --keep COLUMN to include an excluded column, and --text COLUMN for a text):{reasons}"
         ));
     }
     Ok(all)
@@ -83,6 +93,9 @@ fn features(
     let card = match shared_card(column, hints) {
         _ if column.card().messages => return Ok(Err(Reason::Messages)),
         Ok(card) => card,
+        Err(problem) if column.card().may_hold_texts() && column.unavailability().is_none() => {
+            return Ok(Err(Reason::Untyped(problem)));
+        }
         Err(problem) => return Ok(Err(Reason::Cards(problem))),
     };
     if let Some((_, pictures)) = card.as_pictures(name).filter(|_| card.holds_pictures(name)) {

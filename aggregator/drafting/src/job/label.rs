@@ -66,15 +66,43 @@ pub(super) fn derive(
     let other_kind = if is_proposed { hints.other_kind } else { other_kind(card, &target) };
     let other_kind = other_kind.filter(|_| options.duration.is_none());
     let mut decisions = target.decisions(column, other_kind);
+    decisions.extend(report_assumption(column, card, options, is_proposed, warning));
+    Ok(Label { target, decisions })
+}
+
+/// Derives a target of classes, or of yes or no, that `card` describes.
+///
+/// # Errors
+/// If the card lists no values, or the user does not answer a prompt.
+pub(super) fn derive_classes(
+    column: &str,
+    card: &ColumnCard,
+    options: &JobOptions,
+    is_proposed: bool,
+    ask: Ask<'_>,
+) -> Result<Label, String> {
+    let mut warning = None;
+    let target = classes(column, card, options, ask, &mut warning)?;
+    let mut decisions = target.decisions(column, None);
+    decisions.extend(report_assumption(column, card, options, is_proposed, warning));
+    Ok(Label { target, decisions })
+}
+
+/// Returns the warning that the positive class is only assumed, unless the table gives a reason for it.
+fn report_assumption(
+    column: &str,
+    card: &ColumnCard,
+    options: &JobOptions,
+    is_proposed: bool,
+    warning: Option<String>,
+) -> Option<Decision> {
     // The order of a card's values is no evidence for the positive class. A proposal lists the rarer value second,
     // which is a reason unless the wording suggests the other value.
     let has_wording = Pair::from_card(column, card)
         .is_some_and(|pair| pair.choose(Purpose::Probability, None) != Choice::Unknown);
-    if let Some(text) = warning.filter(|_| !is_proposed || has_wording) {
-        let topic = if options.duration.is_some() { Topic::Event } else { Topic::Positive };
-        decisions.push(Decision::new(topic, column, text).warn_if(true));
-    }
-    Ok(Label { target, decisions })
+    let text = warning.filter(|_| !is_proposed || has_wording)?;
+    let topic = if options.duration.is_some() { Topic::Event } else { Topic::Positive };
+    Some(Decision::new(topic, column, text).warn_if(true))
 }
 
 /// Returns the cards' common description of a column of numbers or categories.
@@ -119,7 +147,7 @@ fn positive_maximum(
 }
 
 /// The kind of target when nothing but the card decides.
-fn default_kind(column: &str, card: &ColumnCard) -> Kind {
+pub(super) fn default_kind(column: &str, card: &ColumnCard) -> Kind {
     let Some(number) = card.number.as_ref().filter(|_| card.event.is_none()) else {
         return Kind::Classes;
     };

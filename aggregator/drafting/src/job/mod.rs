@@ -12,9 +12,11 @@ mod network;
 mod prediction;
 mod stage;
 mod target;
+mod targets;
 #[cfg(test)]
 mod tests;
 mod tuning;
+mod words;
 
 use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, TableHints, Topic};
 use tributary_job::catalogue::ColumnCard;
@@ -25,8 +27,8 @@ pub use self::defaults::{default_delta, sanitise_name};
 pub use self::features::Input;
 pub use self::layout::{is_classifier, text_column};
 pub use self::length::RecordLength;
-pub use self::network::{NetworkDraft, network_columns};
-pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES};
+pub use self::network::{NetworkDraft, network_columns, several_network_targets};
+pub use self::prediction::{DEFAULT_FAMILY, Draft, EpsilonTarget, FAMILIES, default_family};
 pub use self::stage::{StageDraft, describe_earlier_model};
 pub use self::target::Target;
 pub use self::tuning::{Texts, TuningDraft};
@@ -98,7 +100,8 @@ pub fn draft_job(
     }
     let person = options.person.clone();
     let (task, mut notes) = if let Some(model) = &options.network {
-        (Task::Network(network::derive(model, columns, hints, &options, settings)?), Vec::new())
+        let notes = targets::describe_suppliers(several_network_targets(model).iter(), columns);
+        (Task::Network(network::derive(model, columns, hints, &options, settings)?), notes)
     } else if let Some(earlier) = options.earlier.as_ref().filter(|base| !base.reads_any_text) {
         let (draft, note) = stage::derive(earlier, columns, &options, settings)?;
         (Task::Stage(draft), vec![note])
@@ -106,6 +109,12 @@ pub fn draft_job(
         let (draft, decisions) = classifier::derive(columns, hints, &options, settings, ask)?;
         (Task::Classifier(draft), decisions)
     } else if let Some(base) = options.tuning.base.clone() {
+        if let Some(option) = options.coding_option() {
+            return Err(format!(
+                "{option} is for classifiers, but the base generates text: remove it and name the model's inputs with \
+                 --prompt, or remove --base, or choose an encoder as the base"
+            ));
+        }
         let layout::Layout { texts, length, left_out } =
             stage::choose_layout(columns, &options, hints)?;
         let note = Decision::new(Topic::Kind, texts.column(), texts.describe());
@@ -114,14 +123,22 @@ pub fn draft_job(
         (Task::Tuning(draft), vec![note.with_option("--target", "COLUMN")])
     } else {
         let column = options.target.clone().ok_or("use --target to name the column to predict")?;
+        prediction::check_family(&options, &settings.family)?;
         let label::Label { target, mut decisions } =
-            label::derive(&column, columns, &options, hints, ask)?;
-        let features::Features { inputs, left_out } = features::derive(columns, &options, hints)?;
+            targets::derive(&column, columns, &options, hints, ask)?;
+        let (texts, notes) = words::derive(columns, &options, hints, target.outputs())?;
+        decisions.extend(notes);
+        let features::Features { inputs, left_out } =
+            features::derive(columns, &options, hints, texts)?;
         let bounds_from = BoundsFrom::Public;
         let mut draft = Draft { settings, column, target, inputs, bounds_from, left_out, person };
         decisions.extend(draft.adapt_to_wide_input());
-        let (proposed, described): (Vec<&str>, Vec<&str>) =
-            draft.columns().partition(|name| hints.is_proposed(name));
+        let is_listed =
+            |name: &str| options.is_target(name) && !options.codes.of_target(name).is_empty();
+        let (proposed, described): (Vec<&str>, Vec<&str>) = draft
+            .columns()
+            .filter(|name| !is_listed(name))
+            .partition(|name| hints.is_proposed(name));
         if !described.is_empty() && !hints.is_card_from_records {
             decisions.extend(undescribed_note(&proposed));
         }
@@ -151,6 +168,20 @@ pub fn classifies_pictures(columns: &Columns, options: &JobOptions) -> bool {
             .is_some_and(|column| column.card().messages || !column.card().has_type())
     });
     has_pictures && !learns_text && options.tuning.prompt.is_none()
+}
+
+impl Task {
+    /// Whether an option that brings a column back would add it to this job's inputs.
+    fn can_add_input_with(&self, option: &str) -> bool {
+        match self {
+            // An encoder reads one column, so naming another one would replace it.
+            Self::Classifier(_) => false,
+            Self::Prediction(Draft { target: Target::Event { .. }, .. }) => {
+                !option.starts_with("--text ")
+            }
+            _ => true,
+        }
+    }
 }
 
 impl DraftedJob {
@@ -205,7 +236,10 @@ impl DraftedJob {
             "{subject} come from the table, so they are not covered by epsilon and can reveal single persons."
         );
         let privacy = bounds_warning.map(|_| Decision::about_job(Topic::Privacy, &text));
-        let left_out = left_out.iter().map(LeftOut::decision);
+        let left_out = left_out.iter().map(LeftOut::decision).map(|mut decision| {
+            decision.option.take_if(|option| !self.task.can_add_input_with(option));
+            decision
+        });
         self.notes.iter().cloned().chain(length).chain(left_out).chain(privacy).collect()
     }
 }

@@ -24,6 +24,8 @@ pub struct NetworkDraft {
     pub features: Vec<FeatureSpec>,
     /// The setting `data.class_names`.
     class_names: Table,
+    /// The setting `data.optional_targets`.
+    pub optional_targets: Vec<String>,
     /// The source of the arrays' bounds.
     pub bounds_from: BoundsFrom,
     /// The column that identifies persons, if the privacy unit is a person.
@@ -40,13 +42,30 @@ fn split_sections(file: &str) -> (&str, &str) {
 /// # Errors
 /// If the text is anything else, or an input names no column.
 pub fn network_columns(model: &str) -> Result<Vec<String>, String> {
-    let file = split_sections(model).0.parse::<Table>().ok().filter(|file| file.len() == 1);
-    let inputs = file.as_ref().and_then(|file| file.get("model")?.get("inputs")?.as_array());
-    let column = |input: &Value| Some(input.get("column")?.as_str()?.to_owned());
-    let columns: Option<Vec<String>> = inputs.and_then(|all| all.iter().map(column).collect());
+    let columns: Option<Vec<String>> = parse_inputs(model).iter().map(input_column).collect();
     columns.filter(|columns| !columns.is_empty()).ok_or_else(|| {
         "--network needs a file with the text of `tributary.export(module, {COLUMN: example, ...}).to_toml()`".to_owned()
     })
+}
+
+/// Returns a network's target columns if it has several, because an agency may then lack some of them.
+#[must_use]
+pub fn several_network_targets(model: &str) -> Vec<String> {
+    let is_target = |input: &&Value| input.get("target").and_then(Value::as_bool) == Some(true);
+    let targets: Vec<String> =
+        parse_inputs(model).iter().filter(is_target).filter_map(input_column).collect();
+    if targets.len() > 1 { targets } else { Vec::new() }
+}
+
+/// Returns `model.inputs`, or nothing if the text is no network.
+fn parse_inputs(model: &str) -> Vec<Value> {
+    let file = split_sections(model).0.parse::<Table>().ok().filter(|file| file.len() == 1);
+    let inputs = file.as_ref().and_then(|file| file.get("model")?.get("inputs")?.as_array());
+    inputs.cloned().unwrap_or_default()
+}
+
+fn input_column(input: &Value) -> Option<String> {
+    Some(input.get("column")?.as_str()?.to_owned())
 }
 
 /// Derives the features from the cards. The options must be resolved.
@@ -65,12 +84,16 @@ pub(super) fn derive(
     let mut class_names = stated
         .parse::<Table>()
         .map_err(|error| format!("the network's data.class_names: {error}"))?;
+    let (targets, mut optional_targets) = (several_network_targets(model), Vec::new());
     for name in network_columns(model)? {
         let problem = |problem: &str| format!("the network reads column {name:?}: {problem}");
         let column = columns.find(&name).ok_or_else(|| problem("no dataset card describes it"))?;
         if let Some(reason) = options.exclusion(column.name()) {
             return Err(problem(&format!("it {reason}")));
         }
+        let is_optional = targets.contains(&name) && column.unavailability().is_some();
+        optional_targets.extend(is_optional.then(|| name.clone()));
+        let column = if is_optional { &column.where_present() } else { column };
         let card = shared_card(column, hints).map_err(|reason| problem(&reason))?;
         let feature = match class_names.get(&name).and_then(Value::as_array) {
             Some(names) if names.len() > 1 => Some(FeatureSpec::class_index(&name, names.len())),
@@ -89,7 +112,15 @@ pub(super) fn derive(
     }
     let bounds_from = if is_from_table { BoundsFrom::Table } else { BoundsFrom::Public };
     let (model, person) = (model.to_owned(), options.person.clone());
-    Ok(NetworkDraft { settings, model, features, class_names, bounds_from, person })
+    Ok(NetworkDraft {
+        settings,
+        model,
+        features,
+        class_names,
+        optional_targets,
+        bounds_from,
+        person,
+    })
 }
 
 /// Reads a category whose values are all numbers or truth values, such as the indices of classes, as numbers.
@@ -123,6 +154,9 @@ impl NetworkDraft {
         }
         if !self.class_names.is_empty() {
             data += &format!("class_names = {}\n", Value::Table(self.class_names.clone()));
+        }
+        if !self.optional_targets.is_empty() {
+            data += &format!("optional_targets = {}\n", Value::from(self.optional_targets.clone()));
         }
         data += "features = [\n";
         data.extend(

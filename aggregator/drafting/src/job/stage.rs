@@ -38,7 +38,9 @@ pub fn describe_earlier_model(model: &ModelSpec, data: &DataSpec) -> Result<Earl
         inputs.filter_map(|read| read.names().next().map(String::from)).collect();
     columns.sort();
     columns.dedup();
-    let label = data.has_label().then_some(&data.label.column);
+    let optional_targets: Vec<String> = data.optional_columns().map(str::to_owned).collect();
+    columns.retain(|name| !optional_targets.contains(name));
+    let label = data.label.columns().next();
     Ok(EarlierModel {
         family,
         reads_any_text: model.tunes_language_model(),
@@ -48,6 +50,7 @@ pub fn describe_earlier_model(model: &ModelSpec, data: &DataSpec) -> Result<Earl
             _ => None,
         },
         columns,
+        optional_targets,
         person: data.person_column.clone(),
     })
 }
@@ -129,7 +132,8 @@ pub(super) fn derive(
             "the base reads the column {name:?}, which is absent: add it, or train a new model"
         ));
     }
-    let mut names = earlier.columns.clone();
+    let offered = earlier.optional_targets.iter().filter(|name| columns.find(name).is_some());
+    let mut names: Vec<String> = earlier.columns.iter().chain(offered).cloned().collect();
     if names.len() > MAX_LISTED_COLUMNS {
         names.truncate(MAX_LISTED_COLUMNS);
         names.push("others".to_owned());
@@ -156,8 +160,17 @@ fn find_conflict(earlier: &EarlierModel, options: &JobOptions) -> Option<&'stati
             .as_ref()
             .is_some_and(|given| own.as_ref().is_none_or(|own| !own.eq_ignore_ascii_case(given)))
     };
+    let is_own_target =
+        |name: &String| earlier.optional_targets.iter().any(|own| own.eq_ignore_ascii_case(name));
     let conflicts = [
-        ("--target", differs(&options.target, &earlier.target)),
+        ("--text", !options.text.iter().all(is_read)),
+        ("--codes", !options.codes.is_empty()),
+        ("--multilabel", !options.multilabel.iter().all(is_own_target)),
+        ("--target", !options.more_targets.iter().all(is_own_target)),
+        (
+            "--target",
+            differs(&options.target, &earlier.target) && !options.targets().all(is_own_target),
+        ),
         ("--positive", differs(&options.positive, &earlier.positive)),
         ("--kind", options.kind.is_some_and(|kind| kind != Kind::Classes)),
         ("--prompt", options.tuning.prompt.is_some()),

@@ -248,6 +248,28 @@ fn an_encoder_reads_one_column_and_every_other_is_named() {
 }
 
 #[test]
+fn no_hint_replaces_the_text_that_an_encoder_reads() {
+    let card =
+        format!("{LABEL}story = {{}}\nsite = {{}}\nfatal = {{ number = {{ min = 0, max = 1 }} }}");
+    let mut options = JobOptions { site: Some("site".into()), ..tuning(Some("label")) };
+    options.tuning.is_encoder = true;
+    let draft_with = |options: &JobOptions| draft([card.as_str(); 3], options);
+    assert!(left_out(&draft_with(&options).unwrap()).iter().all(|each| each.option.is_none()));
+    let kept = JobOptions { keep: vec!["site".into()], ..options.clone() };
+    assert!(draft_with(&kept).unwrap_err().contains("would replace the texts"));
+
+    (options.text, options.more_targets) = (vec!["story".into()], vec!["fatal".into()]);
+    let job = draft_with(&options).unwrap().to_toml().unwrap().parse::<toml::Table>().unwrap();
+    assert_eq!(job["data"]["text"]["column"].as_str(), Some("story"));
+    assert_eq!(job["data"]["label"]["targets"].as_array().map(Vec::len), Some(2));
+    assert!(job["model"].get("text_features").is_some());
+    options.text.push("site".into());
+    assert!(draft_with(&options).unwrap_err().contains("an encoder reads one column"));
+    options.tuning.is_encoder = false;
+    assert!(draft_with(&options).unwrap_err().contains("--text is for classifiers"));
+}
+
+#[test]
 fn vectors_are_read_by_a_regression_if_all_cards_describe_them_alike() {
     let card = |vector: &str| format!("{TARGET}v = {{ vector = {{ {vector} }} }}");
     let usual = card("length = 8, encoder = 'one'");

@@ -103,6 +103,8 @@ pub fn write_card(
 pub(super) fn write_pooled_card(
     tables: &Tables,
     columns: &[&str],
+    optional: &[String],
+    texts: &[String],
     out: &Path,
 ) -> Result<(), SimulationError> {
     let codebooks: Vec<Codebook> =
@@ -116,7 +118,19 @@ pub(super) fn write_pooled_card(
             .iter()
             .any(is_hidden)
             .then(|| ColumnCard { hidden: true, ..ColumnCard::default() });
-        let shared = || merged.find(name)?.shared_card().ok().cloned();
+        let is_one_of = |names: &[String]| {
+            names.iter().any(|own| {
+                merged.find(own).is_some_and(|own| own.name().eq_ignore_ascii_case(name))
+            })
+        };
+        let shared = || {
+            let column = merged.find(name)?;
+            if is_one_of(optional) {
+                return column.where_present().shared_card().ok().cloned();
+            }
+            let is_text = is_one_of(texts) && column.card().characters.is_some();
+            column.shared_card().ok().or(is_text.then(|| column.card())).cloned()
+        };
         codebook.columns.extend(hidden.or_else(shared).map(|card| ((*name).to_owned(), card)));
     }
     if codebook == Codebook::default() {

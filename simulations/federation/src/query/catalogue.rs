@@ -134,12 +134,21 @@ pub struct PooledTable {
     pub site: String,
     /// Columns that are left out because some agency lacks them.
     pub left_out: Vec<String>,
-    /// The columns that all agencies have.
+    /// The columns that all agencies have, and the optional ones that some have.
     #[serde(skip)]
     pub columns: Vec<String>,
     /// The agencies that have the table.
     #[serde(skip)]
     pub agencies: Vec<String>,
+}
+
+/// The columns of a job for which [`pool_for_job`] keeps more than for others.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PooledRoles<'a> {
+    /// The targets that an agency may lack. Its rows get empty cells in them.
+    pub optional: &'a [String],
+    /// The columns of texts, whose lengths on the cards are kept.
+    pub texts: &'a [String],
 }
 
 /// Writes the rows of all agencies into one CSV file, with the columns that all of them have. What the agencies'
@@ -155,6 +164,21 @@ pub fn pool(
     numbers: &NumberColumns,
     out: &Path,
 ) -> Result<PooledTable, SimulationError> {
+    pool_for_job(folder, table, settings, numbers, PooledRoles::default(), out)
+}
+
+/// Like [`pool`], for a job whose columns have these roles.
+///
+/// # Errors
+/// As [`pool`].
+pub fn pool_for_job(
+    folder: &Path,
+    table: &str,
+    settings: &FileSettings,
+    numbers: &NumberColumns,
+    roles: PooledRoles<'_>,
+    out: &Path,
+) -> Result<PooledTable, SimulationError> {
     settings.check()?;
     let mut files = Vec::new();
     let tables = Tables::find(folder, table, settings)?;
@@ -166,25 +190,32 @@ pub fn pool(
     for (_, file) in &files {
         headers.push(TextTable::open(file).map_err(with_options)?.names().to_vec());
     }
-    let header_has_column = |header: &[String], name: &str| {
-        header.iter().any(|own| column_key(own) == column_key(name))
-    };
     let is_shared = |name: &&String| headers.iter().all(|header| header_has_column(header, name));
     let shared = headers.iter().take(1).flatten().filter(is_shared);
-    let shared: Vec<&str> = shared.map(String::as_str).collect();
-    let left_out: BTreeSet<&String> =
-        headers.iter().flatten().filter(|name| !is_shared(name)).collect();
+    let mut shared: Vec<&str> = shared.map(String::as_str).collect();
+    let (optional, left_out): (Vec<&String>, Vec<&String>) = headers
+        .iter()
+        .flatten()
+        .filter(|name| !is_shared(name))
+        .partition(|name| header_has_column(roles.optional, name));
+    let mut seen = BTreeSet::new();
+    shared.extend(
+        optional.iter().filter(|name| seen.insert(column_key(name))).map(|name| name.as_str()),
+    );
+    let left_out = BTreeSet::from_iter(left_out);
     let mut site = "agency".to_owned();
     while headers.iter().any(|header| header_has_column(header, &site)) {
         site.push_str("_folder");
     }
     let output_file = tributary_files::create_new(out, 0o600).map_err(SimulationError::io(out))?;
-    let written = write_rows(&files, &shared, &site, output_file, out);
-    written.and_then(|()| write_pooled_card(&tables, &shared, out)).inspect_err(|_| {
-        // Remove the partial file so that it is not mistaken for the whole table. A failure here must not hide the
-        // original error.
-        let _ = std::fs::remove_file(out);
-    })?;
+    let written = write_rows(&files, &headers, &shared, &site, output_file, out);
+    written
+        .and_then(|()| write_pooled_card(&tables, &shared, roles.optional, roles.texts, out))
+        .inspect_err(|_| {
+            // Remove the partial file so that it is not mistaken for the whole table. A failure here must not hide the
+            // original error.
+            let _ = std::fs::remove_file(out);
+        })?;
     settings.tables.record_sources(out, files.iter().map(|(_, file)| file.path()))?;
     Ok(PooledTable {
         site,
@@ -194,8 +225,13 @@ pub fn pool(
     })
 }
 
+fn header_has_column(header: &[String], name: &str) -> bool {
+    header.iter().any(|own| column_key(own) == column_key(name))
+}
+
 fn write_rows(
     files: &[(String, TableFile)],
+    headers: &[Vec<String>],
     columns: &[&str],
     site: &str,
     output_file: std::fs::File,
@@ -204,11 +240,16 @@ fn write_rows(
     let (mut writer, mut line) = (BufWriter::new(output_file), Vec::new());
     add_line(columns.iter().chain([&site]), &mut line);
     writer.write_all(&line).map_err(SimulationError::io(out))?;
-    for (agency, file) in files {
-        let mut rows = TextTable::open_columns(file, columns).map_err(with_options)?;
+    for ((agency, file), header) in files.iter().zip(headers) {
+        let (present, absent): (Vec<usize>, Vec<usize>) =
+            (0..columns.len()).partition(|at| header_has_column(header, columns[*at]));
+        let own: Vec<&str> = present.iter().map(|at| columns[*at]).collect();
+        let mut rows = TextTable::open_columns(file, &own).map_err(with_options)?;
         while let Some(row) = rows.next().map_err(with_options)? {
             line.clear();
-            add_line(cells(row).iter().map(Vec::as_slice).chain([agency.as_bytes()]), &mut line);
+            let mut cells = cells(row);
+            absent.iter().for_each(|at| cells.insert(*at, Vec::new()));
+            add_line(cells.iter().map(Vec::as_slice).chain([agency.as_bytes()]), &mut line);
             writer.write_all(&line).map_err(SimulationError::io(out))?;
         }
     }
@@ -246,6 +287,18 @@ mod tests {
         let ages: Vec<_> =
             visits.iter().map(|table| table.columns["age"].describe_range()).collect();
         assert_eq!(ages, ["1.5 to 2.25", "7 to 7"]);
+    }
+
+    #[test]
+    fn an_optional_column_is_empty_at_the_agencies_that_lack_it() {
+        let (root, settings) = (folder(), FileSettings::default());
+        let (out, optional) = (root.path().join("pooled.csv"), ["Extra".into(), "none".into()]);
+        let roles = PooledRoles { optional: &optional, texts: &[] };
+        let pooled =
+            pool_for_job(root.path(), "visits", &settings, &NumberColumns::every(), roles, &out);
+        assert!(pooled.unwrap().left_out.is_empty());
+        let expected = "age,agency,extra,agency_folder\n1.5,a,x,east\n2.25,b,y,east\n7,c,,north\n";
+        assert_eq!(fs::read_to_string(&out).unwrap(), expected);
     }
 
     #[test]

@@ -185,10 +185,11 @@ impl JsonFields {
             names.extend(fields.names.into_iter().filter(|name| known.insert(name.clone())));
             nested.extend(fields.nested);
         }
-        Ok(Self {
-            names,
-            nested: nested.into_iter().filter(|name| !known.contains(name)).collect(),
-        })
+        let nested = nested.into_iter().filter(|name| !known.contains(name));
+        let (lists, nested): (Vec<String>, _) =
+            nested.partition(|name| file.list_fields.contains(&column_key(name)));
+        names.extend(lists);
+        Ok(Self { names, nested })
     }
 }
 

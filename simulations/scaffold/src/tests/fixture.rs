@@ -61,14 +61,19 @@ pub struct Drafted {
 
 /// Runs `tributary new --target y` with more `arguments`, which are separated by blanks.
 pub fn run_new_with_prompts(table: &str, arguments: &str, ask: Ask<'_>) -> Result<Drafted, String> {
-    run_in(tempfile::tempdir().unwrap(), table, arguments, ask)
+    run_in(tempfile::tempdir().unwrap(), ("t.csv", table), arguments, ask)
 }
 
 /// Runs `tributary new --target y` on a table with `card` beside it.
 pub fn run_new_with_card(table: &str, card: &str, arguments: &str) -> Result<Drafted, String> {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("t.card.toml"), card).unwrap();
-    run_in(folder, table, arguments, &mut |_| None)
+    run_in(folder, ("t.csv", table), arguments, &mut |_| None)
+}
+
+/// Runs `tributary new --target y` on rows of JSON.
+pub fn run_new_on_json(rows: &str, arguments: &str) -> Result<Drafted, String> {
+    run_in(tempfile::tempdir().unwrap(), ("t.jsonl", rows), arguments, &mut |_| None)
 }
 
 /// Drafts a tuning job from rows of JSON, without the base model that writing the files would need.
@@ -83,11 +88,11 @@ pub fn draft_tuning(rows: &str, arguments: &[&str]) -> Result<DraftContents, Str
 
 fn run_in(
     folder: tempfile::TempDir,
-    table: &str,
+    (name, table): (&str, &str),
     arguments: &str,
     ask: Ask<'_>,
 ) -> Result<Drafted, String> {
-    let [path, out] = ["t.csv", "new"].map(|name| folder.path().join(name));
+    let [path, out] = [name, "new"].map(|name| folder.path().join(name));
     std::fs::write(&path, table).unwrap();
     let fixed = ["new", path.to_str().unwrap(), "--target", "y", "--out", out.to_str().unwrap()];
     let options =

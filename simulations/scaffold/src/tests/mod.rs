@@ -1,6 +1,7 @@
 //! Tests how the job that `tributary new` drafts from a realistic table uses each column.
 
 mod cards;
+mod coding;
 mod features;
 mod fixture;
 mod remedies;
@@ -47,7 +48,10 @@ fn patients() -> String {
 fn options(table: &Path, target: &str) -> Options {
     Options {
         table: table.to_owned(),
-        target: Some(target.to_owned()),
+        target: vec![target.to_owned()],
+        text: Vec::new(),
+        codes: None,
+        multilabel: Vec::new(),
         network: None,
         describe: false,
         base: None,
@@ -144,7 +148,7 @@ fn every_column_is_read_or_left_out_with_a_reason() {
 #[test]
 fn multiclass_target_filters_out_rows_without_a_label() {
     let (job, text, _dir) = draft_job("p.csv", &patients(), |options| {
-        options.target = Some("mood".to_owned());
+        options.target = vec!["mood".to_owned()];
         options.epsilon = EpsilonTarget(None);
     });
     let LabelValues::Classes(classes) = &job.data.label.values else { panic!() };
@@ -249,7 +253,7 @@ fn drivers() -> String {
 #[test]
 fn category_values_keep_their_original_spelling() {
     let (job, text, dir) =
-        draft_job("p.csv", &drivers(), |options| options.target = Some("died".to_owned()));
+        draft_job("p.csv", &drivers(), |options| options.target = vec!["died".to_owned()]);
     let category = |column: &str, values: &[&str]| FeatureSpec::Category {
         column: column.into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
@@ -269,7 +273,7 @@ fn category_values_keep_their_original_spelling() {
     assert!(text.contains("rows = \"not missing(`died`) and not in(`died`, 'NA')\""), "{text}");
     assert_loads(&dir, &job);
     let (job, ..) =
-        draft_job("p.csv", &drivers(), |options| options.target = Some("airbag".to_owned()));
+        draft_job("p.csv", &drivers(), |options| options.target = vec!["airbag".to_owned()]);
     let LabelValues::Classes(classes) = &job.data.label.values else { panic!() };
     assert_eq!(classes, &["front", "none", "side"]);
 }
@@ -278,7 +282,7 @@ fn category_values_keep_their_original_spelling() {
 fn count_target_is_detected_and_can_be_overridden() {
     let label = |change: fn(&mut Options)| {
         let (job, text, dir) = draft_job("p.csv", &drivers(), |options| {
-            options.target = Some("crashes".to_owned());
+            options.target = vec!["crashes".to_owned()];
             change(options);
         });
         assert_loads(&dir, &job);
@@ -338,7 +342,7 @@ fn a_category_that_is_not_utf8_needs_its_encoding() {
 fn hours_write_a_shorter_schedule_into_the_job() {
     let draft = |hours| {
         draft_job("p.csv", &drivers(), |options| {
-            (options.target, options.family) = (Some("died".to_owned()), Some("mlp".to_owned()));
+            (options.target, options.family) = (vec!["died".to_owned()], Some("mlp".to_owned()));
             options.hours = Some(hours);
         })
     };

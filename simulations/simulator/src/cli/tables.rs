@@ -18,6 +18,12 @@ pub struct TablesArgs {
     /// names each row's agency.
     #[arg(long, value_name = "FILE.csv", requires = "table")]
     pub pool: Option<PathBuf>,
+    /// With --pool, keep this column although some agencies lack it, and leave their cells empty. Repeatable.
+    #[arg(long, value_name = "COLUMN", requires = "pool")]
+    pub optional: Vec<String>,
+    /// With --pool, keep the length that the cards give this column of texts. Repeatable.
+    #[arg(long, value_name = "COLUMN", requires = "pool", hide = true)]
+    pub text: Vec<String>,
     /// Instead of showing the columns, write them into the new file DATADIR/TABLE.card.toml for you to edit. Local
     /// commands read the table with that card.
     #[arg(long, requires = "table", conflicts_with_all = ["pool", "json"])]

@@ -1,7 +1,7 @@
 //! `tributary catalogue tables`: the catalogue of a folder of local tables.
 
 use anyhow::Result;
-use tributary_federation::query::catalogue::{self, LocalTable};
+use tributary_federation::query::catalogue::{self, LocalTable, PooledRoles};
 use tributary_federation::query::write_card;
 use tributary_federation::tables::user_tables::NumberColumns;
 use tributary_messages::{note, warning};
@@ -14,8 +14,10 @@ use crate::cli::TablesArgs;
 pub fn run(args: &TablesArgs) -> Result<()> {
     let tables = match (&args.table, &args.pool) {
         (Some(table), Some(out)) => {
+            let roles = PooledRoles { optional: &args.optional, texts: &args.text };
+            let numbers = NumberColumns::every();
             let pooled =
-                catalogue::pool(&args.data, table, &args.files, &NumberColumns::every(), out)?;
+                catalogue::pool_for_job(&args.data, table, &args.files, &numbers, roles, out)?;
             if !pooled.left_out.is_empty() {
                 let names = printable(&pooled.left_out.join(", "));
                 note!("columns_omitted", "omitted columns that some agency lacks: {names}").emit();

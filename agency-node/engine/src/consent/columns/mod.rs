@@ -98,7 +98,17 @@ impl ColumnCheck<'_> {
             Some(_) => format!("which the card of {dataset} does not show"),
             None => format!("but the dataset {dataset} has no card"),
         };
-        describe_reads(&unshown_columns(self.policy, self.spec, card).not_on_card, &reason)
+        let unlisted = unshown_columns(self.policy, self.spec, card).not_on_card;
+        // A card cannot show that a table lacks a column, so a target that the table may lack needs the review too.
+        let is_optional =
+            |name: &String| self.spec.data.optional_columns().any(|optional| optional == name);
+        if !unlisted.is_empty() && unlisted.iter().all(is_optional) {
+            let names = unlisted.join(", ");
+            return Some(format!(
+                "the job has the targets {names}, {reason}; it reads those that the table has, and needs none of them"
+            ));
+        }
+        describe_reads(&unlisted, &reason)
     }
 
     /// Returns the reason why a steward must review the job, if any.

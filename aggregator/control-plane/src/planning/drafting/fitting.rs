@@ -117,8 +117,8 @@ impl<'a> AdjustableSettings<'a> {
             };
             self.limits.iter().filter(allows).count()
         };
-        let best = if count_allowing_agencies(alternative_family)
-            > count_allowing_agencies(DEFAULT_FAMILY)
+        let best = if self.request.options.needs_mlp()
+            || count_allowing_agencies(alternative_family) > count_allowing_agencies(DEFAULT_FAMILY)
         {
             alternative_family
         } else {
@@ -237,6 +237,7 @@ impl<'a> AdjustableSettings<'a> {
         if self.request.family.is_none()
             && self.request.options.tuning.base.is_none()
             && self.request.options.network.is_none()
+            && !self.request.options.needs_mlp()
             && self.family() != DEFAULT_FAMILY
         {
             notes.push(note!(

@@ -176,9 +176,13 @@ pub fn write(
     draft(Disconnected::LeftOut).or_else(|_| draft(Disconnected::Included))
 }
 
-/// Makes a job with a base a classifier if the cards describe pictures, whatever is known about that base.
+/// Splits a list of targets such as `a,b`, and makes a job with a base a classifier if the cards describe pictures, whatever
+/// is known about that base.
 fn with_kind_from_cards(request: &DraftRequest, entries: &[Entry]) -> DraftRequest {
     let mut request = request.clone();
+    let names = offered_columns(entries, &request.dataset).unwrap_or_default();
+    let targets = request.options.split_targets(&Vec::from_iter(names.iter().map(String::as_str)));
+    request.options = request.options.with_targets(targets);
     if request.options.tuning.base.is_some() {
         let entries = dataset_entries(entries, &request.dataset);
         let members: Vec<_> =

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use tributary_drafting::columns::Columns;
-use tributary_drafting::{find_name, network_columns, text_column};
+use tributary_drafting::{find_name, network_columns, several_network_targets, text_column};
+use tributary_job::Version;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_settings::nearest::nearest;
 
@@ -51,15 +52,29 @@ pub(super) fn participants<'a>(
         .map(|entry| OmittedAgency::new(entry.agency(), "it publishes no card"))
         .collect();
     let earlier = request.options.earlier.as_ref();
-    let needed = match (&request.options.network, earlier, &request.options.target) {
+    let mut needed = match (&request.options.network, earlier, &request.options.target) {
         (Some(model), ..) => network_columns(model)?,
         (_, Some(base), _) if !base.reads_any_text => base.columns.clone(),
+        (.., Some(_)) if request.options.has_tasks() => Vec::new(),
         (.., Some(target)) => vec![target.clone()],
         (.., None) => {
             let found = text_column(&merge_cards(&members), &request.options);
             vec![found.or_else(|error| earlier.and_then(|base| base.target.clone()).ok_or(error))?]
         }
     };
+    needed.extend_from_slice(&request.options.text);
+    let is_current =
+        |(entry, _): &Member<'_>| entry.report.manifest_version >= Version::SEVENTEEN.number();
+    let optional: Vec<String> = match (&request.options.network, earlier) {
+        // A network whose agencies all have its targets also runs on older nodes.
+        (Some(_), _) if !members.iter().all(is_current) => Vec::new(),
+        (Some(model), _) => several_network_targets(model),
+        (None, Some(base)) => base.optional_targets.clone(),
+        (None, None) if request.options.has_tasks() => request.options.targets().cloned().collect(),
+        (None, None) => Vec::new(),
+    };
+    needed.retain(|column| !optional.contains(column));
+    check_offered(&members, &optional)?;
     let mut exclude =
         |members: &mut Vec<Member<'a>>, reason: &dyn Fn(&Entry, &DatasetCard) -> Option<String>| {
             members.retain(|(entry, card)| {
@@ -72,6 +87,7 @@ pub(super) fn participants<'a>(
         needed
             .iter()
             .find_map(|column| missing_target(card, column))
+            .or_else(|| missing_targets(card, &optional))
             .or_else(|| refusal_reasons.get(entry.agency()).cloned())
     });
     if disconnected == Disconnected::LeftOut {
@@ -98,10 +114,11 @@ pub(super) fn participants<'a>(
     if has_shortage(&available) {
         return Err(format!(
             "too few agencies describe the column {:?} and would accept the job: {}",
-            needed.join(", "),
+            [needed, optional].concat().join(", "),
             describe_shortage(&request.dataset, &available, &omitted)
         ));
     }
+    check_offered(&members, &optional)?;
     let mut notes: Vec<String> = omitted.iter().map(|one| format!("without {one}")).collect();
     if let Some(first) = untrusted.first().filter(|_| !has_trusting_group) {
         notes.push(format!(
@@ -125,6 +142,31 @@ pub(super) fn merge_cards(members: &[Member<'_>]) -> Columns {
         .map(|(entry, card)| (entry.report.agency.as_str(), card.codebook()))
         .collect();
     Columns::merge(codebooks.iter().map(|(agency, codebook)| (*agency, codebook)))
+}
+
+/// Refuses one of several targets that none of these agencies offers.
+fn check_offered(members: &[Member<'_>], targets: &[String]) -> Result<(), String> {
+    for target in targets {
+        let reasons: Option<Vec<String>> =
+            members.iter().map(|(_, card)| missing_target(card, target)).collect();
+        if let Some(((entry, _), why)) = members.first().zip(reasons.iter().flatten().next()) {
+            return Err(format!(
+                "no agency of the job offers the target {target:?}, so remove it. At {}, for example, {why}",
+                entry.agency()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the reason, if any, why an agency takes no part in a job with these targets: it hides one, or has none.
+fn missing_targets(card: &DatasetCard, targets: &[String]) -> Option<String> {
+    let names: Vec<&str> = card.columns.keys().map(String::as_str).collect();
+    let listed = Vec::from_iter(targets.iter().filter(|name| find_name(&names, name).is_some()));
+    if listed.is_empty() && !targets.is_empty() {
+        return Some("its card describes none of the targets".to_owned());
+    }
+    listed.into_iter().find_map(|target| missing_target(card, target))
 }
 
 /// Returns the reason, if any, why a card does not offer the target.

@@ -88,6 +88,50 @@ fn survival_intervals_end_at_the_published_maximum_duration() {
 }
 
 #[test]
+fn an_agency_may_lack_some_of_several_targets() {
+    let story = "[columns.story]\ncharacters = 40\n";
+    let cause =
+        |values: &str| format!("{story}[columns.cause]\ncategory = {{ values = [{values}] }}\n");
+    let entries = [
+        entry("ua", Some(&cause("'ice', 'crew'")), "record"),
+        entry("dl", Some(&cause("'crew', 'fog'")), "record"),
+        entry("aa", Some(story), "record"),
+        entry("wn", Some(&format!("{story}[columns.cause]\nhidden = true\n")), "record"),
+        entry("b6", Some(""), "record"),
+    ];
+    let request = |targets: &str| DraftRequest {
+        family: None,
+        ..request_with(targets, JobOptions { text: vec!["story".into()], ..JobOptions::default() })
+    };
+    let (text, notes) = draft_job(&request("late,cause"), &entries).unwrap();
+    let mut job = JobSpec::from_toml(&text).unwrap();
+    assert_eq!(job.agencies, ["ua", "dl", "aa"]);
+    assert_eq!(job.data.label.targets()[1].classes, ["ice", "crew", "fog"]);
+    assert_eq!(job.data.words().next().map(|(_, words)| words.max_words), Some(80));
+    for line in [
+        "of cause come from 2 of 3 agencies: ua, dl.",
+        "of Late come from all 3",
+        "hides \"cause\"",
+    ] {
+        assert!(notes.iter().any(|note| note.contains(line)), "{line}: {notes:?}");
+    }
+    for (targets, expected) in
+        [("late,cuase", "offers the target \"cuase\""), ("late,distance", "a job of its own")]
+    {
+        let error = draft_job(&request(targets), &entries).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    let (_, notes) = draft_job(&draft_request("late"), &entries[..3]).unwrap();
+    assert!(notes.iter().any(|note| note.ends_with("[--text story]")), "{notes:?}");
+
+    // A job file that someone has written is checked too.
+    let check_targets = crate::catalogue::job_cards::check_targets;
+    assert_eq!(check_targets(&job, &entries), Ok(()));
+    job.agencies = vec!["aa".into(), "b6".into()];
+    assert!(check_targets(&job, &entries).unwrap_err().contains("the target \"cause\""));
+}
+
+#[test]
 fn the_job_has_the_bounds_and_values_that_agencies_publish() {
     let entries = [
         entry("ua", Some(&port_column_toml("\"EWR\"")), "record"),
@@ -129,6 +173,30 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
         notes[0].contains("wn: it publishes no card") && notes[1].contains("--person"),
         "{notes:?}"
     );
+}
+
+#[test]
+fn an_agency_may_lack_some_targets_of_a_network_if_all_nodes_can_read_that() {
+    let network = "[model]\nfamily = 'graph'\n\
+        inputs = [{ shape = [1], column = 'distance' }, { shape = [1], column = 'Late', target = true }, \
+        { shape = [1], column = 'lost', target = true }]\n\
+        steps = [{ op = 'linear', x = 0, weight = 'w' }, { op = 'combine', x = 3, f = 'sub', y = 1 }, \
+        { op = 'combine', x = 4, f = 'sub', y = 2 }]\n\
+        tensors = [{ name = 'w', shape = [1, 1], initial = { fill = 0.0 } }]\n\
+        loss = { value = 5, prediction = 3, min = 0, max = 1 }\n";
+    let options = JobOptions { network: Some(network.into()), ..JobOptions::default() };
+    let request = DraftRequest { dataset: "flights".into(), options, ..DraftRequest::default() };
+    let lost = "[columns.lost]\nnumber = { min = 0, max = 9 }\n";
+    let mut entries = [("a", lost), ("b", lost), ("c", lost), ("d", "")]
+        .map(|(agency, columns)| entry(agency, Some(columns), "record"));
+    let (text, notes) = draft_job(&request, &entries).unwrap();
+    assert!(notes.concat().contains("without d") && !text.contains("optional"), "{notes:?}");
+
+    entries.iter_mut().for_each(|entry| entry.report.manifest_version = 17);
+    let (text, notes) = draft_job(&request, &entries).unwrap();
+    let job = JobSpec::from_toml(&text).unwrap();
+    assert_eq!((job.agencies.len(), job.data.optional_targets), (4, vec!["lost".to_owned()]));
+    assert!(notes.join(" ").contains("lost come from 3 of 4 agencies"), "{notes:?}");
 }
 
 #[test]

@@ -23,17 +23,19 @@ pub struct NumberColumns {
     keys: Option<HashSet<String>>,
     /// The size in which the job reads a folder's pictures as arrays.
     pub(super) picture: Option<ImageShape>,
+    /// The job's targets that may hold lists of codes.
+    pub(super) lists: Vec<String>,
 }
 
 impl NumberColumns {
     /// Selects every column.
     pub fn every() -> Self {
-        Self { keys: None, picture: None }
+        Self { keys: None, picture: None, lists: Vec::new() }
     }
 
     /// Selects no column.
     pub fn none() -> Self {
-        Self { keys: Some(HashSet::new()), picture: None }
+        Self { keys: Some(HashSet::new()), picture: None, lists: Vec::new() }
     }
 
     /// Selects a job's numeric columns.
@@ -54,7 +56,18 @@ impl NumberColumns {
             .iter()
             .find(|feature| feature.name() == PICTURE)
             .and_then(ImageShape::of_feature);
-        Self { keys: Some(all.map(|column| column_key(&column)).collect()), picture }
+        Self {
+            keys: Some(all.map(|column| column_key(&column)).collect()),
+            picture,
+            lists: Vec::new(),
+        }
+        .with_lists(spec.optional_columns())
+    }
+
+    /// Names the targets that may hold lists of codes. In JSON lines, other lists of texts are no columns.
+    #[must_use]
+    pub fn with_lists<'a>(self, targets: impl Iterator<Item = &'a str>) -> Self {
+        Self { lists: targets.map(column_key).collect(), ..self }
     }
 
     /// Returns whether every column is selected, because there is no job yet.
@@ -83,6 +96,8 @@ pub struct TableFile {
     is_plain: bool,
     /// Whether pictures have one column for each pixel, as jobs up to release 0.6.0 read them.
     pub(super) has_pixel_columns: bool,
+    /// The keys of the nested fields that are columns, because they may hold lists of codes.
+    pub(crate) list_fields: Vec<String>,
 }
 
 impl TableFile {
@@ -103,6 +118,7 @@ impl TableFile {
             card: None,
             is_plain: false,
             has_pixel_columns: false,
+            list_fields: Vec::new(),
         }
     }
 

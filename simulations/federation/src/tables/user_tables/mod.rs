@@ -341,7 +341,8 @@ impl TableFormat {
         path: &Path,
         numbers: &NumberColumns,
     ) -> Result<TableFile, SimulationError> {
-        let file = self.detect_formats(path, numbers)?;
+        let mut file = self.detect_formats(path, numbers)?;
+        file.list_fields.clone_from(&numbers.lists);
         let Some(filter) = &self.period_filter else { return Ok(file) };
         let mapping =
             file.mapping.in_periods(filter, || file.open()).map_err(|e| file.explain_error(&e))?;

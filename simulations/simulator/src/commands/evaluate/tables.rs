@@ -103,7 +103,7 @@ impl<'a> Tables<'a> {
         let added_column = self.agency_folders.and(self.split.site.clone());
         let options = Options {
             base: Some(base.to_owned()),
-            target: args.target.clone(),
+            target: Vec::from_iter(args.target.clone()),
             prompt: args.prompt.clone(),
             context: args.context,
             site: args.site.clone(),

@@ -1,0 +1,77 @@
+//! Proposes the targets whose rows no filter removes: those of a job with several tasks, where a record may lack any label,
+//! and those whose codes a public list gives.
+
+use tributary_decisions::{Ask, Decision, JobOptions, Kind, Topic};
+use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_value::matching::ValueIndex;
+
+use super::leaks::Outcomes;
+use super::plan::Plan;
+use super::{categories, label};
+use crate::counts::{Column, Value, quote_values};
+use crate::wording::count_of_rows;
+
+/// Indexes the texts that stand for a target's classes or codes according to its public list, or else its card.
+#[must_use]
+pub fn listed_values(column: &str, card: &Codebook, options: &JobOptions) -> ValueIndex {
+    let own = card.columns.get(column).and_then(|card| card.category.clone()).unwrap_or_default();
+    let listed = options.codes.of_target(column);
+    if listed.is_empty() {
+        return categories::index(&[own.values, own.codes].concat());
+    }
+    let mut texts: Vec<String> = listed.iter().map(|code| code.code.clone()).collect();
+    // A cell that holds one of the card's codes is read as that code's value.
+    let codes = categories::index(&texts);
+    let is_listed = |(_, code): &(String, String)| codes.find(code.as_bytes()).is_some();
+    texts.extend(own.values.into_iter().zip(own.codes).filter(is_listed).map(|(value, _)| value));
+    categories::index(&texts)
+}
+
+/// Returns a warning about the cells of one of several targets that hold none of its listed classes.
+pub(super) fn report_unlisted(column: &Column, listed: &ValueIndex) -> Option<Decision> {
+    let is_unlisted = |value: &&Value| listed.find(value.text.as_bytes()).is_none();
+    let unlisted: Vec<&Value> = column.by_frequency().into_iter().filter(is_unlisted).collect();
+    let text = format!(
+        "Column {:?} has the unlisted values {} in {}, which train only the other targets.",
+        column.name,
+        quote_values(unlisted.iter().copied()),
+        count_of_rows(unlisted.iter().map(|value| value.rows).sum())
+    );
+    (!unlisted.is_empty()).then(|| Decision::new(Topic::Classes, &column.name, text).warn_if(true))
+}
+
+/// Proposes the classes of one of several targets, and returns the decisions about them. `plan` must be empty.
+///
+/// # Errors
+/// If the column has no labels or holds numbers, or the user does not answer a prompt.
+pub(super) fn propose_classes(
+    column: &mut Column,
+    request: label::Request<'_>,
+    mut plan: Plan<'_>,
+    ask: Ask<'_>,
+) -> Result<(ColumnCard, Outcomes, Vec<Decision>), String> {
+    let name = column.name.clone();
+    // An empty cell is a missing label here, so it cannot be the second class.
+    match column.by_frequency()[..] {
+        [] => return Err(format!("the target {name:?} is empty in every row: remove it")),
+        [only] => {
+            return Err(format!(
+                "the target {name:?} has only the value {:?}, and its empty cells are missing labels: write a value for \
+                 \"no\" where that is meant, or remove the target",
+                only.text
+            ));
+        }
+        _ => {}
+    }
+    // The question whether numbers are classes has no answer for a single target among several.
+    let kind = request.kind.or_else(|| label::guess_kind(column, request, &mut |_| None).ok());
+    if kind != Some(Kind::Classes) {
+        return Err(format!(
+            "the target {name:?} holds numbers, but each of several targets holds classes, yes or no, or lists of codes. \
+             Predict it in a job of its own, or read its values as classes with --category {name:?}"
+        ));
+    }
+    let proposed = label::propose(column, label::Request { kind, ..request }, &mut plan, ask)?;
+    plan.decisions.retain(|decision| decision.topic != Topic::Rows);
+    Ok((proposed.card, proposed.outcomes, plan.decisions))
+}
