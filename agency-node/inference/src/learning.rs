@@ -7,7 +7,8 @@ use std::path::Path;
 
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::Normalisation;
-use tributary_job::spec::{DataSpec, ModelSpec};
+use tributary_job::spec::{DataSpec, FeatureSpec, ModelSpec};
+use tributary_model_files::description::ModelDescription;
 use tributary_model_files::release;
 
 use crate::error::InferenceError;
@@ -24,6 +25,19 @@ pub(crate) fn local_spec(data: &DataSpec) -> DataSpec {
         groups: Vec::new(),
         ..data.clone()
     }
+}
+
+/// Returns the model's data specification without the features that it predicts.
+pub(crate) fn input_spec(model: &ModelDescription) -> DataSpec {
+    let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_target);
+    let features = uses.map(|part| {
+        let mut feature = part.feature.clone();
+        if let FeatureSpec::Block { count, .. } = &mut feature {
+            *count = part.numbers.len() as u32;
+        }
+        feature
+    });
+    DataSpec { features: features.collect(), skip_missing_targets: false, ..model.data.clone() }
 }
 
 /// Whether a job has trained the model's base, which an agency would not have without the federation.
@@ -86,7 +100,8 @@ fn list_columns(spec: &DataSpec) -> String {
     columns.extend(
         spec.features.iter().map(|feature| format!("{:?}", spec.source_column(feature.name()))),
     );
-    columns.extend(spec.has_label().then(|| format!("{:?} for the label", spec.label.column)));
+    columns
+        .extend(spec.has_single_label().then(|| format!("{:?} for the label", spec.label.column)));
     columns.extend(spec.person_column.iter().map(|name| format!("{name:?} for the person")));
     columns.join(", ")
 }

@@ -1,10 +1,11 @@
 //! Applies a released model: predicts the rows of a table, generates text, compares the model with training alone,
-//! and adapts a language model to one agency's texts.
+//! and adapts a language model or a classifier to one agency's records.
 //!
 //! A node's commands and the researcher's commands share this crate. Each supplies its tables, public files and trainer
 //! as a [`Host`]. The crate reads records, so it must have no network access, and it runs no federation.
 
 pub mod adapt;
+mod classifier;
 pub mod compare;
 mod error;
 pub mod generate;

@@ -212,12 +212,7 @@ pub fn write(
     parameters: &[f32],
     (report, caveat): (Report, &'static str),
 ) -> Result<AdaptedCard, ExportError> {
-    let mut metadata: BTreeMap<String, String> = description.to_metadata()?;
-    for key in [KEY_SIMULATION, crate::reading::KEY] {
-        metadata.extend(shared.metadata.get(key).map(|value| (key.to_owned(), value.clone())));
-    }
-    metadata.extend(description.job.clone().map(|job| (KEY_FROM_JOB.to_owned(), job)));
-    metadata.insert(KEY_ADAPTED.to_owned(), WARNING.to_owned());
+    let mut metadata = marked_metadata(description, shared, WARNING)?;
     let layout = description.layout();
     let hash = sha256(&encode_model(&layout, parameters, &metadata)?);
     metadata.insert(KEY_JOB.to_owned(), hash.clone());
@@ -245,6 +240,33 @@ pub fn write(
     Ok(card)
 }
 
+/// Returns the metadata of an adapted model: its description, what it inherits from the `shared` file, and its `warning`.
+pub(crate) fn marked_metadata(
+    description: &ModelDescription,
+    shared: &ModelFile,
+    warning: &str,
+) -> Result<BTreeMap<String, String>, ExportError> {
+    let mut metadata = description.to_metadata()?;
+    for key in [KEY_SIMULATION, crate::reading::KEY] {
+        metadata.extend(shared.metadata.get(key).map(|value| (key.to_owned(), value.clone())));
+    }
+    metadata.extend(description.job.clone().map(|job| (KEY_FROM_JOB.to_owned(), job)));
+    metadata.insert(KEY_ADAPTED.to_owned(), warning.to_owned());
+    Ok(metadata)
+}
+
+/// Returns the facts that an adapted model's card inherits from the shared model's.
+pub(crate) fn describe_origin(
+    Origin { terms, markings, withdrawn }: &Origin,
+) -> Vec<(&'static str, String)> {
+    let inherited = [
+        ("terms of the shared model", terms.describe()),
+        ("markings of its datasets", markings.join("; ")),
+        ("withdrawals of its datasets", withdrawn.join(", ")),
+    ];
+    inherited.into_iter().filter(|(_, text)| !text.is_empty()).collect()
+}
+
 impl AdaptedCard {
     /// Returns the content of the machine-readable card.
     ///
@@ -266,14 +288,7 @@ impl fmt::Display for AdaptedCard {
             ("adapted from the model of job", stated(&self.from_job)),
             ("differential privacy", "none".to_owned()),
         ];
-        if let Some(Origin { terms, markings, withdrawn }) = &self.origin {
-            let inherited = [
-                ("terms of the shared model", terms.describe()),
-                ("markings of its datasets", markings.join("; ")),
-                ("withdrawals of its datasets", withdrawn.join(", ")),
-            ];
-            facts.extend(inherited.into_iter().filter(|(_, text)| !text.is_empty()));
-        }
+        facts.extend(self.origin.iter().flat_map(describe_origin));
         let quality = Section::new("Quality")
             .paragraphs(
                 row_account
@@ -366,7 +381,7 @@ pub(crate) fn stage(hash: &str, data: &DataSpec) -> Stage {
 }
 
 /// Reads the origin from the card of a job's model or of an adapted one.
-fn read_origin(card: &Path) -> Option<Origin> {
+pub(crate) fn read_origin(card: &Path) -> Option<Origin> {
     let mut card: Value = serde_json::from_slice(&std::fs::read(card).ok()?).ok()?;
     serde_json::from_value(card.get_mut("origin")?.take()).ok()
 }

@@ -19,6 +19,9 @@ pub const KEY_FROM_JOB: &str = "tributary.from_job";
 /// Key of the warning in a model that one agency has [adapted](crate::adapted) without differential privacy.
 pub const KEY_ADAPTED: &str = "tributary.adapted";
 
+/// Key that marks an [adapted classifier](crate::adapted_classifier), whose tensors are not those of its family.
+pub const KEY_REGRESSION: &str = "tributary.regression";
+
 /// Key of the warning in the model of a simulation; absent from the model of a real job.
 pub const KEY_SIMULATION: &str = "tributary.simulation";
 

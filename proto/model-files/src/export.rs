@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tributary_job::plan::MAX_PARAMETERS;
 use tributary_job::{ParameterLayout, canonical_json};
 
-use crate::description::{DescriptionError, ModelDescription};
+use crate::description::{DescriptionError, KEY_REGRESSION, ModelDescription};
 
 /// A model file cannot be written, cannot be read or is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +50,11 @@ pub enum ExportError {
     /// The metadata does not describe a model.
     #[error(transparent)]
     Description(#[from] DescriptionError),
+    /// The file has a shared model together with one agency's regression.
+    #[error(
+        "is an adapted classifier, which only `predict` and `compare` apply: name the shared model instead"
+    )]
+    AdaptedClassifier,
     /// The header cannot be parsed or put into canonical form.
     #[error("model file: header: {0}")]
     Header(String),
@@ -189,8 +194,18 @@ pub fn read_with_description(path: &Path) -> Result<(ModelDescription, Vec<f32>)
 /// # Errors
 /// As [`read_with_description`].
 pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), ExportError> {
-    let bytes = read_file(path)?;
-    let description = ModelDescription::from_metadata(&metadata(&bytes)?)?;
+    decode_with_metadata(&read_file(path)?)
+}
+
+/// As [`read_with_metadata`], for the bytes of a file.
+pub(crate) fn decode_with_metadata(
+    bytes: &[u8],
+) -> Result<(ModelDescription, ModelFile), ExportError> {
+    let metadata = metadata(bytes)?;
+    if metadata.contains_key(KEY_REGRESSION) {
+        return Err(ExportError::AdaptedClassifier);
+    }
+    let description = ModelDescription::from_metadata(&metadata)?;
     let (inputs, outputs) = (description.data.input_width(), description.data.output_width());
     // An upper bound on the number of `f32` parameters in the file.
     let capacity = bytes.len() / 4;
@@ -215,7 +230,7 @@ pub fn read_with_metadata(path: &Path) -> Result<(ModelDescription, ModelFile), 
     if layout.total() > capacity {
         return refuse(layout.total());
     }
-    let file = decode_model(&bytes, &layout)?;
+    let file = decode_model(bytes, &layout)?;
     Ok((description, file))
 }
 

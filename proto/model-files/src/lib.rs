@@ -5,6 +5,7 @@
 //! crate is independent of training and of the round protocol.
 
 pub mod adapted;
+pub mod adapted_classifier;
 pub mod bundle;
 pub mod card;
 pub mod description;

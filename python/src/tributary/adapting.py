@@ -1,14 +1,16 @@
-"""One agency trains a shared language model further on its own texts."""
+"""One agency adapts a shared classifier or language model to its own records."""
 
 from __future__ import annotations
 
 import tempfile
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from ._messages import warn
-from ._models.files import CARD_JSON, MODEL_FILE, ModelFiles
+from ._models import tables
+from ._models.files import CARD_JSON, MODEL_FILE, ModelFiles, read_description
 from ._models.verbs import ModelVerbs
 from ._program import call
 from ._progress import Display, display
@@ -19,9 +21,9 @@ from .fitting import adapt_network
 
 @dataclass(frozen=True, repr=False)
 class Adapted(ModelVerbs):
-    """A language model that one agency has trained further on its own texts.
+    """A classifier or language model that one agency has adapted to its own records.
 
-    It has no differential privacy, so it is as sensitive as those texts.
+    It has no differential privacy, so it is as sensitive as those records.
     """
 
     #: The folder with the model and its card.
@@ -31,14 +33,18 @@ class Adapted(ModelVerbs):
         return f"<adapted without differential privacy: {self.folder}>"
 
     @property
-    def scores(self) -> dict[str, dict[str, Any]]:
-        """The ``perplexity`` and ``accuracy`` of ``base``, ``alone``, ``shared`` and ``adapted`` on the test texts."""
-        scores: dict[str, dict[str, Any]] = self._stored.parse(CARD_JSON)["scores"]
+    def scores(self) -> dict[str, Any]:
+        """The scores on the test records.
+
+        A classifier has ``tasks``, a list with each task's ``alone``, ``shared`` and ``adapted``, and their ``mean``. A
+        language model has the ``perplexity`` and ``accuracy`` of ``base``, ``alone``, ``shared`` and ``adapted``.
+        """
+        scores: dict[str, Any] = self._stored.parse(CARD_JSON)["scores"]
         return scores
 
     @property
     def strength(self) -> float:
-        """The factor of the shared adapters from which the training started: 0 is the base, and 1 the shared model."""
+        """The weight of a classifier's shared scores, or of the shared adapters from which the training started, from 0 to 1."""
         # Releases before 0.7.0 always started from the shared model.
         return float(self._stored.parse(CARD_JSON).get("strength", {}).get("value", 1))
 
@@ -52,6 +58,7 @@ def adapt(
     *,
     validation: Any = None,
     test: Any = None,
+    target: str | Sequence[str] | None = None,
     strength: float | None = None,
     learning_rate: float | None = None,
     passes: float | None = None,
@@ -62,29 +69,32 @@ def adapt(
     head: Any = None,
     **more: Any,
 ) -> Any:
-    """Trains a tuned language model further on one agency's texts, on this machine and without noise.
+    """Adapts a classifier or a tuned language model to one agency's records, on this machine and without noise.
 
-    Validation texts end the training. ``model.adapt(data)`` calls this function. It returns an ``Adapted``.
+    A classifier gets a regression on its scores and the agency's own features. A language model is trained further.
+    ``model.adapt(data)`` calls this function. It returns an ``Adapted``.
 
-    If ``model`` is a custom network, ``head`` is a module that contains its weights. The call then is
+    If ``model`` is a custom network, ``head`` may be a module that contains its weights. The call then is
     ``fit(data, model=head, base=model, epsilon=None, ...)``, takes the other arguments of ``fit``, and returns its result.
 
     Args:
-        model: The result of ``tune``, the model of a real job, or the folder of a run, an export or a release.
-        data: The agency's texts, in any form that ``tune`` accepts, with the columns that the model was tuned on.
-        validation: The texts that choose the parameters and end the training. The default is a tenth of ``data``.
-        test: The texts on which the models are scored. The default is a tenth of ``data``.
-        strength: The factor of the shared adapters, from 0 to 1. The default is the best on the validation texts.
-        learning_rate: The initial learning rate. The default is derived from the model.
-        passes: The maximum number of passes over the training texts.
-        alone: Whether to tune the base on these texts alone too, for comparison.
-        seed: The seed of the split and of the order of the texts.
+        model: The result of ``fit`` or ``tune``, the model of a real job, or the folder of a run, an export or a release.
+        data: The agency's records, in any form that ``fit`` or ``tune`` accepts, with the columns that the model reads.
+        validation: For a classifier, labelled records that the shared model has not seen. They choose its strength, and are
+            then learned too. For a language model, the texts that end the training; by default a tenth of ``data``.
+        test: The records on which the models are scored. The default for a language model is a tenth of ``data``.
+        target: One or several further columns for a classifier to learn. In ``"COLUMN=VALUE"``, that value means yes.
+        strength: The weight of the shared model, from 0 to 1. The default is the best on the validation records.
+        learning_rate: A language model's initial learning rate. The default is derived from the model.
+        passes: The maximum number of a language model's passes over the training texts.
+        alone: Whether to train a model on these records alone too, for comparison.
+        seed: The seed of a language model's split and of the order of its texts.
         out: A new or empty folder for the model. The default is a temporary folder, which is removed when Python ends.
         progress: Whether to show progress.
         more: Other options of ``tributary model adapt``, such as ``device="cuda"``.
 
     Raises:
-        SimulationError: If the model cannot be adapted, or the texts lack its columns or are too few.
+        SimulationError: If the model cannot be adapted, or the records lack its columns or are too few.
     """
     if head is not None:
         if validation is not None or passes is not None:
@@ -92,16 +102,30 @@ def adapt(
         if strength is not None:
             raise TypeError("strength applies to language models: leave it out for a head")
         shared = {"test": test, "learning_rate": learning_rate, "seed": seed, "out": out, "progress": progress}
+        more.update({} if target is None else {"target": target})
         return adapt_network(model, data, head=head, **shared, **more)
     folder = temporary_folder() if out is None else Path(out).expanduser()
     shown = display(progress)
     shown.on_warning = None
     with tempfile.TemporaryDirectory(prefix="tributary-") as copies:
         given = {"validation": validation, "test": test}
-        held_out = {name: texts_file(texts, Path(copies, name)) for name, texts in given.items() if texts is not None}
+        held_out = {name: _to_file(model, table, Path(copies, name), more) for name, table in given.items() if table is not None}
         options = {**held_out, "learning_rate": learning_rate, "passes": passes, "no_alone": not alone, "seed": seed}
-        files = [Path(model).expanduser(), texts_file(data, Path(copies, "data"), more.get("pattern"))]
+        files = [Path(model).expanduser(), _to_file(model, data, Path(copies, "data"), more)]
+        options["target"] = target if target is None or isinstance(target, str) else list(target)
         output = call("model adapt", files, folder, {**options, "strength": strength, **more}, shown)
     warn(output.warnings)
     Display().say(output.text.rstrip())
     return Adapted(folder.absolute())
+
+
+def _to_file(model: AnyPath, table: Any, folder: Path, options: dict[str, Any]) -> Path:
+    """The file of an agency's records for a model. The program reports a model that cannot be read."""
+    given = Path(model).expanduser()
+    path = given / MODEL_FILE if given.is_dir() else given
+    description = read_description(path)
+    if "data" not in description or tables.is_language_model(description):
+        return texts_file(table, folder, options.get("pattern"))
+    if isinstance(model, ModelVerbs):
+        return model._to_file(table, folder, options)
+    return tables.to_file(ModelFiles.read(path), tables.with_names(description, table, ()), folder, options)

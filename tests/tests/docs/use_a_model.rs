@@ -137,9 +137,15 @@ fn an_agency_predicts_through_its_mapping() {
     let expected = expected_predictions(&agency);
     agency.write("today.csv", "case;quarters;x2;colour\nnew;1;1;G\ncut;2\nlast;0;0;R\n");
     let section = guide.split_once(PREDICTION).unwrap().1.split_once(LANGUAGE_MODELS).unwrap().0;
-    let outcome = agency.run(&script(section));
+    let outcome = agency.run(&script(section).replace("NAME", "own"));
     expect_words("warnings", &outcome.stderr, &["1 of the rows cannot be read", "line 3"]);
+    expect_words("adaptation", &outcome.stderr, &["fixed weight", "held out no records"]);
     outcome.ok();
+    let adapted = agency.read("adapted-predictions.csv");
+    assert!(
+        adapted.starts_with("line,probability\n2,0.0") && adapted.contains("\n3,NaN\n"),
+        "{adapted}"
+    );
     assert_eq!(agency.read("predictions.csv"), with_lines(&expected));
     assert_eq!(
         agency.read("today-predictions.csv"),
@@ -192,6 +198,14 @@ fn predictions_and_comparisons_use_the_agencys_personalised_tensors() {
         assert_eq!(training + test, ROWS as f64);
         assert!(report["alone"]["score"].as_f64().unwrap() > 0.99, "{report}");
         tested += test;
+        let out = agency.federation.root().join(format!("adapted-{tested}"));
+        let adapt = ["model", "adapt", &agency.job, "--out", out.to_str().unwrap(), "--json"];
+        let card: Value = serde_json::from_str(&node.call(&adapt).ok()).unwrap();
+        assert!(
+            card["records"]["validation"] == test as u64
+                && card["strength"]["source"] == "validation",
+            "{card}"
+        );
     }
     let card: Value = serde_json::from_str(&agency.read("release/model-card.json")).unwrap();
     assert_eq!(card["quality"]["records"].as_f64().unwrap().round(), tested);

@@ -2,27 +2,24 @@
 //!
 //! This module runs no federation, spends no privacy budget and sends nothing. Its results have no noise.
 
+pub(crate) mod models;
 mod report;
-mod rows;
+pub(crate) mod rows;
 mod start;
+pub(crate) mod tasks;
 
 use std::path::Path;
 
-use tributary_data::Dataset;
-use tributary_model_files::description::ModelDescription;
-use tributary_model_files::export::read_with_metadata;
-use tributary_training::alone::{Method, Task};
 use tributary_training::local::Source;
-use tributary_training::scoring::parts::Scores;
 
+use self::models::{score_adapted, score_alone, score_shared};
 pub use self::report::Comparison;
+use self::tasks::Models;
+use crate::classifier::{SharedModel, Table, read_model};
 use crate::error::InferenceError;
 use crate::held_out::HeldOut;
-use crate::host::{Host, card_warning, read_table};
-use crate::learning::{has_federated_base, load, local_spec};
-
-/// The seed of the training, which makes a comparison repeatable.
-const SEED: u64 = 1;
+use crate::host::Host;
+use crate::learning::local_spec;
 
 /// The records on which both models are scored.
 #[derive(Clone, Copy)]
@@ -33,7 +30,7 @@ pub enum Test<'a> {
     HeldOut(&'a HeldOut<'a>),
 }
 
-/// Trains a model on `table`, and compares the model in the file `path` with it.
+/// Trains a model on `table`, and compares the model in the file `path` with it. That may be an adapted classifier.
 ///
 /// # Errors
 /// If the file is not a whole model, the tables lack its columns or have no usable rows, or the trainer is unavailable.
@@ -43,96 +40,77 @@ pub fn run(
     (table, test): (&Path, Test<'_>),
     on_status: &dyn Fn(&str),
 ) -> Result<Comparison, InferenceError> {
-    let (model, file) =
-        read_with_metadata(path).map_err(|error| InferenceError::file(path, error))?;
+    let (model, file, adapted) = read_model(path)?;
     if !model.personal.is_empty() && model.agency.is_none() {
         let problem = "lacks the personalised parameters, which stay at each agency: use `tributary node model compare`";
         return Err(InferenceError::file(path, problem));
     }
     let assets = host.find_assets(&model)?;
     on_status("reading the records");
-    let spec = match test {
-        Test::Table(_) => local_spec(&model.data).for_scoring(),
-        Test::HeldOut(rule) => rule.data().for_scoring(),
+    let shared = SharedModel { host, path, model: &model, file: &file, assets: &assets };
+    let data = adapted.as_ref().map_or(&model.data, |adapted| &adapted.data);
+    let spec = match (test, &adapted) {
+        (Test::Table(_), _) => local_spec(data).for_scoring(),
+        (Test::HeldOut(rule), None) => rule.data().for_scoring(),
+        (Test::HeldOut(_), Some(_)) => {
+            let problem = "is adapted, and may have learned the held-out records: name other records with --test";
+            return Err(InferenceError::file(path, problem));
+        }
     };
     let mut warnings = Vec::new();
-    let mut read = |path: &Path| -> Result<Dataset, InferenceError> {
-        let (dataset, of_cards) =
-            read_table(host, path, (&model.model, &spec), &file.metadata, |source| {
-                Ok((
-                    load(path, source, &spec, &assets)?,
-                    card_warning(source, &file.metadata, None),
-                ))
-            })?;
-        let found = dataset.row_account(&spec, false).warnings();
-        warnings.extend(
-            found.iter().chain(&of_cards).map(|warning| format!("{}: {warning}", path.display())),
-        );
-        Ok(dataset)
-    };
-    let own = read(table)?;
+    let own = shared.read(table, &spec, &mut warnings)?;
     let (own, is_tested, separate) = match test {
         Test::HeldOut(rule) => {
             warnings.extend_from_slice(&rule.warnings);
-            let (mut own, is_held_out) = rule.select(own);
+            let (mut dataset, is_held_out) = rule.select(own.dataset);
             // The split may depend on the clamped values.
-            own.use_real_targets(&spec, &model.model);
-            (own, is_held_out, None)
+            dataset.use_real_targets(&spec, &model.model);
+            (Table { dataset, wide: own.wide }, is_held_out, None)
         }
         Test::Table(path) => {
-            let mut separate = read(path)?;
-            let is_copied = rows::find_copied(&own, &separate, &mut warnings);
-            separate.use_real_targets(&spec, &model.model);
+            let mut separate = shared.read(path, &spec, &mut warnings)?;
+            let is_copied = rows::find_copied(&own.dataset, &separate.dataset, &mut warnings);
+            separate.dataset.use_real_targets(&spec, &model.model);
             (own, is_copied, Some(separate))
         }
     };
     let (mut test_rows, training_rows): (Vec<u32>, Vec<u32>) =
-        (0..own.len() as u32).partition(|row| is_tested[*row as usize]);
+        own.all_rows().into_iter().partition(|row| is_tested[*row as usize]);
     if let Some(separate) = &separate {
-        test_rows = (0..separate.len() as u32).collect();
+        test_rows = separate.all_rows();
     }
     if training_rows.is_empty() || test_rows.is_empty() {
         let purpose = if test_rows.is_empty() { "testing" } else { "training" };
         let problem = format!("no record is left for {purpose}: name other records with --test");
         return Err(InferenceError::file(table, problem));
     }
-    let test = Source { dataset: separate.as_ref().unwrap_or(&own), rows: &test_rows };
-    let training = Source { dataset: &own, rows: &training_rows };
+    let (training, test) =
+        ((&own, &training_rows[..]), (separate.as_ref().unwrap_or(&own), &test_rows[..]));
 
     on_status("scoring the shared model");
     let mut trainer = host.create_trainer(&model, &assets)?;
-    let released = (&file.parameters[..], &model.normalisation);
-    let shared = Scores::measure(trainer.as_mut(), released, &model.data, test)?;
-    on_status("training alone");
-    let start = start::find_carried((path, &model), &assets, SEED, &mut warnings)?;
-    let task = Task {
-        model: &model.model,
-        data: &model.data,
-        drops_base: has_federated_base(&model.model, &assets),
-        start: start.as_deref(),
-        seed: SEED,
-        method: Method::Best,
-    };
-    warnings.extend(task.warning().map(str::to_owned));
-    let network = task.network().into_owned();
-    if network != model.model {
-        trainer =
-            host.create_trainer(&ModelDescription { model: network, ..model.clone() }, &assets)?;
+    let mut models =
+        Models { shared: score_shared(shared, trainer.as_mut(), data, test)?, ..Models::default() };
+    if let Some(adapted) = &adapted {
+        models.adapted = Some(score_adapted(shared, trainer.as_mut(), adapted, test)?);
+        warnings.extend(rows::describe_unequal(adapted.records, training_rows.len()));
     }
-    let candidates = task.train(trainer.as_mut(), &[training], None, &mut |state| {
-        on_status(&format!("training alone: {:.1} passes", state.passes));
-    })?;
-    let best = candidates.first().ok_or_else(|| InferenceError::file(table, "gives no model"))?;
-    if !best.model.has_own_codes() {
-        warnings.extend(rows::describe_unlearned(training, &model.data));
-    }
+    let (alone, alone_model) =
+        score_alone((shared, trainer), data, (&[training], test), on_status, &mut warnings)?;
+    models.alone = Some(alone);
+    let tasks = (data.label.has_targets() || adapted.is_some())
+        .then(|| models.table(data, &model.data.label, &own.dataset.task_labels(&training_rows)));
+    let has_all_tasks = data.label.tasks().len() == model.data.label.tasks().len();
     Ok(Comparison {
-        alone: best.model.score(trainer.as_mut(), &model.data, test)?,
-        alone_model: best.name,
-        shared,
-        records: [training, test].map(rows::count_records),
+        shared: models.shared.filter(|_| has_all_tasks),
+        adapted: models.adapted,
+        alone: models.alone.unwrap_or_default(),
+        alone_model,
+        tasks,
+        records: [training, test]
+            .map(|(table, rows)| rows::count_records(Source { dataset: &table.dataset, rows })),
         is_held_out: separate.is_none(),
-        data: model.data,
+        data: data.clone(),
         warnings,
     })
 }

@@ -41,7 +41,8 @@ pub(crate) fn score_shared(
         return Ok(None);
     }
     let (tasks, outputs) = (data.label.tasks(), shared_outputs(&data.label, &model.data.label));
-    let (known, mut padded) = (predict(trainer, &file.parameters, test.dataset, rows, norm)?, Vec::new());
+    let (known, mut padded) =
+        (predict(trainer, &file.parameters, test.dataset, rows, norm)?, Vec::new());
     for row in known.chunks_exact(model.data.output_width()) {
         let start = padded.len();
         for (task, outputs) in tasks.iter().zip(&outputs) {
@@ -112,7 +113,8 @@ pub(crate) fn score_alone(
     let best = candidates.first();
     let best = best.ok_or_else(|| InferenceError::Data(format!("the table {TooLarge}")))?;
     if !best.model.has_own_codes() {
-        warnings.extend(sources.iter().filter_map(|source| rows::describe_unlearned(*source, data)));
+        warnings
+            .extend(sources.iter().filter_map(|source| rows::describe_unlearned(*source, data)));
     }
     Ok((best.model.score(trainer.as_mut(), spec, test.0.for_regression(test.1))?, best.name))
 }

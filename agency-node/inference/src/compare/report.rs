@@ -4,7 +4,9 @@ use std::fmt;
 
 use serde_json::json;
 use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_model_files::adapted_classifier::TaskTable;
 use tributary_training::scoring::classes::ClassScores;
+use tributary_training::scoring::evaluation::has_auc;
 use tributary_training::scoring::gain::{Gain, Verdict};
 use tributary_training::scoring::parts::Scores;
 
@@ -16,9 +18,13 @@ pub struct Comparison {
     pub(super) records: [usize; 2],
     /// Whether the test records are those that the jobs held out.
     pub(super) is_held_out: bool,
-    pub(super) shared: Scores,
+    /// Absent if the shared model lacks one of an adapted model's tasks.
+    pub(super) shared: Option<Scores>,
+    pub(super) adapted: Option<Scores>,
     pub(super) alone: Scores,
     pub(super) alone_model: &'static str,
+    /// Each task's results, for several targets or an adapted model.
+    pub(super) tasks: Option<TaskTable>,
     /// Warnings about the tables.
     pub warnings: Vec<String>,
 }
@@ -31,11 +37,11 @@ impl Comparison {
         }
         let to_json = |scores: &Scores| json!({ "score": self.score(scores), "loss": scores.whole.log_loss, "classes": self.score_classes(scores) });
         let gain = self.gain();
-        let report = json!({
+        let mut report = json!({
             "records": { "training": self.records[0], "test": self.records[1] },
             "held_out": self.is_held_out,
             "metric": self.metric_name(),
-            "shared": to_json(&self.shared),
+            "shared": self.shared.as_ref().map(to_json),
             "alone": to_json(&self.alone),
             "alone_model": self.alone_model,
             "gain": gain.map(|gain| gain.value),
@@ -43,7 +49,20 @@ impl Comparison {
             "verdict": gain.map_or(Verdict::Undecided, |gain| gain.verdict),
             "warnings": self.warnings,
         });
+        if let Some(adapted) = &self.adapted {
+            report["adapted"] = to_json(adapted);
+        }
+        if let Some(TaskTable { tasks, mean, mean_of_new }) = &self.tasks {
+            (report["tasks"], report["mean"]) = (json!(tasks), json!(mean));
+            report["mean_of_new"] = json!(mean_of_new);
+        }
         format!("{report:#}\n")
+    }
+
+    /// Returns the name and the scores of the model that is compared with training alone.
+    fn compared(&self) -> Option<(&'static str, &Scores)> {
+        let adapted = self.adapted.as_ref().map(|scores| ("adapted", scores));
+        adapted.or(self.shared.as_ref().map(|scores| ("shared", scores)))
     }
 
     fn metric_name(&self) -> &'static str {
@@ -51,7 +70,7 @@ impl Comparison {
             _ if self.data.is_language_model() => "perplexity",
             _ if self.data.targets_are_features() => "loss",
             _ if self.data.label.duration.is_some() => "concordance",
-            LabelValues::Binary { .. } => "AUC",
+            _ if has_auc(&self.data) => "AUC",
             LabelValues::Number { .. } => "R\u{b2}",
             LabelValues::Count { .. } => "explained deviance",
             _ => "accuracy",
@@ -70,12 +89,13 @@ impl Comparison {
         ClassScores::new(&self.data.label, &scores.decisions)
     }
 
-    /// Returns by how much the shared model's score is better.
+    /// Returns by how much the compared model's score is better.
     fn gain(&self) -> Option<Gain> {
+        let (_, scores) = self.compared()?;
         if !self.data.is_language_model() {
-            return Gain::in_primary_metric(&self.data, &self.shared, &self.alone);
+            return Gain::in_primary_metric(&self.data, scores, &self.alone);
         }
-        let (gain, shared) = (Gain::in_loss(&self.shared, &self.alone)?, self.score(&self.shared)?);
+        let (gain, shared) = (Gain::in_loss(scores, &self.alone)?, self.score(scores)?);
         let to_perplexity = |nats: f64| shared * nats.exp_m1();
         Some(Gain::new(to_perplexity(gain.value), gain.interval.map(|all| all.map(to_perplexity))))
     }
@@ -83,15 +103,16 @@ impl Comparison {
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shared, alone, alone_model, records: [training, test], .. } = self;
+        let Self { alone, alone_model, records: [training, test], .. } = self;
+        let Some((name, shared)) = self.compared() else { return Ok(()) };
         let number = |value: Option<f64>| {
             value.map_or("undefined".to_owned(), |value| format!("{value:.3}"))
         };
-        let pair = |shared, alone| format!("{} shared, {} alone", number(shared), number(alone));
+        let pair = |shared, alone| format!("{} {name}, {} alone", number(shared), number(alone));
         let gain = self.gain();
         let interval = gain.and_then(|gain| gain.interval);
         let verdict = match gain.map(|gain| gain.verdict) {
-            Some(Verdict::Better) => "the shared model is better",
+            Some(Verdict::Better) => &format!("the {name} model is better"),
             Some(Verdict::Worse) => "training alone is better",
             _ if interval.is_some() => "chance can explain the difference",
             _ => "the test records are too few to rule out chance",
@@ -112,6 +133,9 @@ impl fmt::Display for Comparison {
         };
         writeln!(f, "test       {test} records {origin}")?;
         writeln!(f, "alone      {alone_model}, trained on {training} records")?;
+        if let Some(tasks) = &self.tasks {
+            writeln!(f, "\n{}", tasks.table().lines().join("\n"))?;
+        }
         let (Some(shared), Some(alone)) = (&self.score_classes(shared), &self.score_classes(alone))
         else {
             return Ok(());
@@ -120,11 +144,11 @@ impl fmt::Display for Comparison {
         if shared.unlisted > 0 {
             writeln!(
                 f,
-                "unlisted   {} test records have none of the model's classes, and count as errors of the shared model",
+                "unlisted   {} test records have none of the model's classes, and count as errors of the {name} model",
                 shared.unlisted
             )?;
         }
-        for (name, scores) in [("shared", shared), ("alone", alone)] {
+        for (name, scores) in [(name, shared), ("alone", alone)] {
             if let Some(line) = scores.describe_automation() {
                 writeln!(f, "automatic  {name}: {line}")?;
             }

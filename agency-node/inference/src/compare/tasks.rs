@@ -60,7 +60,11 @@ impl Models {
             all.filter(|_| has_auc).for_each(|part| part.accuracy = None);
             scores
         };
-        let models = [self.shared.as_ref().filter(|_| is_shared), self.alone.as_ref(), self.adapted.as_ref()];
+        let models = [
+            self.shared.as_ref().filter(|_| is_shared),
+            self.alone.as_ref(),
+            self.adapted.as_ref(),
+        ];
         let [shared, alone, adapted] = models.map(|scores| scores.map(select));
         let pair = adapted.as_ref().or(shared.as_ref()).zip(alone.as_ref());
         let gain = pair.and_then(|(model, alone)| Gain::in_task(model, alone));

@@ -90,7 +90,9 @@ pub fn run(
     // An adapted classifier has the agency's own targets and classes.
     let labelled = adapted.as_ref().map_or(&model.data, |adapted| &adapted.data);
     if adapted.is_some() && xgboost.is_some() {
-        return Err(refuse("is an adapted classifier, which XGBoost cannot hold: omit --xgboost".to_owned()));
+        return Err(refuse(
+            "is an adapted classifier, which XGBoost cannot hold: omit --xgboost".to_owned(),
+        ));
     }
     if model.data.is_language_model() {
         return Err(refuse("is a language model: it predicts no label".to_owned()));
@@ -164,7 +166,9 @@ pub fn run(
     let values = insert_nan_rows(values, names.len(), &unscored);
     let ids = Identifiers { names: &id_names, cells: &observed.ids };
     warnings.extend(ids.escape_warning(out));
-    let shape = network::shape(&model).filter(|_| !inputs && adapted.is_none()).unwrap_or_else(|| vec![names.len()]);
+    let shape = network::shape(&model)
+        .filter(|_| !inputs && adapted.is_none())
+        .unwrap_or_else(|| vec![names.len()]);
     output::write((out.as_path(), are_records), ids, (&names, &shape), &values)
         .map_err(InferenceError::io(out))?;
     Ok(warnings)

@@ -1,7 +1,5 @@
 //! What a regression reads of a record.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-
 use tributary_data::sparse::SparseRows;
 use tributary_data::{Dataset, PADDING};
 use tributary_job::Normalisation;
@@ -83,9 +81,11 @@ fn hash_ngrams(window: &[f32], longest: usize) -> Vec<f32> {
         window.iter().filter(|token| **token != PADDING).map(|token| *token as u32).collect();
     let mut buckets = vec![0.0_f32; BUCKETS];
     for ngram in (1..=longest).flat_map(|length| tokens.windows(length)) {
-        let mut hasher = DefaultHasher::new();
-        ngram.hash(&mut hasher);
-        buckets[hasher.finish() as usize % BUCKETS] = 1.0;
+        // Adapted models store weights for these buckets, so the hash must never change.
+        let mix = |hash: u64, token: &u32| {
+            (hash.rotate_left(32) ^ u64::from(*token)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        };
+        buckets[(ngram.iter().fold(1, mix) >> 40) as usize % BUCKETS] = 1.0;
     }
     let norm = buckets.iter().sum::<f32>().sqrt().max(1.0);
     buckets.iter_mut().for_each(|value| *value /= norm);

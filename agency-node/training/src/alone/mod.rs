@@ -8,6 +8,7 @@ mod inputs;
 mod lbfgs;
 mod linear;
 mod model;
+pub mod own;
 mod redraw;
 mod regression;
 mod split;
@@ -35,6 +36,7 @@ use head::Head;
 use inputs::Inputs;
 use linear::{Linear, LinearFits, regression_name};
 use model::Predictor;
+use own::OwnModel;
 
 pub use model::Model;
 pub use split::{ValidationSplit, split};
@@ -116,16 +118,61 @@ impl Task<'_> {
 
     /// Returns a warning if a base that should be dropped is still used, because nothing can replace it.
     pub fn warning(&self) -> Option<&'static str> {
-        (self.lacks_network() && regression_name(self.data).is_none())
+        (self.lacks_network() && regression_name(self.data).is_none() && !self.fits_each_task())
             .then_some(FEDERATED_BASE_WARNING)
     }
 
     /// Trains the candidates on `sources` deterministically, and returns them, best first. The sources may have labels that
-    /// the job does not list. `trainer` computes the [`Self::network`], and `positions` is as in [`split()`].
+    /// the job does not list. `trainer` computes the [`Self::network`], and `positions` is as in [`split()`]. A classifier of
+    /// words has only [its own regression](own), which needs no trainer, so its data may be [widened](own::widen).
     ///
     /// # Errors
     /// If the trainer fails.
     pub fn train(
+        &self,
+        trainer: &mut dyn Trainer,
+        sources: &[Source<'_>],
+        positions: Option<&[Vec<f64>]>,
+        on_step: &mut dyn FnMut(&Training),
+    ) -> Result<Vec<Candidate>, TrainerError> {
+        if !self.fits_each_task() {
+            return self.train_candidates(trainer, sources, positions, on_step);
+        }
+        let mut fit = |sources: &[Source<'_>]| {
+            let own = OwnModel::fit_alone((&mut *trainer, !self.drops_base), self.data, sources)?;
+            let model = own.map(|own| Model::from(Predictor::Own(Box::new(own))));
+            Ok::<_, TrainerError>(
+                model.map(|model| Candidate { name: "logistic regression", model }),
+            )
+        };
+        let complete = fit(sources)?;
+        let is_network_linear = is_linear(self.model) || self.model.text_features().is_some();
+        if self.data.has_words()
+            || (complete.is_some() && (is_network_linear || self.lacks_network()))
+        {
+            return Ok(Vec::from_iter(complete));
+        }
+        let splits = split(sources, positions, self.method);
+        let [training, validation] = &split::select(sources, &splits);
+        let validated = fit(training)?;
+        let mut candidates = self.train_candidates(trainer, sources, positions, on_step)?;
+        if let Some((complete, validated)) = complete.zip(validated) {
+            let rank = match candidates.first() {
+                Some(best) => self.is_beaten(trainer, &validated.model, &best.model, validation)?,
+                None => false,
+            };
+            candidates.insert(rank.into(), complete);
+        }
+        Ok(candidates)
+    }
+
+    /// Whether the regression is the one with an agency's [own] features and tasks.
+    fn fits_each_task(&self) -> bool {
+        self.method == Method::Best && own::serves_as_alone(self.data)
+    }
+
+    /// As [`Self::train`], with the regression on the job's features, which needs a single label.
+    fn train_candidates(
         &self,
         trainer: &mut dyn Trainer,
         sources: &[Source<'_>],
@@ -185,7 +232,9 @@ impl Task<'_> {
         if let Some((regression, validated)) = regression.zip(validated) {
             let validated = Predictor::Linear(Arc::new(validated)).into();
             let rank = match candidates.first() {
-                Some(best) => self.is_beaten(trainer, &validated, &best.model, listed)?.into(),
+                Some(best) => {
+                    self.is_beaten(trainer, &validated, &best.model, listed.validation)?.into()
+                }
                 None => 0,
             };
             candidates.insert(rank, Candidate { name, model: regression.into() });
@@ -287,10 +336,10 @@ impl Task<'_> {
         trainer: &mut dyn Trainer,
         regression: &Model,
         rival: &Model,
-        records: Records<'_>,
+        validation: &[Source<'_>],
     ) -> Result<bool, TrainerError> {
         let mut differences = Vec::new();
-        for source in records.validation {
+        for source in validation {
             let own = regression.score(trainer, self.data, *source)?;
             let other = rival.score(trainer, self.data, *source)?;
             differences.extend(own.parts.iter().zip(&other.parts).filter_map(|(own, other)| {

@@ -6,6 +6,7 @@ use tributary_job::Normalisation;
 use tributary_job::spec::DataSpec;
 
 use super::linear::Linear;
+use super::own::OwnModel;
 use crate::boosting::BoostedTrees;
 use crate::local::Source;
 use crate::scoring::evaluation::predict;
@@ -30,12 +31,14 @@ pub(super) enum Predictor {
     Trees(Box<BoostedTrees>),
     /// A regression.
     Linear(Arc<Linear>),
+    /// A regression for each task.
+    Own(Box<OwnModel>),
 }
 
 impl Model {
     /// Whether it has learned the labels in its records that the job does not list.
     pub fn has_own_codes(&self) -> bool {
-        self.own_codes.is_some()
+        self.own_codes.is_some() || matches!(self.predictor, Predictor::Own(_))
     }
 
     /// Scores the model. Like the shared model's, a classifier's loss and AUC cover only the job's classes.
@@ -58,12 +61,14 @@ impl Model {
                     Ok(Scores::from_rows(data, test, |rows| trees.evaluate(dataset, rows)))
                 }
                 Predictor::Linear(linear) => linear.score_numbers(trainer, data, test),
+                Predictor::Own(own) => own.score_alone(trainer, data, test),
             };
         }
         let listed = match &self.predictor {
             Predictor::Parameters(values, norm) => predict(trainer, values, dataset, rows, norm)?,
             Predictor::Trees(trees) => trees.predict(dataset, rows),
             Predictor::Linear(linear) => linear.predict_listed(trainer, data, test)?,
+            Predictor::Own(own) => return own.score_alone(trainer, data, test),
         };
         let scores = Scores::from_probabilities(&listed, data, test);
         let Some(own_codes) = &self.own_codes else { return Ok(scores) };

@@ -61,6 +61,15 @@ pub(super) struct Layer {
     pub biases: Vec<f32>,
 }
 
+/// Fixed scores, which a regression corrects.
+#[derive(Default)]
+pub(super) struct Offsets {
+    /// `[records, outputs]`, or nothing.
+    pub values: Vec<f32>,
+    /// The penalty of the intercepts, if it is not the negligible one.
+    pub intercept_penalty: Option<f32>,
+}
+
 /// The records of a regression, of which there must be some.
 pub(super) struct Regression {
     design: Design,
@@ -71,6 +80,7 @@ pub(super) struct Regression {
     means: Vec<f32>,
     /// The factor that gives the inputs a total variance of 1.
     scale: f32,
+    offsets: Offsets,
 }
 
 impl Regression {
@@ -83,7 +93,25 @@ impl Regression {
         // The variance of equal inputs is only a rounding error.
         let variance = (square - dot(&means, &means)).max(1e-6 * square);
         let scale = if variance > 0.0 { variance.sqrt().recip() } else { 1.0 };
-        Self { design, examples, width, outputs, means, scale }
+        Self { design, examples, width, outputs, means, scale, offsets: Offsets::default() }
+    }
+
+    /// Adds offsets to the outputs. The inputs then keep their scale, which states how far they may correct the offsets.
+    pub fn with_offsets(self, offsets: Offsets) -> Self {
+        Self { offsets, scale: 1.0, ..self }
+    }
+
+    /// Returns the fit on all records with this penalty. A rough one has the tolerance of a search.
+    pub fn fit_with(&self, penalty: f32, is_rough: bool) -> Layer {
+        let mut point = vec![0.0; (self.means.len() + 1) * self.outputs];
+        let tolerance = if is_rough { SEARCH_TOLERANCE } else { FINAL_TOLERANCE };
+        let objective = |point: &[f32]| self.objective(point, penalty, None);
+        minimise(&objective, &mut point, self.looseness() * tolerance);
+        self.to_layer(&point)
+    }
+
+    fn looseness(&self) -> f64 {
+        self.outputs.min(10) as f64
     }
 
     /// Chooses the penalty, and returns the fit without fold 0 and the fit on all records.
@@ -97,7 +125,7 @@ impl Regression {
         let mut point = vec![0.0; (self.means.len() + 1) * self.outputs];
         let mut points = vec![point.clone(); last_fold + 1];
         let (mut best, mut best_score, mut first_score) = (0, f64::INFINITY, None);
-        let looseness = self.outputs.min(10) as f64;
+        let looseness = self.looseness();
         for (index, penalty) in PENALTIES.into_iter().enumerate() {
             let mut score = 0.0;
             for (fold, point) in points.iter_mut().enumerate() {
@@ -150,10 +178,12 @@ impl Regression {
         let (mut residuals, biases) =
             (self.design.multiply(point, self.outputs), self.biases(point));
         let mut losses = Vec::with_capacity(self.examples.len());
+        let mut offsets = self.offsets.values.chunks(self.outputs);
         for (row, example) in residuals.chunks_mut(self.outputs).zip(&self.examples) {
             row.iter_mut()
                 .zip(&biases)
                 .for_each(|(logit, bias)| *logit = self.scale * *logit + bias);
+            offsets.next().into_iter().for_each(|offsets| add_scaled(row, offsets, 1.0));
             losses.push(example.outcome.write_residuals(row));
         }
         (residuals, losses)
@@ -176,15 +206,16 @@ impl Regression {
             add_scaled(row, &totals, -self.scale * mean);
         }
         let (weights, intercepts) = point.split_at(gradient.len());
+        let intercept_penalty = self.offsets.intercept_penalty.unwrap_or(INTERCEPT_PENALTY);
         add_scaled(&mut gradient, weights, penalty);
         gradient.extend(
             totals
                 .iter()
                 .zip(intercepts)
-                .map(|(total, intercept)| INTERCEPT_INPUT * total + INTERCEPT_PENALTY * intercept),
+                .map(|(total, intercept)| INTERCEPT_INPUT * total + intercept_penalty * intercept),
         );
         let squares =
-            penalty * dot(weights, weights) + INTERCEPT_PENALTY * dot(intercepts, intercepts);
+            penalty * dot(weights, weights) + intercept_penalty * dot(intercepts, intercepts);
         (value + f64::from(squares) / 2.0, gradient)
     }
 

@@ -93,7 +93,7 @@ class ModelFiles:
         """Writes the files into a folder, in place of an earlier model's."""
         if target.suffix == ".safetensors" or target.is_file():
             raise ValueError(f"{target} names a file: give a folder, such as {str(target.with_suffix(''))!r}")
-        contents, earlier = self._by_standard_name(), _read_description(target / MODEL_FILE)
+        contents, earlier = self._by_standard_name(), read_description(target / MODEL_FILE)
         is_same = has_content(target / MODEL_FILE, contents[MODEL_FILE])
         if (target / "report.html").exists() and not is_same:
             raise ValueError(f"{target} holds the results of another run: give another folder")
@@ -171,7 +171,7 @@ def _describe(header: Mapping[str, Any]) -> dict[str, Any]:
     return {name: json.loads(text) if text.startswith(("{", "[")) else text for name, text in texts.items()}
 
 
-def _read_description(path: Path) -> dict[str, Any]:
+def read_description(path: Path) -> dict[str, Any]:
     """The metadata of a file of any size, which is empty unless the file is a job's model."""
     try:
         with path.open("rb") as file:

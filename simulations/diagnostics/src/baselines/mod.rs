@@ -106,11 +106,13 @@ pub fn run(
     let wide = own::widen(&job.data).filter(|_| own::serves_as_alone(&job.data));
     let agencies: Vec<String> = tables.silos.iter().map(|(name, _)| name.clone()).collect();
     let load = |spec: &DataSpec| {
-        let own_tests = tables.data.load_own_tests(&agencies[..own_tests.len().min(agencies.len())], spec)?;
+        let own_tests =
+            tables.data.load_own_tests(&agencies[..own_tests.len().min(agencies.len())], spec)?;
         Ok::<_, SimulationError>((tables.data.load(&agencies, spec)?, own_tests))
     };
     let reloaded = wide.as_ref().map(load).transpose()?;
-    let (tables, own_tests) = reloaded.as_ref().map_or((tables, own_tests), |all| (&all.0, &all.1[..]));
+    let (tables, own_tests) =
+        reloaded.as_ref().map_or((tables, own_tests), |all| (&all.0, &all.1[..]));
     let data = wide.as_ref().unwrap_or(&job.data);
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
     // The pooled group is the largest, so start it first. Otherwise it would finish long after the single-agency
@@ -147,8 +149,9 @@ pub fn train(
         BaselineModels::SameNetwork => Method::Brief,
         BaselineModels::Best => Method::Best,
     };
-    let ranked_by_group = BaselineTrainer { job, data: &job.data, kind, tables, start: Start::default(), method }
-        .train(groups, |_| tests.to_vec(), &|_, _| {})?;
+    let ranked_by_group =
+        BaselineTrainer { job, data: &job.data, kind, tables, start: Start::default(), method }
+            .train(groups, |_| tests.to_vec(), &|_, _| {})?;
     let best = |all: RankedBaselines| all.into_iter().next().map(|best| best.evaluations);
     Ok(ranked_by_group.into_iter().filter_map(best).collect())
 }
@@ -167,8 +170,14 @@ pub fn train_cyclic(
     kind: TrainerKind,
 ) -> Result<Vec<Evaluation>, SimulationError> {
     let all_agencies: Vec<usize> = (0..tables.silos.len()).collect();
-    let baseline =
-        BaselineTrainer { job, data: &job.data, kind, tables, start: Start::default(), method: Method::Cyclic };
+    let baseline = BaselineTrainer {
+        job,
+        data: &job.data,
+        kind,
+        tables,
+        start: Start::default(),
+        method: Method::Cyclic,
+    };
     Ok(baseline
         .train_and_rank(&all_agencies, tests)?
         .into_iter()

@@ -62,11 +62,11 @@ pub enum ModelCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Train a tuned language model further on one agency's own texts, without differential privacy.
+    /// Adapt a classifier or a tuned language model to one agency's own records, without differential privacy.
     ///
-    /// Runs on this machine alone, spends no privacy budget, and stops when the validation texts no longer improve. Scores
-    /// four models on held-out texts: the pretrained "base", the base tuned on these texts "alone", the "shared" model of
-    /// the release, and the "adapted" one. The adapted model is as sensitive as the texts.
+    /// Runs on this machine alone, and spends no privacy budget. A classifier gets a regression on its scores and the agency's
+    /// own features, also for new targets. A language model is trained further. On test records, it scores the agency
+    /// "alone", the "shared" model and the "adapted" one, which is as sensitive as the records.
     Adapt {
         /// The model, the texts and the trainer.
         #[command(flatten)]

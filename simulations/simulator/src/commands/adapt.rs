@@ -1,8 +1,7 @@
-//! `tributary model adapt`: trains a tuned language model further on one agency's texts, and prints its scores.
+//! `tributary model adapt`: adapts a classifier or a tuned language model to one agency's records, and prints its scores.
 
 use anyhow::Result;
 use tributary_arguments::Output;
-use tributary_inference::adapt;
 use tributary_messages::warning;
 
 use super::experiment::with_progress;
@@ -16,7 +15,7 @@ pub fn run(
 ) -> Result<()> {
     let card =
         with_progress(training, |trainer, on_status| released::adapt(options, trainer, on_status))?;
-    card.report.warnings.iter().for_each(|warning| warning!("adaptation", "{warning}").emit());
-    print!("{}", adapt::format_card(&card, &options.request.out, output.is_json())?);
+    card.warnings().iter().for_each(|warning| warning!("adaptation", "{warning}").emit());
+    print!("{}", card.format(&options.request.out, output.is_json())?);
     Ok(())
 }

@@ -19,7 +19,6 @@ use tributary_inference::{
     adapt, exported_state_warning, generate, prediction, unfinished_warning,
 };
 use tributary_messages::warning;
-use tributary_model_files::adapted::AdaptedCard;
 use tributary_results::finish::MODEL;
 
 use self::errors::to_simulation_error;
@@ -68,10 +67,10 @@ pub struct GenerateOptions {
 /// The options of `tributary model adapt`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct AdaptOptions {
-    /// The tuned language model: the folder of its results, export or release, or its model.safetensors.
+    /// The classifier or tuned language model: the folder of its results, export or release, or its model.safetensors.
     #[arg(value_name = "RELEASE")]
     pub model: PathBuf,
-    /// The agency's texts: a table with the columns that the model was tuned on, or a folder of documents.
+    /// The agency's records: a table with the columns that the model was trained on, or a folder of documents.
     #[arg(value_name = "DATA")]
     pub table: PathBuf,
     /// The training and its output.
@@ -89,7 +88,7 @@ pub struct AdaptOptions {
 /// The options of `tributary model compare`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct CompareOptions {
-    /// The shared model: the folder of its results, export or release, or its model.safetensors.
+    /// The shared model or an adapted classifier: the folder of its results, export or release, or its model.safetensors.
     #[arg(value_name = "MODEL")]
     pub model: PathBuf,
     /// The agency's records to train on: a table or folder with the columns that the model was trained on.
@@ -138,12 +137,13 @@ pub fn adapt(
     options: &AdaptOptions,
     trainer: TrainerKind,
     on_status: &dyn Fn(&str),
-) -> Result<AdaptedCard, SimulationError> {
+) -> Result<adapt::Card, SimulationError> {
     let AdaptOptions { model, table, request, assets, tables } = options;
     tables.check()?;
     let (model, assets) = (&model_file(model), assets.as_deref());
     let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
-    trainers::with_all_cores(|| adapt::run(&host, model, (table, None), request, on_status))
+    let held_out = Err("a model file does not say which records its job has trained on");
+    trainers::with_all_cores(|| adapt::run(&host, model, (table, held_out), request, on_status))
         .map_err(to_simulation_error)
 }
 

@@ -84,7 +84,7 @@ pub struct Adapt {
     dir: DataDirArg,
     #[command(flatten)]
     model: ModelArgument,
-    /// A table or folder of texts in the layout of the dataset, or `-` for standard input [default: the job's periods of the dataset].
+    /// A table or folder in the layout of the dataset, or `-` for standard input [default: the job's periods of the dataset].
     #[arg(value_name = "DATA")]
     table: Option<PathBuf>,
     #[command(flatten)]
@@ -192,22 +192,19 @@ impl Adapt {
         }
         access::check_writable_folder(&request.out)?;
         let salt = context.storage.salt().await?;
-        let mut held_out = None;
-        if request.test.is_none() {
-            held_out = Some(model.find_held_out(&context, (table.path(), dataset), &salt).await?);
-        }
-        let data = (table.path(), held_out.as_ref().and_then(|found| found.as_ref().ok()));
+        let held_out = model.find_held_out(&context, (table.path(), dataset), &salt).await?;
+        let data = (table.path(), held_out.as_ref().map_err(String::as_str));
         audit(&context, "model adapt", &model, dataset).await?;
         let host = NodeHost::new(&dir, &context, Some(dataset), self.device)
             .with_records_of(model.job(), self.table.as_deref());
         let card = block_in_place(|| adapt::run(&host, model.file(), data, request, &show_status));
         show_status("");
         let card = card?;
-        warn(&card.report.warnings);
-        if let Some(Err(reason)) = &held_out {
+        warn(card.warnings());
+        if let (adapt::Card::Language(_), None, Err(reason)) = (&card, &request.test, &held_out) {
             warn(&[adapt::describe_seen_texts(reason)]);
         }
-        print!("{}", adapt::format_card(&card, &request.out, self.output.is_json())?);
+        print!("{}", card.format(&request.out, self.output.is_json())?);
         Ok(())
     }
 }

@@ -43,10 +43,10 @@ pub enum Model {
     Compare(Box<apply::Compare>),
     /// Generate text with a job's language model, and with its base model for comparison.
     Generate(Box<apply::Generate>),
-    /// Train a job's language model further on this agency's own texts, without differential privacy.
+    /// Adapt a job's classifier or language model to this agency's own records, without differential privacy.
     ///
-    /// It spends no privacy budget, and stops when the validation texts no longer improve. It scores the "base", the base
-    /// tuned on these texts "alone", the "shared" model and the "adapted" one, which is as sensitive as the texts.
+    /// It spends no privacy budget. A classifier gets a regression on its scores and this agency's own features, also for new
+    /// targets. A language model is trained further. The adapted model is as sensitive as the records.
     Adapt(Box<apply::Adapt>),
     /// Install a pretrained model, named by a job or by its name on the hub: from a folder, the local Hugging Face
     /// cache, or the model hub (set HF_ENDPOINT to use a mirror).

@@ -119,9 +119,9 @@ impl Features {
         let mut title_logits = Vec::new();
         for task in data.label.tasks() {
             let logits = if task.is_yes_or_no() {
-                (super::knob("YES_SIMILARITY", YES_SIMILARITY), super::knob("YES_COVERAGE", YES_COVERAGE))
+                (YES_SIMILARITY, YES_COVERAGE)
             } else {
-                (super::knob("CLASS_SIMILARITY", CLASS_SIMILARITY), super::knob("CLASS_COVERAGE", CLASS_COVERAGE))
+                (CLASS_SIMILARITY, CLASS_COVERAGE)
             };
             title_logits.resize(task.outputs.end, logits);
         }
@@ -172,7 +172,9 @@ impl Features {
             }
         }
         let pairs = matches.into_iter().zip(&self.title_logits);
-        out.extend(pairs.map(|((cosine, share), logits)| logits.0 * cosine + logits.1 * share * share));
+        out.extend(
+            pairs.map(|((cosine, share), logits)| logits.0 * cosine + logits.1 * share * share),
+        );
     }
 }
 
@@ -203,7 +205,7 @@ fn find_blocks(data: &DataSpec, width: usize) -> Vec<Block> {
     }
     widths.push((width - min_width(data), Kind::Embedding));
     let count = |kind: Kind| widths.iter().filter(|other| other.1 == kind).count() as f32;
-    let side_norm = if count(Kind::Text) > 0.0 { super::knob("SIDE_NORM", SIDE_NORM) } else { 1.0 };
+    let side_norm = if count(Kind::Text) > 0.0 { SIDE_NORM } else { 1.0 };
     let norms = (side_norm / count(Kind::Side).sqrt(), count(Kind::Numbers).sqrt().recip());
     let mut end = 0;
     let to_block = |(width, kind): (usize, Kind)| {

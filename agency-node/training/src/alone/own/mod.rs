@@ -41,13 +41,11 @@ const MAX_VALUES: usize = 1 << 28;
 /// Number of records that are predicted at a time.
 const PREDICTED_ROWS: usize = 1024;
 
-fn knob(name: &str, default: f32) -> f32 {
-    std::env::var(format!("KNOB_{name}")).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
-
 /// The regressions would not fit into the memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("has too many records, words and classes for a regression in memory: use a sample of the table")]
+#[error(
+    "has too many records, words and classes for a regression in memory: use a sample of the table"
+)]
 pub struct TooLarge;
 
 /// The records differ in their inputs or shared scores from those that a model has learned from.
@@ -71,7 +69,7 @@ pub struct OwnModel {
 pub struct Shared<'a> {
     /// Its label. The regression's own label begins with the same targets, and each of these with the same outputs.
     pub label: &'a LabelSpec,
-    /// Its weight, unless the unseen records are to choose it.
+    /// Its weight, unless the unseen records are to choose it. A given 0 also removes it from the tasks without labels.
     pub weight: Option<f32>,
 }
 
@@ -95,13 +93,16 @@ impl OwnModel {
         shared: Option<Shared<'_>>,
     ) -> Result<Fitted, TooLarge> {
         let (records, outputs) = (&examples.records, data.output_width());
-        let values = records.inputs.nonzero_count() + records.shared.len() + records.len() * outputs;
+        let shared = shared.filter(|shared| shared.weight != Some(0.0));
+        let values =
+            records.inputs.nonzero_count() + records.shared.len() + records.len() * outputs;
         if values > MAX_VALUES {
             return Err(TooLarge);
         }
         let mut tasks = list_tasks(data, shared.map(|shared| shared.label));
-        let labelled: Vec<Vec<(usize, u32)>> =
-            (0..tasks.len()).map(|task| find_labelled(&examples.labels, task, tasks.len())).collect();
+        let labelled: Vec<Vec<(usize, u32)>> = (0..tasks.len())
+            .map(|task| find_labelled(&examples.labels, task, tasks.len()))
+            .collect();
         let most = labelled.iter().map(Vec::len).max().unwrap_or(0);
         for (task, labelled) in tasks.iter_mut().zip(&labelled) {
             task.is_poorly_labelled = !labelled.is_empty() && 2 * labelled.len() < most;
@@ -122,11 +123,11 @@ impl OwnModel {
             let best = candidates.iter().min_by(|a, b| a.1.total_cmp(&b.1));
             settings.weight = best.map_or(settings.weight, |best| best.0);
         }
-        scale_scores(&mut table, SHARED, settings.weight * knob("N0", SCORE_NORMS[SHARED]));
+        scale_scores(&mut table, SHARED, settings.weight * SCORE_NORMS[SHARED]);
         for is_second_stage in [false, true] {
             if is_second_stage && score_well_labelled(&tasks, settings.weight, &mut table) {
-                scale_scores(&mut table, TITLES, knob("N1", SCORE_NORMS[TITLES]));
-                scale_scores(&mut table, WELL_LABELLED, knob("N2", SCORE_NORMS[WELL_LABELLED]));
+                scale_scores(&mut table, TITLES, SCORE_NORMS[TITLES]);
+                scale_scores(&mut table, WELL_LABELLED, SCORE_NORMS[WELL_LABELLED]);
             }
             for (task, labelled) in tasks.iter_mut().zip(&labelled) {
                 if task.is_poorly_labelled == is_second_stage {
@@ -146,9 +147,22 @@ impl OwnModel {
     ) -> Result<Option<Self>, TrainerError> {
         let mut examples = Examples::default();
         for source in sources {
-            examples.append((trainer, uses_encoder), data, *source, false)?;
+            examples.append((&mut *trainer, uses_encoder), data, *source, false)?;
         }
         Ok(Self::fit(data, &examples, None).ok().map(|fitted| fitted.0))
+    }
+
+    /// Scores the result of [`Self::fit_alone`].
+    pub(super) fn score_alone(
+        &self,
+        trainer: &mut dyn Trainer,
+        data: &DataSpec,
+        test: Source<'_>,
+    ) -> Result<Scores, TrainerError> {
+        let mut records = Records::default();
+        records.append((trainer, self.uses_encoder(data)), data, test)?;
+        let (expected, found) = (self.features.factors.len(), records.width);
+        self.score(data, &records, test).map_err(|_| TrainerError::FeatureWidth { expected, found })
     }
 
     /// Returns the weight of the shared model.
@@ -201,7 +215,8 @@ impl OwnModel {
                 let own = |class: u32| {
                     task.unlisted().get((class as usize).checked_sub(task.task.outputs.len())?)
                 };
-                let predicted = decision.predicted.map(|class| own(class).map_or(class, |own| *own));
+                let predicted =
+                    decision.predicted.map(|class| own(class).map_or(class, |own| *own));
                 Decision { predicted, ..decision }
             }));
         })?;
@@ -213,10 +228,14 @@ impl OwnModel {
             let correct = |result: &mut Evaluation, positions: &[u32]| {
                 let cells = positions.iter().map(|position| *position as usize * count + index);
                 let right = cells.filter(|at| !labels[*at].is_nan() && decisions[*at].is_correct());
-                result.accuracy = result.accuracy.map(|_| right.count() as f64 / result.records as f64);
+                result.accuracy =
+                    result.accuracy.map(|_| right.count() as f64 / result.records as f64);
             };
             correct(&mut task.whole, &all);
-            task.parts.iter_mut().zip(&parts).for_each(|(part, positions)| correct(part, positions));
+            task.parts
+                .iter_mut()
+                .zip(&parts)
+                .for_each(|(part, positions)| correct(part, positions));
         }
         let means = scores.mean_of_tasks(|_| true);
         Ok(Scores { tasks: scores.tasks, ..means })
@@ -229,7 +248,9 @@ impl OwnModel {
         mut visit: impl FnMut(usize, &mut [f32]),
     ) -> Result<(), Mismatch> {
         let shared = records.len() * self.factors[SHARED].len();
-        if records.width != self.features.factors.len() || ![0, records.shared.len()].contains(&shared) {
+        if records.width != self.features.factors.len()
+            || ![0, records.shared.len()].contains(&shared)
+        {
             return Err(Mismatch);
         }
         let mut logits = Vec::new();

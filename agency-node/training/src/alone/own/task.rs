@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tributary_data::sparse::SparseRows;
 use tributary_job::spec::Task;
 
+use super::TooLarge;
 use super::records::Examples;
-use super::{TooLarge, knob};
 use crate::alone::regression::{Example, Layer, Offsets, Outcome, Regression};
 
 /// The penalties without a cross-validation, for a yes-or-no task and for classes.
@@ -104,21 +104,27 @@ impl TaskModel {
         let (mut entries, mut outcomes) = (Vec::new(), Vec::new());
         for (row, label) in labelled.iter().copied() {
             self.write_inputs(table, row, &mut entries);
-            inputs.push_entries(entries.iter().map(|(at, value)| (*at, value * factors[*at as usize])));
+            inputs.push_entries(
+                entries.iter().map(|(at, value)| (*at, value * factors[*at as usize])),
+            );
             self.write_prior(table, row, settings.weight, &mut prior);
             self.append_offsets(&mut prior, &mut offsets);
             // A label that is neither value of a yes-or-no task is no yes.
             let class = self.classes.binary_search(&label).unwrap_or(usize::from(label == 1));
             let weight = settings.class_weights.get(label as usize).copied().unwrap_or(1.0) as f32;
-            outcomes.push(Example { outcome: Outcome::Class(class), weight, fold: examples.folds[row] });
+            outcomes.push(Example {
+                outcome: Outcome::Class(class),
+                weight,
+                fold: examples.folds[row],
+            });
         }
-        let intercept_penalty = (!is_binary).then_some(knob("CLASS_INTERCEPT_PENALTY", CLASS_INTERCEPT_PENALTY));
+        let intercept_penalty = (!is_binary).then_some(CLASS_INTERCEPT_PENALTY);
         let regression = Regression::new(inputs, outcomes, width, outputs)
             .with_offsets(Offsets { values: offsets, intercept_penalty });
-        let mut layer = if uses_bayes || settings.is_trial || (labelled.len() as f32) < knob("MIN_CV", MIN_CROSS_VALIDATED as f32) {
+        let mut layer = if uses_bayes || settings.is_trial || labelled.len() < MIN_CROSS_VALIDATED {
             let trusted = if self.shared.is_empty() { 0.0 } else { settings.weight };
-            let penalty = if is_binary { knob("YES_PENALTY", YES_PENALTY) } else { knob("CLASS_PENALTY", CLASS_PENALTY) };
-            regression.fit_with(penalty * (1.0 + knob("PENALTY_GROWTH", PENALTY_GROWTH) * trusted), settings.is_trial)
+            let penalty = if is_binary { YES_PENALTY } else { CLASS_PENALTY };
+            regression.fit_with(penalty * (1.0 + PENALTY_GROWTH * trusted), settings.is_trial)
         } else {
             let [_, complete] = regression.fit();
             complete
@@ -141,7 +147,8 @@ impl TaskModel {
 
     /// Returns the learned labels that are none of the task's classes.
     pub fn unlisted(&self) -> &[u32] {
-        let listed = self.classes.partition_point(|class| (*class as usize) < self.task.outputs.len());
+        let listed =
+            self.classes.partition_point(|class| (*class as usize) < self.task.outputs.len());
         &self.classes[listed..]
     }
 
@@ -182,7 +189,7 @@ impl TaskModel {
         out.extend(columns.iter().copied().zip(values.iter().copied()));
         let mut next = table.is_marker.len() as u32;
         if let [title] = table.row(TITLES, row)[self.task.outputs.clone()] {
-            out.push((next, *TITLE_KNOB * title));
+            out.push((next, TITLE_INPUT * title));
         }
         next += 1;
         for part in self.read_scores() {
@@ -216,8 +223,6 @@ impl TaskModel {
         }
     }
 }
-
-static TITLE_KNOB: std::sync::LazyLock<f32> = std::sync::LazyLock::new(|| knob("TITLE_INPUT", TITLE_INPUT));
 
 /// Returns a factor for each input, which is larger the more a word separates yes from no (Wang and Manning 2012, "Baselines
 /// and bigrams: simple, good sentiment and topic classification"). A larger input has in effect a weaker penalty.

@@ -42,13 +42,15 @@ impl OwnModel {
             return None;
         }
         let mut take = |name: &str| tensors.remove(name);
-        let (weight, inputs, means) = (*take("weight")?.first()?, take("factors.inputs")?, take("means")?);
+        let (weight, inputs, means) =
+            (*take("weight")?.first()?, take("factors.inputs")?, take("means")?);
         let factors = [take(SCORE_FACTORS[0])?, take(SCORE_FACTORS[1])?, take(SCORE_FACTORS[2])?];
         let has_outputs = factors[1..].iter().all(|all| all.len() == data.output_width());
         if inputs.len() != means.len() || inputs.len() < min_width(data) || !has_outputs {
             return None;
         }
-        let (features, mut tasks) = (Features::new(data, inputs, means), list_tasks(data, Some(shared)));
+        let shared = Some(shared).filter(|_| !factors[0].is_empty());
+        let (features, mut tasks) = (Features::new(data, inputs, means), list_tasks(data, shared));
         for (index, task) in tasks.iter_mut().enumerate() {
             let mut take = |part: &str| take(&format!("tasks.{index}.{part}"));
             let Some(weights) = take("weights") else { continue };

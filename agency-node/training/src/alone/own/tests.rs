@@ -1,1 +1,187 @@
-//! Tests of an agency's own regression.
+//! Tests of an agency's own regression, on texts whose words decide their labels.
+
+use rand_chacha::ChaCha20Rng;
+use rand_core::{RngCore as _, SeedableRng as _};
+use tributary_data::Dataset;
+use tributary_job::family::Mlp;
+use tributary_job::spec::ModelSpec;
+
+use super::*;
+use crate::BuiltInTrainer;
+use crate::alone::{Method, Task};
+
+/// A table with its own random numbers, from which the tests derive texts, labels and shared scores.
+struct Sample {
+    data: DataSpec,
+    dataset: Dataset,
+    rows: Vec<u32>,
+    numbers: Vec<u32>,
+}
+
+impl Sample {
+    /// `write` gets a row's index and its random number, and returns the text and the labels.
+    fn new(label: &str, (rows, seed): (u32, u64), write: impl Fn(u32, u32) -> String) -> Self {
+        let spec =
+            format!(r#"{{"features": [{{"kind": "words", "column": "text"}}], "label": {label}}}"#);
+        let data = widen(&serde_json::from_str(&spec).unwrap()).unwrap();
+        let mut rng = ChaCha20Rng::seed_from_u64(seed);
+        let numbers: Vec<u32> = (0..rows).map(|_| rng.next_u32()).collect();
+        let lines = (0..).zip(&numbers).map(|(row, number)| write(row, *number) + "\n");
+        let columns: Vec<&str> = data.label.columns().map(String::as_str).collect();
+        let table = format!("text,{}\n{}", columns.join(","), lines.collect::<String>());
+        let dataset = Dataset::read_csv(table.as_bytes(), &data.for_scoring()).unwrap();
+        Self { data, dataset, rows: (0..rows).collect(), numbers }
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source { dataset: &self.dataset, rows: &self.rows }
+    }
+
+    /// Returns the records, with the shared scores that `shared` derives from each random number.
+    fn examples(&self, is_unseen: bool, shared: impl Fn(u32) -> Vec<f32>) -> Examples {
+        let mut examples = Examples::default();
+        examples.append((&mut trainer(), true), &self.data, self.source(), is_unseen).unwrap();
+        examples.records.shared = self.numbers.iter().flat_map(|number| shared(*number)).collect();
+        examples
+    }
+
+    fn score(&self, model: &OwnModel, shared: impl Fn(u32) -> Vec<f32>) -> Scores {
+        model.score(&self.data, &self.examples(false, shared).records, self.source()).unwrap()
+    }
+
+    fn score_alone(&self, test: &Self) -> Scores {
+        let task = Task {
+            model: &linear(),
+            data: &self.data,
+            drops_base: false,
+            start: None,
+            seed: 1,
+            method: Method::Best,
+        };
+        let candidates = task.train(&mut trainer(), &[self.source()], None, &mut |_| {}).unwrap();
+        candidates[0].model.score(&mut trainer(), &self.data, test.source()).unwrap()
+    }
+}
+
+fn linear() -> ModelSpec {
+    ModelSpec::Mlp(Mlp { hidden: Vec::new() })
+}
+
+/// A regression on words does not use its trainer.
+fn trainer() -> BuiltInTrainer {
+    BuiltInTrainer::new(&linear(), 1, 1)
+}
+
+const TWO_TASKS: &str =
+    r#"{"targets": [{"column": "a", "positive": "1"}, {"column": "b", "positive": "1"}]}"#;
+
+/// A text with one of 200 numbers, whose parity is the label of both tasks. Only so many first rows have the second.
+fn parity(labelled: u32) -> impl Fn(u32, u32) -> String {
+    move |row, number| {
+        let second = if row < labelled { (number % 2).to_string() } else { String::new() };
+        format!("{},{},{second}", number % 200, number % 2)
+    }
+}
+
+fn knows_parity(number: u32) -> Vec<f32> {
+    vec![if number % 2 == 1 { 3.0 } else { -3.0 }; 2]
+}
+
+fn auc(scores: &Scores, task: usize) -> f64 {
+    scores.tasks[task].whole.auc.unwrap()
+}
+
+#[test]
+fn a_task_with_few_labels_learns_from_a_well_labelled_one() {
+    let test = Sample::new(TWO_TASKS, (500, 2), parity(500));
+    let with_archive = Sample::new(TWO_TASKS, (2000, 1), parity(40)).score_alone(&test);
+    let without = Sample::new(TWO_TASKS, (40, 1), parity(40)).score_alone(&test);
+    assert!(auc(&with_archive, 1) > 0.99 && auc(&without, 1) < 0.75, "{with_archive:?}");
+}
+
+#[test]
+fn unseen_records_choose_the_weight_and_may_choose_zero() {
+    let own = Sample::new(TWO_TASKS, (60, 1), parity(60));
+    let fit = |is_unseen, shared: &dyn Fn(u32) -> Vec<f32>| {
+        let base = Shared { label: &own.data.label, weight: None };
+        let (model, losses) =
+            OwnModel::fit(&own.data, &own.examples(is_unseen, shared), Some(base)).unwrap();
+        (model.weight(), losses.len())
+    };
+    let unrelated =
+        |number: u32| knows_parity(number >> 20).iter().map(|logit| 3.0 * logit).collect();
+    assert_eq!(fit(true, &knows_parity), (1.0, 5));
+    assert_eq!(fit(true, &unrelated), (0.0, 5));
+    assert_eq!(fit(false, &unrelated), (FIXED_WEIGHT, 0));
+}
+
+#[test]
+fn a_task_without_labels_keeps_the_shared_scores_unless_the_user_drops_them() {
+    let (own, test) =
+        (Sample::new(TWO_TASKS, (60, 1), parity(0)), Sample::new(TWO_TASKS, (50, 2), parity(50)));
+    let predict = |weight| {
+        let base = Shared { label: &own.data.label, weight: Some(weight) };
+        let (model, _) =
+            OwnModel::fit(&own.data, &own.examples(false, knows_parity), Some(base)).unwrap();
+        model.predict(&test.examples(false, knows_parity).records).unwrap()
+    };
+    assert!((predict(0.25)[1] - sigmoid(knows_parity(test.numbers[0])[1])).abs() < 1e-6);
+    let (alone, _) = OwnModel::fit(&own.data, &own.examples(false, |_| Vec::new()), None).unwrap();
+    assert_eq!(predict(0.0), alone.predict(&test.examples(false, |_| Vec::new()).records).unwrap());
+}
+
+#[test]
+fn a_new_task_reads_the_shared_scores_and_survives_storage() {
+    let (own, test) = (
+        Sample::new(TWO_TASKS, (60, 1), parity(25)),
+        Sample::new(TWO_TASKS, (500, 2), parity(500)),
+    );
+    let label = &LabelSpec::one_versus_rest("a", "1");
+    let shared = |number| knows_parity(number)[..1].to_vec();
+    let base = Shared { label, weight: Some(1.0) };
+    let (model, _) = OwnModel::fit(&own.data, &own.examples(false, shared), Some(base)).unwrap();
+    let scores = test.score(&model, shared);
+    assert!(auc(&scores, 1) > 0.99);
+    let tensors = model.to_tensors();
+    let restored = OwnModel::from_tensors(&own.data, label, tensors.clone()).unwrap();
+    assert_eq!(test.score(&restored, shared), scores);
+    let without_shared = test.examples(false, |_| Vec::new());
+    assert_eq!(restored.predict(&without_shared.records), Err(Mismatch));
+    for name in
+        tensors.keys().filter(|name| !tensors[*name].is_empty() && !name.ends_with("reads_tasks"))
+    {
+        let mut damaged = tensors.clone();
+        damaged.get_mut(name).unwrap().pop();
+        assert!(OwnModel::from_tensors(&own.data, label, damaged).is_none(), "{name}");
+    }
+}
+
+#[test]
+fn alone_codes_by_its_own_labels_and_by_the_titles_of_classes_that_it_never_used() {
+    let target = r#""column": "job", "classes": ["1", "2", "3"], "titles": ["nurse", "pilot", "civil engineer"]"#;
+    let cases = [("senior nurse", "1"), ("captain", "2"), ("cook", "own"), ("civil engineer", "3")];
+    let write = |kinds: u32| {
+        move |_, number: u32| <[_; 2]>::from(cases[(number % kinds) as usize]).join(",")
+    };
+    for label in [format!("{{{target}}}"), format!(r#"{{"targets": [{{{target}}}]}}"#)] {
+        let scores = Sample::new(&label, (90, 1), write(3)).score_alone(&Sample::new(
+            &label,
+            (80, 2),
+            write(4),
+        ));
+        assert_eq!(scores.whole.accuracy, Some(1.0), "{label}");
+    }
+}
+
+#[test]
+fn the_shared_outputs_are_found_behind_added_classes_and_codes() {
+    let label = |classes: &str, codes: &str, more: &str| -> LabelSpec {
+        let targets = format!(
+            r#"{{"column": "a", "codes": [{codes}]}}, {{"column": "b", "classes": [{classes}]}}{more}"#
+        );
+        serde_json::from_str(&format!(r#"{{"targets": [{targets}]}}"#)).unwrap()
+    };
+    let shared = label(r#""x", "y""#, r#""p""#, "");
+    let own = label(r#""x", "y", "z""#, r#""p", "q""#, r#", {"column": "c", "positive": "1"}"#);
+    assert_eq!(shared_outputs(&own, &shared), [0..1, 0..0, 1..3, 0..0]);
+}

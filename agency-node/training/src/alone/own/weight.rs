@@ -1,5 +1,7 @@
 //! Chooses one weight of the shared model for all tasks. A weight for each task would mostly fit chance.
 
+use std::collections::BTreeSet;
+
 use super::records::Examples;
 use super::task::{Settings, Table, TaskModel};
 use super::{TooLarge, convert_to_probabilities};
@@ -36,16 +38,19 @@ pub(super) fn compare(
         let unseen = labelled.iter().filter(|(row, _)| is_scored[*row]).count();
         // If most labels are among the unseen records, the regression needs some of them too.
         let needs_folds = 2 * unseen > labelled.len();
-        let fold_of = |row: usize| {
-            is_scored[row].then(|| if needs_folds { examples.folds[row] } else { 0 })
-        };
+        let fold_of =
+            |row: usize| is_scored[row].then(|| if needs_folds { examples.folds[row] } else { 0 });
         let folds = labelled.iter().filter_map(|(row, _)| fold_of(*row));
         let mut task = TaskModel { is_poorly_labelled: false, ..task.clone() };
-        for fold in std::collections::BTreeSet::from_iter(folds) {
+        for fold in BTreeSet::from_iter(folds) {
             let (scored, fitted): (Vec<_>, Vec<_>) =
                 labelled.iter().partition(|(row, _)| fold_of(*row) == Some(fold));
             for (weight, loss) in CANDIDATES.into_iter().zip(&mut losses) {
-                task.fit(table, (examples, &fitted), Settings { weight, is_trial: true, ..settings })?;
+                task.fit(
+                    table,
+                    (examples, &fitted),
+                    Settings { weight, is_trial: true, ..settings },
+                )?;
                 *loss += sum_losses(&task, table, &scored, weight);
             }
         }

@@ -1,0 +1,53 @@
+//! The options of an adaptation.
+
+use std::path::PathBuf;
+
+/// The default of `--passes`.
+pub(super) const DEFAULT_PASSES: f32 = 10.0;
+
+/// The training and the output of an adaptation.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Request {
+    /// The folder for the adapted model, which must be empty or not exist yet.
+    #[arg(long, value_name = "DIR", default_value = "adapted")]
+    pub out: PathBuf,
+    /// For a classifier, labelled records that the shared model has not seen: they choose its strength, and are then learned
+    /// too [default: at a node, those that the job held out]. For a language model, the texts that choose the parameters and
+    /// end the training [default: a tenth of DATA].
+    #[arg(long, value_name = "FILE")]
+    pub validation: Option<PathBuf>,
+    /// The records on which the models are scored [default for a language model: at a node, those that the job held out; else
+    /// a tenth of DATA].
+    #[arg(long, value_name = "FILE")]
+    pub test: Option<PathBuf>,
+    /// A further column for a classifier to learn, which the job never had. With =VALUE, that value means yes, or is a further
+    /// code of one of the job's lists. Repeat the option for several.
+    #[arg(long, value_name = "COLUMN[=VALUE]")]
+    pub target: Vec<String>,
+    /// The weight of a classifier's shared scores, or of a language model's shared adapters, from 0 to 1 [default: the best
+    /// on the validation records].
+    #[arg(long, value_name = "FACTOR", value_parser = parse_share)]
+    pub strength: Option<f32>,
+    /// A language model's initial learning rate in both trainings [default: derived from the model; the adapted one also tries a lower rate].
+    #[arg(long, value_name = "RATE", value_parser = parse_positive)]
+    pub learning_rate: Option<f32>,
+    /// Maximum number of a language model's passes over the training texts. Validation usually ends the training earlier.
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_PASSES, value_parser = parse_positive)]
+    pub passes: f32,
+    /// Do not train the model "alone", which serves only for comparison.
+    #[arg(long)]
+    pub no_alone: bool,
+    /// Seed of a language model's split, the order of the texts, and the initial adapters of the model "alone".
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub seed: u64,
+}
+
+fn parse_positive(text: &str) -> Result<f32, &'static str> {
+    let number = text.parse().ok().filter(|number: &f32| number.is_finite() && *number > 0.0);
+    number.ok_or("must be a positive number")
+}
+
+fn parse_share(text: &str) -> Result<f32, &'static str> {
+    let number = text.parse().ok().filter(|number: &f32| (0.0..=1.0).contains(number));
+    number.ok_or("must be between 0 and 1")
+}

@@ -1,0 +1,156 @@
+//! A shared model as the input of an agency's own regression: reads tables for both, and applies an adapted classifier.
+
+use std::path::Path;
+
+use tributary_data::{Assets, Dataset};
+use tributary_job::spec::DataSpec;
+use tributary_model_files::adapted_classifier::{self, Regression};
+use tributary_model_files::description::ModelDescription;
+use tributary_model_files::export::{ExportError, ModelFile};
+use tributary_training::Trainer;
+use tributary_training::alone::own::{self, Mismatch, OwnModel, Records};
+use tributary_training::local::Source;
+
+use crate::error::InferenceError;
+use crate::host::{Host, card_warning, read_table};
+use crate::learning::load;
+
+/// The model of a file, with what is needed to apply it.
+#[derive(Clone, Copy)]
+pub(crate) struct SharedModel<'a> {
+    pub host: &'a dyn Host,
+    pub path: &'a Path,
+    pub model: &'a ModelDescription,
+    pub file: &'a ModelFile,
+    pub assets: &'a Assets,
+}
+
+/// An agency's regression on top of a shared model.
+pub(crate) struct Adapted {
+    /// The shared model's inputs, with the agency's targets and classes.
+    pub data: DataSpec,
+    /// The number of records that it has learned from.
+    pub records: usize,
+    pub regression: OwnModel,
+}
+
+/// A table as the shared model reads it, and as an agency's regression does. Both have the same rows.
+pub(crate) struct Table {
+    pub dataset: Dataset,
+    /// The table with the [wider](own::widen) inputs of the regression, if they differ.
+    pub wide: Option<Dataset>,
+}
+
+/// Reads a model file. For an adapted classifier, it returns the shared model and the regression.
+pub(crate) fn read_model(
+    path: &Path,
+) -> Result<(ModelDescription, ModelFile, Option<Adapted>), InferenceError> {
+    let (model, file, regression) =
+        adapted_classifier::read(path).map_err(|error| match error {
+            ExportError::Io { path, source } => InferenceError::Io { path, source },
+            other => InferenceError::file(path, other),
+        })?;
+    let restore = |Regression { data, records, tensors }| {
+        let regression =
+            OwnModel::from_tensors(&regression_spec(&data), &model.data.label, tensors);
+        let regression = regression.ok_or_else(|| InferenceError::file(path, Mismatch))?;
+        Ok::<_, InferenceError>(Adapted { data, records, regression })
+    };
+    let adapted = regression.map(restore).transpose()?;
+    Ok((model, file, adapted))
+}
+
+/// Returns the specification of [`Table::for_regression`].
+pub(crate) fn regression_spec(data: &DataSpec) -> DataSpec {
+    own::widen(data).unwrap_or_else(|| data.clone())
+}
+
+impl Table {
+    /// Joins the two readings of the table at `path`.
+    pub fn new(
+        path: &Path,
+        dataset: Dataset,
+        wide: Option<Dataset>,
+    ) -> Result<Self, InferenceError> {
+        if wide.as_ref().is_some_and(|wide| wide.len() != dataset.len()) {
+            return Err(InferenceError::file(path, "has changed while it was read: try again"));
+        }
+        Ok(Self { dataset, wide })
+    }
+
+    /// Returns some rows as an agency's regression reads them.
+    pub fn for_regression<'a>(&'a self, rows: &'a [u32]) -> Source<'a> {
+        Source { dataset: self.wide.as_ref().unwrap_or(&self.dataset), rows }
+    }
+
+    pub fn all_rows(&self) -> Vec<u32> {
+        (0..self.dataset.len() as u32).collect()
+    }
+}
+
+impl SharedModel<'_> {
+    /// Reads a table with its labels, and adds the warnings about it.
+    pub fn read(
+        &self,
+        path: &Path,
+        spec: &DataSpec,
+        warnings: &mut Vec<String>,
+    ) -> Result<Table, InferenceError> {
+        let Self { host, model, file, assets, .. } = *self;
+        let wide_spec = own::widen(spec).filter(|_| own::serves_as_alone(spec));
+        let (dataset, wide, of_cards) =
+            read_table(host, path, (&model.model, spec), &file.metadata, |source| {
+                let read = |spec: &DataSpec| load(path, source, spec, assets);
+                let (dataset, wide) = (read(spec)?, wide_spec.as_ref().map(read).transpose()?);
+                Ok((dataset, wide, card_warning(source, &file.metadata, None)))
+            })?;
+        let found = dataset.row_account(spec, false).warnings();
+        let name_table = |warning: &String| format!("{}: {warning}", path.display());
+        warnings.extend(found.iter().chain(&of_cards).map(name_table));
+        Table::new(path, dataset, wide)
+    }
+
+    /// Returns the model's [scores](own::shared_scores) for some rows.
+    pub fn scores(
+        &self,
+        trainer: &mut dyn Trainer,
+        (table, rows): (&Table, &[u32]),
+    ) -> Result<Vec<f32>, InferenceError> {
+        let released = (&self.file.parameters[..], &self.model.normalisation);
+        let source = Source { dataset: &table.dataset, rows };
+        let scores = own::shared_scores(trainer, released, &self.model.data, source)?;
+        if scores.iter().all(|score| score.is_finite()) {
+            return Ok(scores);
+        }
+        let problem = "has outputs that are not finite: if its job diverged, repeat that job with a lower learning rate";
+        Err(InferenceError::file(self.path, problem))
+    }
+
+    /// Returns what an adapted model reads of some rows.
+    pub fn records(
+        &self,
+        trainer: &mut dyn Trainer,
+        adapted: &Adapted,
+        (table, rows): (&Table, &[u32]),
+    ) -> Result<Records, InferenceError> {
+        let (mut records, spec) = (Records::default(), regression_spec(&adapted.data));
+        let uses_encoder = adapted.regression.uses_encoder(&spec);
+        records.append((&mut *trainer, uses_encoder), &spec, table.for_regression(rows))?;
+        records.shared = self.scores(trainer, (table, rows))?;
+        Ok(records)
+    }
+
+    /// Returns an adapted model's probabilities `[rows, outputs]` for a whole table.
+    pub fn predict(&self, adapted: &Adapted, table: &Table) -> Result<Vec<f32>, InferenceError> {
+        /// Number of rows whose inputs are in memory at a time.
+        const ROWS: usize = 8192;
+        let (mut trainer, mut values) =
+            (self.host.create_trainer(self.model, self.assets)?, Vec::new());
+        for rows in table.all_rows().chunks(ROWS) {
+            let records = self.records(trainer.as_mut(), adapted, (table, rows))?;
+            let found = adapted.regression.predict(&records);
+            values.extend(found.map_err(|error| InferenceError::file(self.path, error))?);
+        }
+        Ok(values)
+    }
+}

@@ -1,0 +1,175 @@
+//! One agency adapts shared classifiers to its own records with `tributary model adapt`, and applies and compares the result.
+
+#![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+const WORDS: &str = r#"
+data.features = [{ kind = "words", column = "text", buckets = 256, max_words = 8 }]
+data.label.targets = [{ column = "fire", positive = "yes" }, { column = "place", classes = ["home", "road"] }]
+model = { family = "mlp", hidden = [] }"#;
+
+const NUMBERS: &str = r#"
+data.features = [{ kind = "numeric", column = "size", min = 0, max = 2 }]
+data.label = { column = "place", classes = ["home", "road"] }
+model = { family = "mlp", hidden = [4] }"#;
+
+/// A folder with the results `shared` of a private job, and an agency's tables. Only that agency has the place `ship` and the
+/// column `urgent`, and its `own.csv` has no label for `fire`.
+struct Agency(TempDir);
+
+impl Agency {
+    fn new(job: &str) -> Self {
+        let agency = Self(tempfile::tempdir().unwrap());
+        for name in ["a/train", "b/train", "c/train", "test"] {
+            agency.write_table(&format!("data/{name}.csv"), 0..600, (2, true));
+        }
+        agency.write_table("own.csv", 1000..1150, (3, false));
+        agency.write_table("unseen.csv", 2000..2048, (3, true));
+        agency.write_table("test.csv", 3000..3120, (3, true));
+        let common = "name = 'reports'\ndescription = 'Reports.'\nagencies = ['a', 'b', 'c']\ndataset = 'reports'\n\
+            training = { rounds = 20, learning_rate = 2.0 }\n\
+            privacy = { mode = 'record', epsilon = 8.0, delta = 1e-6, sampling_rate = 0.5 }";
+        fs::write(agency.0.path().join("job.toml"), format!("{common}{job}")).unwrap();
+        let scenario = "job = 'job.toml'\ndata = 'data'\nseed = 1\nprotocol = 'sums'\n";
+        fs::write(agency.0.path().join("scenario.toml"), scenario).unwrap();
+        agency.call("run scenario.toml --out shared --no-comparisons").unwrap();
+        agency
+    }
+
+    fn write_table(
+        &self,
+        name: &str,
+        rows: std::ops::Range<usize>,
+        (places, has_fire): (usize, bool),
+    ) {
+        let row = |at: usize| {
+            let (fire, urgent, place) = (at % 2, at / 2 % 2, at / 4 % places);
+            let words = [
+                ["calm", "flame"][fire],
+                ["later", "now"][urgent],
+                ["house", "street", "deck"][place],
+            ];
+            let (fire, name) =
+                (if has_fire { ["no", "yes"][fire] } else { "" }, ["home", "road", "ship"][place]);
+            format!("{} {at},{place}.0{at},{fire},{name},{urgent}\n", words.join(" "))
+        };
+        let path = self.0.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(
+            path,
+            "text,size,fire,place,urgent\n".to_owned() + &rows.map(row).collect::<String>(),
+        )
+        .unwrap();
+    }
+
+    /// Returns the command's output, or its errors if it fails.
+    fn call(&self, line: &str) -> Result<String, String> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
+        let output = command.args(line.split(' ')).current_dir(self.0.path()).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.call(&format!("{line} --json")).unwrap()).unwrap()
+    }
+}
+
+fn score(task: &Value, model: &str) -> f64 {
+    task[model].as_f64().unwrap()
+}
+
+#[test]
+fn an_agency_keeps_the_shared_tasks_and_adds_its_own() {
+    let agency = Agency::new(WORDS);
+    let card = agency.json("model adapt shared own.csv --target urgent --test test.csv --out own");
+    assert_eq!(card["strength"]["source"], "fixed");
+    assert!(card["warnings"].to_string().contains("has the fixed weight"), "{card}");
+    let [fire, place, urgent] = &card["scores"]["tasks"].as_array().unwrap()[..] else {
+        panic!("{card}")
+    };
+    assert!(
+        fire["labels"] == 0 && score(fire, "adapted") > 0.99 && fire["verdict"] == "better",
+        "{fire}"
+    );
+    assert!(score(place, "shared") < 0.7 && score(place, "adapted") == 1.0, "{place}");
+    assert!(urgent["shared"].is_null() && score(urgent, "adapted") > 0.99, "{urgent}");
+    assert_eq!(
+        agency.json("model compare own own.csv --test test.csv")["tasks"],
+        card["scores"]["tasks"]
+    );
+    assert_eq!(
+        agency.json("model compare shared own.csv --test test.csv")["tasks"][0]["shared"],
+        fire["shared"]
+    );
+
+    // The file needs nothing beside it, and only its owner can read it.
+    let file = agency.0.path().join("only.safetensors");
+    fs::rename(agency.0.path().join("own/model.safetensors"), &file).unwrap();
+    fs::remove_dir_all(agency.0.path().join("shared")).unwrap();
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(
+        String::from_utf8_lossy(&fs::read(&file).unwrap()).contains("without differential privacy")
+    );
+    fs::write(agency.0.path().join("new.csv"), "id,text\n7,flame on deck now\n").unwrap();
+    let predicted = agency.call("predict new.csv --model only.safetensors --out -").unwrap();
+    let (header, row) = predicted.trim().split_once('\n').unwrap();
+    assert_eq!(header, "fire,place=home,place=road,place=ship,urgent");
+    let is_likely = row.split(',').map(|cell| cell.parse::<f32>().unwrap() > 0.5);
+    assert!(is_likely.eq([true, false, false, true, true]), "{row}");
+    let again = agency.call("model adapt only.safetensors own.csv --out twice").unwrap_err();
+    assert!(again.contains("is an adapted classifier"), "{again}");
+}
+
+#[test]
+fn unseen_records_choose_the_strength_and_bad_requests_are_refused() {
+    let agency = Agency::new(WORDS);
+    let card = agency.json("model adapt shared own.csv --validation unseen.csv --out own");
+    assert!(
+        card["strength"]["source"] == "validation" && card["records"]["validation"] == 48,
+        "{card}"
+    );
+    assert_eq!(card["scores"]["tasks"][0]["labels"], 48);
+    let warnings = agency.json("model compare own own.csv --test test.csv")["warnings"].to_string();
+    assert!(warnings.contains("from only 150"), "{warnings}");
+    for (arguments, reason) in [
+        ("own.csv --target absent", "absent or empty"),
+        ("own.csv --target place", "already a target"),
+        ("own.csv --target urgent=maybe", "never has the value"),
+        ("own.csv --target text", "cannot be a feature"),
+        ("own.csv --passes 3", "omit --learning-rate and --passes"),
+        ("own.csv --out own", "already contains files"),
+        ("own.csv --test own.csv", "no label to learn from"),
+    ] {
+        let error = agency.call(&format!("model adapt shared {arguments}")).unwrap_err();
+        assert!(error.contains(reason), "{arguments}: {error}");
+    }
+}
+
+#[test]
+fn a_perceptron_on_a_table_learns_an_own_class() {
+    let agency = Agency::new(NUMBERS);
+    let card =
+        agency.json("model adapt shared own.csv --validation unseen.csv --test test.csv --out own");
+    let place = &card["scores"]["tasks"][0];
+    assert!(
+        score(place, "shared") < 0.7
+            && score(place, "adapted") == 1.0
+            && score(place, "alone") == 1.0,
+        "{place}"
+    );
+    assert!(
+        agency
+            .call("predict test.csv --model own --out -")
+            .unwrap()
+            .starts_with("home,road,ship\n")
+    );
+    let printed = agency.call("model compare own own.csv --test test.csv").unwrap();
+    assert!(printed.contains("1.000 adapted, 1.000 alone"), "{printed}");
+}
