@@ -15,7 +15,6 @@ from typing import Any
 
 import numpy
 import pandas
-
 import tributary
 
 PARTS = {810: "knee", 850: "hand", 2210: "eye"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numbers
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -19,6 +19,7 @@ from ._frames import (
     columns_of,
     has_names,
     is_missing,
+    library_of,
     name_of,
     unused_name,
 )
@@ -38,10 +39,13 @@ class Given:
         self.columns = [] if is_opaque else columns_of(table)
         self._is_array = bool(self.columns) and not has_names(table)
         own = tuple(column.name for column in self.columns)
-        #: The name of each role's column.
-        self.roles = {role: self._role(role, value) for role, value in roles.items() if value is not None}
-        #: Two tuples of column names: those of the table as it was passed in, and the same without the target.
-        self.layouts = (own, tuple(name for name in own if name != self.roles.get("target")))
+        first, *further = self._split_targets(roles.get("target"))
+        #: The name of each role's column. Of several targets, it has the first.
+        self.roles = {role: self._role(role, value) for role, value in {**roles, "target": first}.items() if value is not None}
+        #: The names of all targets.
+        self.targets = [] if first is None else [self.roles["target"], *(self._role("target", value) for value in further)]
+        #: Two tuples of column names: those of the table as it was passed in, and the same without the targets.
+        self.layouts = (own, tuple(name for name in own if name not in self.targets))
         #: The target's column, if the table is in memory and has it.
         self.labels = self._find(self.roles.get("target", ""))
 
@@ -50,7 +54,8 @@ class Given:
         """For a table in memory, maps the text of each distinct target value to that value in its original type."""
         if self.labels is None:
             return {} if isinstance(self._table, (str, os.PathLike)) else self._labels_of_other_frame()
-        return {cell_text(value): value for value in dict.fromkeys(self.labels.values) if not is_missing(value)}
+        labels = (value for value in self.labels.values if isinstance(value, Hashable))
+        return {cell_text(value): value for value in dict.fromkeys(labels) if not is_missing(value)}
 
     def label_text(self, label: Any) -> str | None:
         """A target value as it is written in the table's file: ``1`` becomes ``1.0`` in a column of floats."""
@@ -59,16 +64,16 @@ class Given:
         return next((text for text, value in self.known_labels.items() if value == label), cell_text(label)).strip()
 
     def column_options(self, choices: Mapping[str, Any], infers_kind: bool) -> dict[str, list[str]]:
-        """The lists ``keep``, ``ignore``, ``category`` and ``number``, with the columns that are categorical by type, and ``strings``.
+        """The lists of columns in ``choices``, with the columns that are categorical by type, and ``strings``.
 
         A categorical target counts as classes if ``infers_kind`` is set.
         """
         options = {option: self._names(value) for option, value in choices.items()}
-        decided = {*options["ignore"], *options["category"], *options["number"]}
+        decided = {name for option, names in options.items() if option != "keep" for name in names}
         decided.update(name for role, name in self.roles.items() if role != "target" or not infers_kind)
         # Text features stay unlisted: they become categories anyway, and keep the target-leak and identifier checks.
         for column in self.columns:
-            if column.is_category and column.name not in decided and (column is self.labels or _has_digits(column)):
+            if column.is_category and column.name not in decided and (column.name in self.targets or _has_digits(column)):
                 options["category"].append(column.name)
         texts = (column for column in self._modelled() if column.is_category or column.holds_strings())
         return {**options, "strings": [column.name.strip() for column in texts]}
@@ -87,6 +92,15 @@ class Given:
 
     def _labels_of_other_frame(self) -> dict[str, Any]:
         return {str(value): value for value in self._table[self.roles["target"]].dropna().unique()}
+
+    def _split_targets(self, value: Any) -> list[Any]:
+        """Each of several targets: the names in a list, or the columns of a frame. A list with a value for each row is one target."""
+        if self.columns and len(getattr(value, "columns", ())) > 1 and library_of(value) in ("pandas", "polars"):
+            return [value[name] for name in value.columns]
+        if not isinstance(value, (list, tuple)) or self._is_name(value) or not all(isinstance(name, str) for name in value):
+            return [value]
+        are_labels = self.columns and (len(value) == len(self.columns[0].values) or not any(map(self._find, value)))
+        return [value] if are_labels or not value else list(value)
 
     def _role(self, role: str, value: Any) -> str:
         """The name of a role's column. Values that are given in place of a name become a new column."""

@@ -13,7 +13,7 @@ from typing import Any
 Event = Mapping[str, Any]
 
 #: Arguments that take a list.
-REPEATED = {"keep", "ignore", "category", "number", "missing"}
+REPEATED = {"keep", "ignore", "category", "number", "missing", "text", "multilabel"}
 #: Options that Python expresses in another way than by an argument of their name.
 EQUIVALENTS = {
     "data": "tributary.local()",

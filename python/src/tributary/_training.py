@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import csv
 import json
+import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ._frames import cell_text
+from ._frames import cell_text, columns_of
 from ._messages import Message, as_argument, warn
 from ._program import Output, call
 from ._progress import Display, without_progress
@@ -37,6 +39,21 @@ def draft(
     # The command's messages are not shown, because the decisions and the run repeat them.
     call("new", table, folder, {**options, **fixed, **as_options(settings)}, without_progress(notes=False), output)
     return read_decisions(folder)
+
+
+def codes_file(codes: Any, folder: Path) -> Path | None:
+    """The file of a public list of codes: the one that the caller names, or one in ``folder`` for a table or titles by code."""
+    if codes is None:
+        return None
+    if isinstance(codes, (str, os.PathLike)):
+        return Path(codes).expanduser().absolute()
+    if isinstance(codes, Mapping) and all(isinstance(title, str) for title in codes.values()):
+        codes = {"code": list(codes), "title": list(codes.values())}
+    columns, path = columns_of(codes, with_index=False), folder / "codes.csv"
+    folder.mkdir(parents=True, exist_ok=True)
+    with path.open("w", encoding="utf-8", newline="") as file:
+        csv.writer(file).writerows([[column.name for column in columns], *zip(*(map(cell_text, column.values) for column in columns))])
+    return path
 
 
 def read_decisions(folder: Path) -> list[dict[str, Any]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import numbers
 import os
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
@@ -77,6 +78,9 @@ def fit(
     table: Table,
     target: Any = None,
     *,
+    text: Names = None,
+    codes: Any = None,
+    multilabel: Names = None,
     model: Optional[nn.Module] = None,
     duration: Any = None,
     site: Any = None,
@@ -126,7 +130,13 @@ def fit(
             of SAS, Stata or SPSS.
         target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory,
             ``target``, ``duration``, ``site``, ``person`` and ``exposure`` may each be a sequence with one value per
-            row instead of a column name.
+            row instead of a column name. A list of names, or a frame, gives several targets, each of which holds classes,
+            yes or no, or lists of codes. An empty cell is then a missing label.
+        text: A column of texts, or several, to read as hashed words beside the other columns. Name the most telling one
+            first. The model is then a regression, whose weights start from the titles or names of the classes.
+        codes: A public list of the target's codes: a file or a frame with the columns ``code`` and ``title``, and ``target`` if
+            there are several, or a dictionary of titles by code. Every listed code is learned, however rare.
+        multilabel: The targets whose cells list any number of codes, as in ``"0801;0850"`` or ``["a", "b"]``.
         model: Your own ``torch.nn.Module``, which stays unchanged; the result's ``module`` is a trained copy. The table may
             then hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
             may be several columns or, for a self-supervised network, none. The further arguments are ``loss``, ``metrics``,
@@ -192,6 +202,8 @@ def fit(
     formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
     folder, program, network = _scenario.folder(out), None, None
     if model is not None:
+        if text is not None or codes is not None or multilabel is not None:
+            raise TypeError("text, codes and multilabel are for the built-in models: leave out either them or model")
         program, table, network, held_out = _prepare_network(model, table, roles, more, folder / GIVEN, formats, missing)
         settings, more = {**held_out, **(settings or {})}, {"no_comparisons": True, **more}
     elif target is None:
@@ -205,9 +217,10 @@ def fit(
     if family is None and duration is None and changes.get("model.hidden") is not None:
         family = "mlp"
     changes = {**_settings.for_seed(random_state if seed is None else seed), **_weights(given, class_weight), **changes}
-    choices = {"keep": keep, "ignore": ignore, "category": category, "number": number}
+    choices = {"keep": keep, "ignore": ignore, "category": category, "number": number, "text": text, "multilabel": multilabel}
     options = {
         **given.roles,
+        "target": given.targets, "codes": _training.codes_file(codes, folder / GIVEN),
         **given.column_options(choices, infers_kind=kind is None and exposure is None),
         **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
         "kind": kind, "family": family, "keep_all": keep_all, "missing": missing if isinstance(missing, Mapping) else _texts(missing),
@@ -283,4 +296,11 @@ def _classes(run: Run, given: Given) -> Optional[NDArray[Any]]:
     import numpy
 
     texts = scores.labels(run.model.description)
-    return None if texts is None else numpy.array([given.known_labels.get(text, text) for text in texts])
+    if texts is None:
+        return None
+    known = given.known_labels
+    is_numeric = bool(known) and all(isinstance(value, numbers.Real) and not isinstance(value, bool) for value in known.values())
+    if is_numeric and all(text in known or text.isdecimal() for text in texts):
+        # A public list has codes that the frame lacks, and writes 810 as 0810.
+        return numpy.array([known[text] if text in known else int(text) for text in texts])
+    return numpy.array([known.get(text, text) for text in texts])

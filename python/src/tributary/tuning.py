@@ -32,11 +32,12 @@ class Tuned(ModelVerbs):
     run: Run
 
     def __repr__(self) -> str:
-        ratios, clauses = self.ratios_to_base, []
-        if ratios:
-            gaining = sum(ratio < 1 for ratio in ratios.values())
+        sites, clauses = self.run.summary.get("sites", {}).get("agencies", []), []
+        verdicts = {site["agency"]: site["gain_on_base"]["verdict"] for site in sites if "gain_on_base" in site}
+        if verdicts:
+            gaining = sum(verdict == "better" for verdict in verdicts.values())
             clauses.append(f"beats its base at {gaining} of {len(self.run.summary['agencies'])} agencies")
-        if losing := [agency for agency, ratio in ratios.items() if ratio > 1]:
+        if losing := [agency for agency, verdict in verdicts.items() if verdict == "worse"]:
             clauses.append(f"worse at {', '.join(losing)}")
         clauses.append(f"tuned by a simulated federation: {self.run.folder}")
         return f"<{'; '.join(clauses)}>"
@@ -63,7 +64,10 @@ def tune(
     texts: Any,
     base: AnyPath,
     *,
-    target: str | None = None,
+    target: str | Sequence[str] | None = None,
+    text: str | Sequence[str] = (),
+    codes: Any = None,
+    multilabel: str | Sequence[str] = (),
     prompt: str | None = None,
     keep: str | Sequence[str] = (),
     ignore: str | Sequence[str] = (),
@@ -94,7 +98,11 @@ def tune(
         base: The model's name on the Hugging Face hub, or its folder. A result of ``tune`` or ``fit``, or the model or
             release of a real job, is trained further, and the new model card lists all stages.
         target: The column to train on: conversations, answers, whole texts or labels. The usual names, such as
-            ``messages``, ``completion``, ``text`` and ``label``, are detected automatically.
+            ``messages``, ``completion``, ``text`` and ``label``, are detected automatically. A classifier on an encoder
+            of texts may have several targets.
+        text: The column that an encoder reads.
+        codes: For a classifier, a public list of codes with their titles, as in ``fit``.
+        multilabel: For a classifier, the targets whose cells list any number of codes.
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
         keep: Columns to add to the prompt, or the column that an encoder reads.
         ignore: Columns to leave out of the detected prompt.
@@ -132,6 +140,7 @@ def tune(
         "base": os.path.expanduser(base), "target": target, "prompt": prompt, "site": site, "person": person,
         "context": context, "keep": column_names(keep), "ignore": column_names(ignore), "picture": picture,
         "positive": None if positive is None else label_text(positive), "pattern": pattern, "hours": hours,
+        "text": column_names(text), "codes": _training.codes_file(codes, folder / GIVEN), "multilabel": column_names(multilabel),
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
     table, output = texts_file(texts if rows is None else rows, folder / GIVEN, pattern), Output()

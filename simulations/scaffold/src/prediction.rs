@@ -41,6 +41,8 @@ fn describe_ranges(
         if let Some(card) = proposal.codebook.columns.get(name)
             && card.category.is_none()
             && (is_label || is_feature)
+            && !options.is_text(name)
+            && (!options.is_target(name) || options.codes.of_target(name).is_empty())
         {
             ranges.add(name, card, column.profile.range(card));
         }

@@ -6,6 +6,7 @@
 use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, Question, Topic};
 use tributary_job::catalogue::{ColumnCard, NumberCard};
+use tributary_job::spec::DEFAULT_SEPARATORS;
 
 use super::bounds::rounded_outwards;
 use super::categories::Threshold;
@@ -152,8 +153,12 @@ pub(super) fn guess_kind(
         } else {
             return Ok(numeric_kind);
         };
-    let text =
-        format!("{ambiguity} Is it a continuous target, or are its {value_count} values classes?");
+    let has_lists = column.words().any(|word| word.text.contains(DEFAULT_SEPARATORS));
+    let advice =
+        if has_lists { " If its cells list several codes, name it with --multilabel." } else { "" };
+    let text = format!(
+        "{ambiguity}{advice} Is it a continuous target, or are its {value_count} values classes?"
+    );
     let choices = ["number", "classes"].map(str::to_owned).to_vec();
     let answer = Question { text, flag: "--kind", choices }.answer(ask)?;
     Ok(if answer == 0 { Kind::Number } else { Kind::Classes })

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Union, overload
 from .. import _settings
 from .._networks import Program, columns_of_cards
 from .._scenario import AnyPath, temporary_folder
+from .._training import codes_file
 from ..tuning import label_text
 from . import _command
 from ._catalogue import Entry, columns_frame, datasets_frame
@@ -394,14 +395,14 @@ class Federation(ABC):
 
         Args:
             table: The dataset's name.
-            target: The column to predict. A custom network may have several, or none.
+            target: The column to predict, or a list of several, any of which an agency may lack. A custom network may have none.
             model: Your own ``torch.nn.Module``, with ``loss``, ``metrics`` and ``inputs`` as in ``tributary.fit``. The
                 dataset cards give the shapes and bounds. The ``module`` of the job's model is a trained copy.
                 Its tensors reach real agencies only with an ``origin``: ``"untrained"``, ``"public"`` or an earlier job.
             epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its privacy cost instead.
-            options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
+            options: Those of ``tributary job new``, such as ``text``, ``codes``, ``multilabel``, ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
                 With ``base`` and no ``model``, the call is that of ``tune``.
         """
@@ -410,11 +411,15 @@ class Federation(ABC):
             if isinstance(origin, str) and origin not in ("untrained", "public") and not absolute(origin).exists():
                 origin = self.job(origin)
             options["origin"] = origin.wait() if isinstance(origin, Job) else origin
-            program, cards = Program.take(model, target, options), [entry.get("card") or {} for entry in self._entries(table)]
-            persons = [options.get("person"), *(card.get("person") for card in cards)]
-            columns = columns_of_cards((card.get("columns", {}) for card in cards), persons)
+            program = Program.take(model, target, options)
+            cards = {entry["agency"]: entry["card"] for entry in self._entries(table) if entry.get("card")}
+            persons = [options.get("person"), *(card.get("person") for card in cards.values())]
+            columns = columns_of_cards((card.get("columns", {}) for card in cards.values()), persons)
             options["network"] = program.write(columns, temporary_folder() / "network.toml")
-            job = self._train(table, options, epsilon, {}, settings, plan)
+            named, without = (_names(options.get(name)) for name in ("agencies", "without"))
+            chosen = {name: card.get("columns", {}) for name, card in cards.items() if name in (named or cards) and name not in without}
+            options["without"] = [*without, *program.agencies_to_leave_out(chosen)]
+            job = self._train(table, {**options, "optional": program.targets}, epsilon, {}, settings, plan)
             if isinstance(job, Job):
                 job._program = program
             return job
@@ -628,6 +633,8 @@ class Federation(ABC):
     ) -> Job | Plan:
         """Starts or plans a training job. ``own`` has the settings for the arguments that only the caller has."""
         changes, options = _settings.split(arguments, settings)
+        if options.get("codes") is not None:
+            options["codes"] = codes_file(options["codes"], temporary_folder())
         return self._fit(table, self._scoped({**options, "rounds": None, "epsilon": _epsilon(epsilon)}), {**own, **changes}, plan)
 
     def _base_name(self, base: Any) -> str:
@@ -718,6 +725,11 @@ def _epsilon(epsilon: Epsilon) -> float | str | None:
     if isinstance(epsilon, Default):
         return None
     return "none" if epsilon is None else epsilon
+
+
+def _names(values: str | Sequence[Any] | None) -> list[str]:
+    """The entries of an option that takes a list with commas."""
+    return [name.strip() for name in (_listed(values) or "").split(",") if name.strip()]
 
 
 def _listed(values: str | Sequence[Any] | None) -> str | None:

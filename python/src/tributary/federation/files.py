@@ -195,7 +195,8 @@ class LocalFederation(Federation):
         """Writes a job and a scenario that keeps each row at its agency. Prints and returns what ``tributary new`` decided."""
         options = dict(options)
         choice = {name: options.pop(name, None) for name in ("agencies", "without")}
-        site = self._tables(table, pool=folder / TABLE, **choice)["site"]
+        optional = options.pop("optional", None) or _optional_targets(options)
+        site = self._tables(table, pool=folder / TABLE, optional=optional, text=options.get("text"), **choice)["site"]
         drafted = _command.run("new", {**options, **_settings.as_options(settings), "site": site, "out": folder}, [folder / TABLE])
         _settings.check_rank(drafted.last("draft"), settings)
         _training.show_decisions([each for each in _training.read_decisions(folder) if self.progress or each["warning"]])
@@ -250,6 +251,14 @@ class LocalFederation(Federation):
 
     def _projects(self) -> list[Status]:
         return []
+
+
+def _optional_targets(options: Mapping[str, Any]) -> list[str]:
+    """The columns that an agency may lack: each of several targets, and a list of codes."""
+    given = options.get("target")
+    targets = list(given) if isinstance(given, (list, tuple)) else [] if given is None else [str(given)]
+    parts = [part.strip() for name in targets for part in name.split(",")]
+    return [*targets, *parts] if len(parts) > 1 or options.get("multilabel") else []
 
 
 def _without_remote(options: Mapping[str, Any]) -> dict[str, Any]:

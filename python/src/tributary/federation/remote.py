@@ -182,6 +182,8 @@ class RemoteFederation(Federation):
             "study": options.get("study"),
             "from_job": options.pop("from_job", None),
         }
+        # A node finds by itself which of a network's targets it lacks.
+        options.pop("optional", None)
         # Real agencies draw their own noise, so a seed decides only the model's initial values.
         seed = _settings.for_seed(options.pop("seed", None)).get("seed")
         settings = settings if seed is None else {"training.seed": seed, **settings}

@@ -272,9 +272,12 @@ impl Tables {
         let LabelValues::Classes(classes) = &spec.label.values else { return Ok(Vec::new()) };
         let absent = (0..).zip(classes).filter(|(class, _)| !present.contains(class));
         let absent = join_truncated(absent.map(|(_, name)| format!("{name:?}")), ", ");
-        let warning = format!(
-            "{column}: no row with {absent}, and the model cannot learn a class without rows"
-        );
+        let effect = if spec.has_words() {
+            "the model knows a class without rows at most by its title"
+        } else {
+            "the model cannot learn a class without rows"
+        };
+        let warning = format!("{column}: no row with {absent}, and {effect}");
         Ok(if absent.is_empty() { Vec::new() } else { vec![warning] })
     }
 
