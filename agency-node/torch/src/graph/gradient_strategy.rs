@@ -5,9 +5,9 @@
 //! backward pass of its own. The second method is also used for privacy units with several records, with one pass per
 //! unit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::family::graph::{Graph, Step};
+use tributary_job::family::graph::{Graph, Step, Value};
 
 /// Each record gets its own backward pass if the parameter count divided by the microbatch size reaches this threshold.
 /// A large network gains less from batching than it loses by separating the gradients. With a microbatch of 32 records,
@@ -15,33 +15,51 @@ use tributary_job::family::graph::{Graph, Step};
 /// million.
 const PARAMETERS_PER_ROW: u64 = 1 << 16;
 
-/// Returns whether each record needs its own backward pass.
+/// How a step reads a tensor, which determines the representation of its gradient.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Use {
+    Lookup,
+    Matrix,
+    Elementwise,
+}
+
+/// Returns whether each record needs its own backward pass. A table that is only looked up does not count towards the
+/// network's size, because a record's gradient holds only the rows that it reads.
 pub(super) fn needs_separate_passes(graph: &Graph) -> bool {
+    let uses = uses_by_tensor(graph);
+    // A shared backward pass cannot add an elementwise gradient to another kind to obtain a record's gradient norm.
+    let has_mixed_uses =
+        uses.values().any(|uses| uses.len() > 1 && uses.contains(&Use::Elementwise));
+    let is_table = |name: &str| uses.get(name).is_some_and(|uses| uses.iter().eq(&[Use::Lookup]));
     let element_count = |shape: &[u32]| shape.iter().map(|size| u64::from(*size)).product::<u64>();
-    let parameters: u64 = graph.tensors.iter().map(|tensor| element_count(&tensor.shape)).sum();
-    parameters >= PARAMETERS_PER_ROW * u64::from(graph.microbatch) || has_mixed_uses(graph)
+    let dense = graph.tensors.iter().filter(|tensor| !is_table(&tensor.name));
+    let parameters: u64 = dense.map(|tensor| element_count(&tensor.shape)).sum();
+    parameters >= PARAMETERS_PER_ROW * u64::from(graph.microbatch) || has_mixed_uses
 }
 
-/// Whether a tensor is used both as a weight matrix or embedding table and elementwise. In a shared backward pass,
-/// these two uses give gradients in different representations, which cannot be added to obtain a record's gradient
-/// norm.
-fn has_mixed_uses(graph: &Graph) -> bool {
-    let mut is_matrix_by_tensor = BTreeMap::new();
-    graph.steps.iter().any(|step| {
-        let matrices = weight_matrices(step);
-        step.tensors().into_iter().any(|name| {
-            let is_matrix = matrices.contains(&name);
-            *is_matrix_by_tensor.entry(name).or_insert(is_matrix) != is_matrix
-        })
-    })
+fn uses_by_tensor(graph: &Graph) -> BTreeMap<&str, BTreeSet<Use>> {
+    let tables = graph.lookup_tables(&graph.shapes().unwrap_or_default());
+    let mut uses: BTreeMap<&str, BTreeSet<Use>> = BTreeMap::new();
+    for (value, step) in (graph.inputs.len() as Value..).zip(&graph.steps) {
+        for name in step.tensors() {
+            let kind = if matches!(step, Step::Embedding(_)) || tables.contains_key(&value) {
+                Use::Lookup
+            } else if weight_matrices(step).contains(&name) {
+                Use::Matrix
+            } else {
+                Use::Elementwise
+            };
+            uses.entry(name).or_default().insert(kind);
+        }
+    }
+    uses
 }
 
-/// Returns the tensors that an operation of the network uses as weight matrices or lookup tables.
+/// Returns the tensors that an operation of the network uses as weight matrices.
 fn weight_matrices(step: &Step) -> Vec<&str> {
     match step {
         Step::Linear(step) => vec![step.weight.as_str()],
         Step::Conv(step) if step.groups == 1 => vec![step.weight.as_str()],
-        Step::Embedding(step) => vec![step.weight.as_str()],
         Step::Recurrent(step) => vec![step.input_weight.as_str(), step.state_weight.as_str()],
         _ => Vec::new(),
     }

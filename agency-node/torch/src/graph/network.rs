@@ -7,9 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use tch::{Tensor, no_grad};
+use tch::{Kind, Tensor, no_grad};
 use tributary_data::dropout::Dropout;
-use tributary_job::family::graph::{Combine, Fill, Filling, Graph, Recurrent, Step, Value};
+use tributary_job::family::graph::{
+    Combine, Fill, Filling, Gather, Graph, Recurrent, Slice, Step, Value,
+};
 
 use super::elementwise::Padding;
 use super::{elementwise, layers, regression, shape_ops, spatial, survival};
@@ -26,6 +28,8 @@ pub struct Interpreter {
     /// the batch dimension `B`.
     shapes: Vec<Vec<i64>>,
     tensors: BTreeMap<String, ParameterId>,
+    /// The tensors of the values that are [lookup tables](Graph::lookup_tables), of which a record reads only some rows.
+    tables: BTreeMap<Value, String>,
     frozen: FrozenValues,
     pub(super) padding: Padding,
 }
@@ -79,6 +83,8 @@ impl Interpreter {
             parameters.freeze(id);
             tensors.insert(tensor.name.clone(), id);
         }
+        let tables = graph.lookup_tables(&shapes).into_iter();
+        let tables = tables.map(|(value, name)| (value, name.to_owned())).collect();
         let frozen_flags = graph.frozen_values();
         let cache_name =
             format!("{} {:?} {:?}", graph.hash(), parameters.device(), parameters.matmul_kind());
@@ -87,6 +93,7 @@ impl Interpreter {
             graph: graph.clone(),
             shapes: shapes.into_iter().map(sizes).collect(),
             tensors,
+            tables,
             padding: Padding::PerRecord,
             frozen: FrozenValues {
                 cached: graph.cached_values(&frozen_flags),
@@ -101,11 +108,13 @@ impl Interpreter {
         self.graph.steps.iter().any(|step| matches!(step, Step::Dropout(_) | Step::Random(_)))
     }
 
-    /// Number of elements of all values of one record, except for the frozen ones, which are not computed in batches.
+    /// Number of elements of all values of one record, except for lookup tables and frozen values, which are not computed
+    /// in batches.
     pub(super) fn row_activations(&self) -> usize {
-        let batched =
-            self.shapes.iter().zip(&self.frozen.is_frozen).filter(|(_, is_frozen)| !**is_frozen);
-        batched.map(|(shape, _)| shape.iter().product::<i64>() as usize).sum()
+        let values = (0..).zip(&self.shapes).zip(&self.frozen.is_frozen);
+        let batched = values
+            .filter(|((value, _), is_frozen)| !**is_frozen && !self.tables.contains_key(value));
+        batched.map(|((_, shape), _)| shape.iter().product::<i64>() as usize).sum()
     }
 
     /// Number of outputs per record.
@@ -448,10 +457,10 @@ impl Pass<'_, '_, '_> {
                 shape_ops::cat(&values.collect::<Result<Vec<_>, _>>()?, step.dim)
             }
             Step::Permute(step) => shape_ops::permute(&self.value(step.x)?, step),
-            Step::Slice(step) => shape_ops::slice(&self.value(step.x)?, step),
+            Step::Slice(step) => self.slice(step),
             Step::Embedding(step) => {
                 let (table, indices) = (self.tensor(&step.weight)?, self.value(step.x)?);
-                self.tape.embedding(&indices.f_to_kind(tch::Kind::Int64)?, table)
+                self.tape.sparse_embedding(&indices.f_to_kind(Kind::Int64)?, table)
             }
             Step::Attention(step) => {
                 let [q, k, v] = [self.value(step.q)?, self.value(step.k)?, self.value(step.v)?];
@@ -479,11 +488,32 @@ impl Pass<'_, '_, '_> {
             }
             Step::Pad(step) => shape_ops::pad(&self.value(step.x)?, step),
             Step::Random(_) => self.draw(Dropout::uniform),
-            Step::Gather(step) => {
-                shape_ops::gather(&self.value(step.x)?, step.dim, &self.value(step.index)?)
-            }
+            Step::Gather(step) => self.gather(step),
             Step::Argsort(step) => shape_ops::argsort(&self.value(step.x)?, step.dim),
         }
+    }
+
+    fn gather(&mut self, step: &Gather) -> Result<Tensor, PerSampleError> {
+        let (x, index) = (self.value(step.x)?, self.value(step.index)?);
+        let Some(table) = self.network.tables.get(&step.x) else {
+            return shape_ops::gather(&x, step.dim, &index);
+        };
+        let (table, (_, size, _)) = (self.tensor(table)?, x.size3()?);
+        // All columns of the index are equal.
+        let (positions, factors) = shape_ops::check_positions(&index.f_select(-1, 0)?, size)?;
+        Ok(self.tape.sparse_embedding(&positions, table)?.f_mul(&factors.f_unsqueeze(-1)?)?)
+    }
+
+    fn slice(&mut self, step: &Slice) -> Result<Tensor, PerSampleError> {
+        let x = self.value(step.x)?;
+        let Some(table) = self.network.tables.get(&step.x) else {
+            return shape_ops::slice(&x, step);
+        };
+        let (table, (_, size, _)) = (self.tensor(table)?, x.size3()?);
+        let [from, to, stride] = [step.from, step.to, step.step].map(i64::from);
+        let positions =
+            Tensor::f_arange_start_step(from, to.min(size), stride, (Kind::Int64, x.device()))?;
+        self.tape.sparse_embedding(&positions.f_repeat([self.rows, 1])?, table)
     }
 
     fn combine(&self, step: &Combine) -> Result<Tensor, PerSampleError> {

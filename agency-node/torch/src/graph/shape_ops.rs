@@ -56,15 +56,25 @@ pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PerSampleError>
     Ok(Tensor::f_cat(values, tensor_dim(dim))?)
 }
 
-/// Selects elements within each record. An invalid index gives NaN, in the result and in its gradient. It never reaches
-/// libtorch, which would fail for the whole microbatch.
+/// Selects elements within each record.
 pub(super) fn gather(x: &Tensor, dim: u32, index: &Tensor) -> Result<Tensor, PerSampleError> {
-    let (dim, index) = (tensor_dim(dim), index.f_detach()?);
+    let dim = tensor_dim(dim);
     let size = x.size().get(dim as usize).copied().unwrap_or(1);
+    let (positions, factors) = check_positions(index, size)?;
+    Ok(x.f_gather(dim, &positions, false)?.f_mul(&factors)?)
+}
+
+/// Returns positions below `size`, and the factors of what they select. An invalid index has the factor NaN, which
+/// reaches the result and its gradient. The index never reaches libtorch, which would fail for the whole microbatch.
+pub(super) fn check_positions(
+    index: &Tensor,
+    size: i64,
+) -> Result<(Tensor, Tensor), PerSampleError> {
+    let index = index.f_detach()?;
     let positions =
         index.f_nan_to_num(0.0, 0.0, 0.0)?.f_clamp(0.0, (size - 1) as f64)?.f_floor()?;
     let factors = index.f_ones_like()?.f_masked_fill(&positions.f_ne_tensor(&index)?, f64::NAN)?;
-    Ok(x.f_gather(dim, &positions.f_to_kind(Kind::Int64)?, false)?.f_mul(&factors)?)
+    Ok((positions.f_to_kind(Kind::Int64)?, factors))
 }
 
 pub(super) fn argsort(x: &Tensor, dim: u32) -> Result<Tensor, PerSampleError> {

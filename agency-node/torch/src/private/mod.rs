@@ -36,6 +36,7 @@ mod sums;
 mod tape;
 #[cfg(test)]
 mod tests;
+mod unit_gradient;
 
 pub use ops::conv::Geometry;
 pub use ops::convolution::Convolution;

@@ -17,8 +17,8 @@ use tributary_training::ClippedSum;
 use tributary_training::numerics::clipping::{ClipNorm, Weighting};
 
 use super::gradient::{backward, gradients};
-use super::kernels::{add_row, squared_norm};
 use super::sums::Sums;
+use super::unit_gradient::UnitGradient;
 use super::{Network, Parameters, PerSampleError, Tape};
 use crate::inputs::Inputs;
 use crate::workers::{fold, sum_vectors};
@@ -103,7 +103,7 @@ fn sum_by_person(
     };
     let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(next_person_rows).collect();
     let new_thread_state =
-        || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
+        || (parameters.shared(), ClippedSum::zeros(dimension), UnitGradient::zeros(dimension));
     let parts = fold(
         dimension,
         persons.len(),
@@ -112,19 +112,16 @@ fn sum_by_person(
             let rows = persons[index].clone();
             // An invalid unit is computed too, so that a failure does not show whether a valid one exists.
             let is_bad = rows.clone().any(|row| inputs.is_bad(row));
-            person_gradient.fill(0.0);
             for first in rows.clone().step_by(microbatch) {
                 let rows = first..rows.end.min(first + microbatch);
                 read_gradient(network, parameters, inputs, rows, |first, values| {
-                    person_gradient[first..].iter_mut().zip(values).for_each(|(sum, v)| *sum += v);
+                    person_gradient.add(first, values);
                 })?;
             }
             let norm_squared =
-                if is_bad { f64::NAN } else { squared_norm(person_gradient) * rounding_margin };
+                if is_bad { f64::NAN } else { person_gradient.squared_norm() * rounding_margin };
             let factor = weigh_unit(out, weighting, norm_squared, inputs.is_padding(index));
-            if let Some(factor) = factor {
-                add_row(person_gradient, factor, &mut out.sum);
-            }
+            person_gradient.move_to(&mut out.sum, factor);
             Ok::<_, PerSampleError>(())
         },
     )?;
@@ -150,7 +147,7 @@ fn weigh_unit(
 }
 
 /// Computes the gradient of `rows`, and calls `visit` with each parameter tensor's offset in the flat vector and its
-/// gradient values.
+/// gradient values. A sparse gradient is visited once for each lookup, so its rows may repeat.
 pub(crate) fn read_gradient(
     network: &dyn Network,
     parameters: &Parameters,
@@ -160,19 +157,32 @@ pub(crate) fn read_gradient(
 ) -> Result<(), PerSampleError> {
     let tensors = inputs.tensors(rows.start, rows.end, rows.len(), parameters.device())?;
     let (mut offset, mut values) = (0, Vec::new());
-    let mut gradients = plain_gradient(network, parameters, &tensors)?;
+    let mut gradients = leaf_gradients(network, parameters, &tensors)?;
     if parameters.device().is_cuda() {
         // Each copy waits for the device.
         gradients = vec![Tensor::f_flatten_dense_tensors(&gradients)?];
     }
     for gradient in gradients {
-        let length = gradient.numel();
-        values.resize(length, 0.0);
-        gradient.f_copy_data(&mut values, length)?;
-        visit(offset, &values);
-        offset += length;
+        if gradient.is_sparse() {
+            let (_, width) = gradient.size2()?;
+            let indices = Vec::<i64>::try_from(&gradient.f_internal_indices()?.f_flatten(0, -1)?)?;
+            copy_values(&gradient.f_internal_values()?, &mut values)?;
+            for (index, row) in indices.iter().zip(values.chunks_exact(width.max(1) as usize)) {
+                visit(offset + (index * width) as usize, row);
+            }
+        } else {
+            copy_values(&gradient, &mut values)?;
+            visit(offset, &values);
+        }
+        offset += gradient.numel();
     }
     Ok(())
+}
+
+fn copy_values(tensor: &Tensor, values: &mut Vec<f32>) -> Result<(), PerSampleError> {
+    let length = tensor.numel();
+    values.resize(length, 0.0);
+    Ok(tensor.f_copy_data(values, length)?)
 }
 
 /// Returns the unclipped sum of the rows' gradients from an ordinary backward pass, as one tensor per trainable
@@ -181,6 +191,18 @@ pub(crate) fn read_gradient(
 /// # Errors
 /// Inputs that do not fit the network, or a failure of libtorch.
 pub fn plain_gradient(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &[Tensor],
+) -> Result<Vec<Tensor>, PerSampleError> {
+    let to_dense = |gradient: Tensor| {
+        Ok(if gradient.is_sparse() { gradient.f_to_dense(None, false)? } else { gradient })
+    };
+    leaf_gradients(network, parameters, inputs)?.into_iter().map(to_dense).collect()
+}
+
+/// As [`plain_gradient`], except that a table that only [`Tape::sparse_embedding`] reads may have a sparse gradient.
+fn leaf_gradients(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],

@@ -174,7 +174,23 @@ impl<'a> Tape<'a> {
         indices: &Tensor,
         weight: ParameterId,
     ) -> Result<Tensor, PerSampleError> {
-        let output = embedding::forward(indices, &self.value(weight)?)?;
+        let output = embedding::forward(indices, &self.value(weight)?, false)?;
+        self.record(Op::Embedding, indices, &output, Some(weight), None)?;
+        Ok(output)
+    }
+
+    /// As [`Self::embedding`], for a table that may be much larger than the rest of its network. In main memory, an
+    /// ordinary backward pass then yields only the rows that were read.
+    ///
+    /// # Errors
+    /// As [`Self::embedding`].
+    pub fn sparse_embedding(
+        &mut self,
+        indices: &Tensor,
+        weight: ParameterId,
+    ) -> Result<Tensor, PerSampleError> {
+        let is_sparse = !self.parameters.device().is_cuda();
+        let output = embedding::forward(indices, &self.value(weight)?, is_sparse)?;
         self.record(Op::Embedding, indices, &output, Some(weight), None)?;
         Ok(output)
     }

@@ -2,6 +2,7 @@
 
 mod base;
 mod dropout;
+mod lookups;
 mod own_loss;
 mod samples;
 mod suite;

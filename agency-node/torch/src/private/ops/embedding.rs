@@ -9,9 +9,14 @@ use tch::Tensor;
 use super::{GradientForm, flatten_positions};
 use crate::private::PerSampleError;
 
-/// Looks up indices `[B, ...]` in the embedding table `weight`, `[vocabulary, width]`.
-pub(crate) fn forward(indices: &Tensor, weight: &Tensor) -> Result<Tensor, PerSampleError> {
-    Ok(Tensor::f_embedding(weight, indices, -1, false, false)?)
+/// Looks up indices `[B, ...]` in the embedding table `weight`, `[vocabulary, width]`. With `is_sparse`, an
+/// ordinary backward pass gives `weight` a sparse gradient.
+pub(crate) fn forward(
+    indices: &Tensor,
+    weight: &Tensor,
+    is_sparse: bool,
+) -> Result<Tensor, PerSampleError> {
+    Ok(Tensor::f_embedding(weight, indices, -1, false, is_sparse)?)
 }
 
 pub(crate) fn gradient_form(

@@ -85,10 +85,15 @@ impl Graph {
             .tensor_shapes()
             .map(|(name, shape)| (name, shape.iter().copied().map(u64::from).collect()));
         let estimator = CostEstimator { shapes: &shapes, tensors: tensors.collect() };
-        let output = shapes.iter().skip(self.inputs.len());
-        let steps = self.steps.iter().zip(output);
-        let steps = steps.map(|(step, output)| estimator.step_cost(step, output).unwrap_or(max));
         let zero = RecordCost { activations: 0, multiply_adds: 0, operations: 0 };
+        let tables = self.lookup_tables(&shapes);
+        let outputs = (0..).zip(&shapes).skip(self.inputs.len());
+        let steps = self.steps.iter().zip(outputs).map(|(step, (value, output))| {
+            if tables.contains_key(&value) {
+                return zero;
+            }
+            estimator.step_cost(step, output).unwrap_or(max)
+        });
         let inputs = shapes.iter().take(self.inputs.len()).map(|shape| RecordCost {
             activations: element_count(shape).unwrap_or(u64::MAX),
             ..zero

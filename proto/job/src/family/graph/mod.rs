@@ -6,6 +6,7 @@ mod base;
 mod data;
 mod identity;
 mod limits;
+mod lookups;
 mod loss;
 mod parts;
 mod shapes;
