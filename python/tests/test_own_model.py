@@ -10,6 +10,7 @@ import json
 import os
 import pickle
 import random
+import re
 import subprocess
 import sys
 import tempfile
@@ -282,6 +283,73 @@ class OwnModel(unittest.TestCase):
             tributary.fit(self.x, self.classes, model=nn.Linear(4, 3), missing=-9999)
         with self.assertRaisesRegex(TypeError, r"such as Net\(\)"):
             tributary.fit(data, "class", model=nn.Linear)
+
+    def write_sites(self, targets_by_agency):
+        """Writes the guide's folder, in which ``fever`` is the sign of the first input, and ``rash`` that of the second."""
+        for (agency, targets), x in zip(targets_by_agency.items(), numpy.split(self.x.clip(-3, 3), len(targets_by_agency))):
+            labels = {name: (x[:, ["fever", "rash"].index(name)] > 0).astype("float32") for name in targets}
+            os.makedirs(f"sites/{agency}")
+            tributary.write_table({"x": x, **labels}, f"sites/{agency}/reports.parquet", bounds={"x": (-3, 3), **dict.fromkeys(labels, (0, 1))})
+
+    def test_the_guide_learns_targets_that_some_agencies_lack(self):
+        self.write_sites({"east": ["fever"], "isle": [], "north": ["fever", "rash"], "south": ["rash"], "west": ["rash"]})
+        names = {"tributary": tributary, "nn": nn}
+        with contextlib.redirect_stdout(io.StringIO()) as printed, contextlib.redirect_stderr(printed):
+            with self.assertWarnsRegex(Warning, "isle is left out, because it does not offer fever or rash"):
+                exec(code(GUIDE, "## Several targets"), names)
+        found = re.findall(r"(\w+): test AUC ([\d.]+), test loss [\d.]+, (\d+) training labels, (\d+) test labels", printed.getvalue())
+        self.assertEqual([(name, int(training) + int(test)) for name, _, training, test in found], [("fever", 240), ("rash", 360)])
+        self.assertGreater(min(float(auc) for _, auc, _, _ in found), 0.9)
+        self.assertIn("The labels of fever come from 2 of 4 agencies: east, north.", printed.getvalue())
+
+    def test_an_agency_is_left_out_if_the_loss_needs_a_target_that_it_lacks(self):
+        both = ["fever", "rash"]
+        self.write_sites({"east": ["fever"], "north": both, "south": both, "west": both})
+        def weighted(logits, fever, rash):
+            return (logits[:, 0] - fever) ** 2 * (1 + rash)
+        with self.assertWarnsRegex(Warning, "east is left out, because it does not offer rash, and the loss needs the targets together"):
+            plan = tributary.local("sites", progress=False).fit("reports", both, model=nn.Linear(4, 1), loss=weighted, plan=True)
+        self.assertIn('agencies = ["north", "south", "west"]', plan.job_file)
+
+    def test_each_target_is_scored_against_the_output_that_its_loss_reads(self):
+        def loss(output, first, second, kind):
+            terms = [functional.binary_cross_entropy_with_logits(output[:, at], labels) for at, labels in ((4, first), (3, second))]
+            return sum(terms) + functional.cross_entropy(output[:, :3], kind)
+        x = torch.tensor(self.x)
+        data = {"x": x, "first": (x[:, 0] > 0).float(), "second": (x[:, 1] + x[:, 3] > 0).float(), "kind": torch.tensor(self.classes)}
+        data["second"][::2] = torch.nan
+        train, test = ({name: values[part] for name, values in data.items()} for part in (slice(400), slice(400, None)))
+        model = tributary.fit(train, ["first", "second", "kind"], model=nn.Linear(4, 5), loss=loss, test=test, **{**QUICK, "rounds": 3})
+        first, second, kind = model.run.summary["targets"]
+        self.assertEqual([(each["labels"], each["test_labels"]) for each in (first, second, kind)], [(400, 200), (200, 100), (400, 200)])
+        output = model.module(test["x"]).detach()
+        for scores, logits, labels in ((first, output[:, 4], test["first"]), (second, output[1::2, 3], test["second"][1::2])):
+            self.assertAlmostEqual(scores["loss"], functional.binary_cross_entropy_with_logits(logits, labels).item(), 4)
+            self.assertAlmostEqual(scores["auc"], (logits[labels == 1, None] > logits[labels == 0]).float().mean().item(), 3)
+        self.assertAlmostEqual(kind["loss"], functional.cross_entropy(output[:, :3], test["kind"]).item(), 4)
+        self.assertIsNone(kind["auc"])
+
+    def test_an_output_without_labels_is_named(self):
+        y = (self.x[:, :3] > 0).astype("float32")
+        y[:, 2] = numpy.nan
+        with self.assertWarnsRegex(Warning, r"the target y\[2\] has no label in any training record"):
+            model = tributary.fit(self.x, y, model=nn.Linear(4, 3), loss=nn.BCEWithLogitsLoss(), **QUICK)
+        self.assertEqual([(each["name"], each["labels"]) for each in model.run.summary["targets"]], [("y[0]", 480), ("y[1]", 480), ("y[2]", 0)])
+
+    def test_a_large_embedding_with_computed_indices_trains_only_the_rows_that_are_read(self):
+        class Codes(nn.Module):
+            def __init__(self):
+                super().__init__()
+                self.table, self.head = nn.Embedding(1 << 14, 16, padding_idx=0), nn.Linear(16, 1)
+
+            def forward(self, x):
+                return self.head(self.table(x.long() * 100).mean(1))[:, 0]
+
+        module, x = Codes(), torch.randint(8, (600, 3))
+        options = {**QUICK, "rounds": 3, "weight_decay": 0}
+        model = tributary.fit(x, x[:, 0] % 2.0, model=module, loss=nn.BCEWithLogitsLoss(), **options)
+        changed = (model.module.table.weight - module.table.weight).abs().amax(1) > 1e-4
+        self.assertEqual(changed.nonzero()[:, 0].tolist(), list(range(100, 800, 100)))
 
     def test_a_sweep_varies_the_job_of_fit(self):
         script = code(REFERENCE, "## Job files and sweeps")

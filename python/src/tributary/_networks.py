@@ -69,6 +69,9 @@ class Program:
     #: The earlier job's named classes by column, unless a new layer predicts them.
     _stage_classes: dict[str, list[str]] = field(default_factory=dict, init=False)
 
+    #: After ``write``, the network and a number within the bounds of each of its columns.
+    _exported: tuple[Network, dict[str, float]] | None = field(default=None, init=False)
+
     def __post_init__(self) -> None:
         from .export.base import find_stage
 
@@ -130,6 +133,7 @@ class Program:
         self.fill_values = {name: column.fill_values for name, column in columns.items() if column.fill_values}
         used = {name: _renumbered(columns[name], self._stage_classes.get(name, [])) for name in [*inputs, *self.targets]}
         network = self._export(used)
+        self._exported = network, {name: min(max(1, column.min), column.max) for name, column in used.items()}
         self.module = _copied(self.module)
         path.parent.mkdir(parents=True, exist_ok=True)
         for outdated in path.parent.glob("tensors-*.safetensors"):
@@ -137,6 +141,27 @@ class Program:
         classes = "".join(f"{_value(name)} = {_value(used[name].classes)}\n" for name in used if used[name] is not columns[name])
         path.write_text(network.to_toml(path.parent) + (f"\n[data.class_names]\n{classes}" if classes else ""), encoding="utf-8")
         return path
+
+    def agencies_to_leave_out(self, cards: Mapping[str, Mapping[str, Any]]) -> list[str]:
+        """Returns, with a warning, the agencies whose records would teach nothing because their ``cards`` lack targets."""
+        from .export.absent_targets import has_loss_without
+
+        left_out = []
+        for agency, columns in cards.items():
+            offered = {name.casefold() for name in columns}
+            absent = [name for name in self.targets if name.casefold() not in offered]
+            if not absent or not self._exported:
+                continue
+            network, record = self._exported
+            if len(absent) == len(self.targets):
+                warn([f"{agency} is left out, because it does not offer {' or '.join(absent)}"])
+            elif not has_loss_without(network, self.module, record, absent):
+                problem = f"{agency} is left out, because it does not offer {', '.join(absent)}, and the loss needs the targets together"
+                warn([f"{problem}: to learn from its other targets, reduce each target's loss to one number before adding them"])
+            else:
+                continue
+            left_out.append(agency)
+        return left_out
 
     def load(self, folder: Path) -> nn.Module:
         """Returns the trained module for the model in a folder, and puts the earlier stage beside that model."""

@@ -73,6 +73,25 @@ impl JobSpec {
         let features = self.data.features.iter().zip(self.target_feature_mask());
         features.map(|(feature, is_target)| is_target && imputes(feature)).collect()
     }
+
+    /// Checks that only targets of a network's own loss may be absent. They must be arrays, because the missing cells of
+    /// other features are imputed.
+    pub(super) fn check_optional_targets(&self) -> Result<(), SpecError> {
+        let inputs = self.model.family().custom_network().map_or(&[][..], |graph| &graph.inputs);
+        let is_target = |name: &String| {
+            inputs.iter().any(|input| input.target && input.column.as_ref() == Some(name))
+                && self.data.features.iter().any(|one| one.is_array() && one.name() == name)
+        };
+        match self.data.optional_targets.iter().find(|name| !is_target(name)) {
+            Some(name) => {
+                let problem = format!(
+                    "{name:?} must be a feature of the kind \"array\", and a target among `model.inputs`"
+                );
+                Err(SpecError::new("data.optional_targets", problem))
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 impl DataSpec {
