@@ -100,8 +100,8 @@ pub trait Trainer: Send {
     /// so a node never allows this.
     fn allow_batching(&mut self, _allowed: bool) {}
 
-    /// Lets clipped sums pack the rows in order, without gaps. An added record then moves the others, which may change
-    /// their gradients, so a node never allows this.
+    /// Lets clipped sums pack the rows in order, without gaps or padding. An added record then moves the others, which may change
+    /// their gradients, and the time depends on the records, so a node never allows this.
     fn allow_packing(&mut self, _allowed: bool) {}
 
     /// Whether clipped sums follow [`Batch::draws`] and [`Batch::padding`].

@@ -2,6 +2,7 @@
 
 import json
 import sys
+from itertools import zip_longest
 from typing import Any
 
 import safetensors
@@ -13,6 +14,17 @@ def unit(values: torch.Tensor) -> torch.Tensor:
     return torch.nn.functional.normalize(values, dim=-1)
 
 
+def list_outputs(target: dict[str, Any]) -> list[str]:
+    return list(target.get("classes") or target.get("codes") or [target["column"]])
+
+
+def list_titles(label: dict[str, Any]) -> list[str]:
+    """Each output's title, or else its name. A single output without a title has none."""
+    targets = label.get("targets", [label])
+    titles = [title or name for each in targets for name, title in zip_longest(list_outputs(each), each.get("titles", []))]
+    return titles if len(titles) > 1 or "titles" in label else []
+
+
 class Features:
     """The input of a head with ``text_features``. ``model`` and ``data`` are those sections of its job."""
 
@@ -21,7 +33,7 @@ class Features:
         self.tokenizer: Any = transformers.AutoTokenizer.from_pretrained(encoder, split_special_tokens=True)
         self.model, self.text, self.settings = model, data["text"], model["text_features"]
         self.window = model.get("positions") or model["resolved"]["architecture"]["positions"]
-        labels = data["label"].get("classes", []) if self.settings["name_focus"] else []
+        labels = list_titles(data["label"]) if self.settings["name_focus"] else []
         names = [name for name in labels if sum(c.isalpha() for c in name) > sum(c in "0123456789" for c in name)]
         self.names = [unit(self.encode(name.replace("_", " "))[1].mean(0)) for name in names]
 
@@ -52,14 +64,21 @@ class Features:
 
 
 def classify(path: str, encoder: str, texts: list[str]) -> list[dict[str, float]]:
-    """Each text's probability of every class or, with a binary label, of the positive one."""
+    """Each text's probability of every class and code or, with a binary label, of the positive one."""
     with safetensors.safe_open(path, "pt") as file:
         model, data = (json.loads(file.metadata()[f"tributary.{key}"]) for key in ("model", "data"))
         weight, bias = (file.get_tensor(f"base_model.model.classifier.{part}") for part in ("weight", "bias"))
     features, prefix = Features(encoder, model, data), data["text"].get("prefix", "")
     logits = torch.stack([features.compute(*features.encode(prefix + text)) for text in texts]) @ weight.T + bias
-    labels = data["label"].get("classes") or [data["label"]["positive"]]
-    return [dict(zip(labels, row.tolist())) for row in (logits.softmax(1) if len(labels) > 1 else logits.sigmoid())]
+    label, names, parts = data["label"], list[str](), []
+    for target in label.get("targets", [label]):
+        own = logits[:, len(names) :][:, : len(list_outputs(target))]
+        parts.append(own.softmax(1) if "classes" in target else own.sigmoid())
+        if "targets" not in label:
+            names += target.get("classes") or [target["positive"]]
+        else:
+            names += [target["column"]] if "positive" in target else [f"{target['column']}={name}" for name in list_outputs(target)]
+    return [dict(zip(names, row.tolist())) for row in torch.cat(parts, 1)]
 
 
 if __name__ == "__main__":

@@ -14,4 +14,5 @@ mod second_year;
 mod shared_options;
 mod sql;
 mod synthetic;
+mod tasks;
 mod use_a_model;

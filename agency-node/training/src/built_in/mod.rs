@@ -61,6 +61,8 @@ pub struct BuiltInTrainer {
     target: Target,
     /// If the inputs include words: the most inputs of a record that are not zero.
     sparse_entries: Option<usize>,
+    /// Whether sparse rows are computed without their padding, which changes only the time.
+    is_packed: bool,
     threads: NonZeroUsize,
     scratch: ScratchBuffers,
     descent: DescentBuffers,
@@ -105,6 +107,7 @@ impl BuiltInTrainer {
             shape,
             target: Target::classes(outputs),
             sparse_entries: None,
+            is_packed: false,
             threads: NonZeroUsize::MIN,
             scratch: ScratchBuffers::default(),
             descent: DescentBuffers::default(),
@@ -124,7 +127,9 @@ impl BuiltInTrainer {
 
     /// Returns the network on sparse inputs, if they include words. The parameters must have been checked.
     fn sparse_network(&self, parameters: &[f32]) -> Option<SparseNetwork> {
-        Some(SparseNetwork::new(&self.shape, &self.target, parameters, self.sparse_entries?))
+        let entries =
+            self.sparse_entries.map(|entries| if self.is_packed { 0 } else { entries })?;
+        Some(SparseNetwork::new(&self.shape, &self.target, parameters, entries))
     }
 
     /// Returns the sum of the batch's gradients, each scaled according to `weighting`.
@@ -252,6 +257,10 @@ impl Trainer for BuiltInTrainer {
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
         self.weighted_sum(parameters, batch, Weighting::Clip(ClipNorm::new(clip_norm)?))
+    }
+
+    fn allow_packing(&mut self, allowed: bool) {
+        self.is_packed = allowed;
     }
 
     fn supports_table_sums(&self) -> bool {

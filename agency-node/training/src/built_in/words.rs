@@ -1,6 +1,6 @@
 //! Sums and predictions of a network whose inputs include hashed words.
 //!
-//! A record reads and adds to only the first layer's rows of its own inputs. Every record is padded to the job's public limit
+//! A record reads and adds to only the first layer's rows of its own inputs. At a node, every record is padded to the job's public limit
 //! on inputs, so its time follows that limit, and neither its text nor the number of buckets.
 //!
 //! # Rounding
@@ -9,11 +9,12 @@
 //! error bound (Higham, *Accuracy and Stability of Numerical Algorithms*, section 4.2) is therefore below
 //! `gamma_(n / 2 + 192) C` for each record, which [`table_float_error`](crate::table_float_error()) allows.
 
-use pulp::Arch;
+use pulp::{Arch, Simd, WithSimd};
 use tributary_data::sparse::SparseRows;
 
 use super::ThreadSum;
 use super::network::Network;
+use super::panels::Panels;
 use super::pass::Pass;
 use super::sparse_layer::SparseLayer;
 use crate::batch::{Batch, MICROBATCH, Rows, SUM_GROUP_ROWS};
@@ -137,22 +138,9 @@ impl GroupSum {
                 .zip(terms)
                 .for_each(|(sum, term)| *sum += term);
         }
-        let (Some(first), mut gradient) = (pass.layers.first(), vec![0.0; self.width]) else {
-            return;
-        };
-        for (row, (indices, values)) in inputs.rows().enumerate() {
-            first.weighted.read_row(row, &mut gradient);
-            Arch::new().dispatch(
-                #[inline(always)]
-                || {
-                    for (index, value) in indices.iter().zip(values) {
-                        // Such a value has given its unit the weight 0, and 0 times NaN is NaN.
-                        let value = if value.is_finite() { f64::from(*value) } else { 0.0 };
-                        let sums = &mut self.values[*index as usize * self.width..][..self.width];
-                        sums.iter_mut().zip(&gradient).for_each(|(sum, term)| *sum += value * term);
-                    }
-                },
-            );
+        if let Some(first) = pass.layers.first() {
+            let sums = &mut self.values;
+            Arch::new().dispatch(Scatter { sums, inputs, weighted: &first.weighted });
         }
     }
 
@@ -169,6 +157,45 @@ impl GroupSum {
             }
         }
         total[first.len()..].iter_mut().zip(others).for_each(|(sum, term)| *sum += term);
+    }
+}
+
+/// The kernel that adds each record's weighted gradient, times each of its inputs, to that input's row of `sums`.
+struct Scatter<'a> {
+    sums: &'a mut [f64],
+    inputs: &'a SparseRows,
+    weighted: &'a Panels<f64>,
+}
+
+impl WithSimd for Scatter<'_> {
+    type Output = ();
+
+    #[inline(always)]
+    #[expect(
+        clippy::needless_range_loop,
+        reason = "iterators are not inlined in builds without LTO"
+    )]
+    fn with_simd<S: Simd>(self, simd: S) {
+        let width = self.weighted.width();
+        let mut gradient = vec![0.0; width];
+        for row in 0..self.inputs.len() {
+            self.weighted.read_row(row, &mut gradient);
+            let ((indices, values), (terms, last_terms)) =
+                (self.inputs.row(row), S::as_simd_f64s(&gradient));
+            for entry in 0..indices.len() {
+                // Such a value has given its unit the weight 0, and 0 times NaN is NaN.
+                let value = if values[entry].is_finite() { f64::from(values[entry]) } else { 0.0 };
+                let sums = &mut self.sums[indices[entry] as usize * width..][..width];
+                let ((sums, last_sums), factor) =
+                    (S::as_mut_simd_f64s(sums), simd.splat_f64s(value));
+                for at in 0..sums.len() {
+                    sums[at] = simd.mul_add_e_f64s(factor, terms[at], sums[at]);
+                }
+                for at in 0..last_sums.len() {
+                    last_sums[at] += value * last_terms[at];
+                }
+            }
+        }
     }
 }
 
