@@ -23,7 +23,13 @@ fn every_verb_works_or_refuses_by_name_for_models_of_tables() {
 
 #[test]
 fn python_runs_simulations_and_sweeps() {
-    let scripts = ["test_run.py", "test_sweep.py", "test_predictions.py", "test_fitting.py"];
+    let scripts = [
+        "test_run.py",
+        "test_sweep.py",
+        "test_predictions.py",
+        "test_fitting.py",
+        "test_coding.py",
+    ];
     run_python_tests(&scripts);
 }
 
