@@ -29,7 +29,8 @@ pub(super) struct TargetSurvey {
 /// # Errors
 /// If the file cannot be read, or is no such list.
 pub fn read_codes(path: &Path) -> Result<CodeList, SimulationError> {
-    let file = TableFormat::default().detect_file_format(path, &NumberColumns::none())?;
+    let format = TableFormat::default().reading_every_row();
+    let file = format.detect_file_format(path, &NumberColumns::none())?;
     let refuse = |problem: &str| SimulationError::Data(format!("{}: {problem}", path.display()));
     let mut table = TextTable::open(&file)?;
     let position = |name: &str| table.names().iter().position(|own| column_key(own) == name);

@@ -40,6 +40,12 @@ impl TableFormat {
         Self { tolerates_non_records: true, ..self }
     }
 
+    /// Returns the format of a list in which every row is an entry, even one that looks like a header or a total.
+    #[must_use]
+    pub fn reading_every_row(self) -> Self {
+        Self { skip_rows: "none".parse().ok(), ..self }
+    }
+
     /// Examines a file and adjusts `options` to it.
     ///
     /// # Errors
