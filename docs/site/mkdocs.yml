@@ -30,6 +30,7 @@ extra:
     Train:
       - docs/train/tables.md
       - docs/train/agencies.md
+      - docs/train/tasks.md
       - docs/train/tuning.md
       - docs/train/classifiers.md
       - docs/train/network.md

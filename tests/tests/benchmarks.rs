@@ -387,6 +387,45 @@ fn a_private_classifier_is_compared_with_a_pooled_one() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn each_site_adapts_a_model_on_words() {
+    let Some(python) = tributary_tests::python::interpreter() else { return };
+    let scripts = Scripts::new(python);
+    let mut jobs = "site,title,office,bureau,appointment,series,split\n".to_owned();
+    let mut reports =
+        "id,site,year,text,symptoms,hospital,visit,unrecovered,late,critical,disabled\n".to_owned();
+    for row in 0..1200 {
+        let (site, word) = (row % 3, ["nurse", "pilot", "chemist", "judge", "clerk"][row % 5]);
+        let split = ["train", "train", "validation", "test"][row % 4];
+        writeln!(
+            jobs,
+            "s{site},senior {word} {row},office {},b{},a{},0{},{split}",
+            row % 7,
+            row % 2,
+            row % 11,
+            row % 5
+        )
+        .unwrap();
+        let (year, outcomes) = (2002 + row % 4, format!(",{}", row % 7 % 2).repeat(6));
+        writeln!(reports, "{row},s{site},{year},a {word} on day {},{word}{outcomes}", row % 7)
+            .unwrap();
+    }
+    fs::write(scripts.path("jobs.csv"), jobs).unwrap();
+    fs::write(scripts.path("reports.csv"), reports).unwrap();
+    fs::write(
+        scripts.path("codes.csv"),
+        "code,title\n00,nurse\n01,pilot\n02,chemist\n03,judge\n04,clerk\n",
+    )
+    .unwrap();
+    for study in ["occupations jobs.csv --codes codes.csv", "reports reports.csv"] {
+        scripts.run(
+            &format!("training/many_tasks.py {study} --out out --seeds 1"),
+            "adapted against alone",
+        );
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn a_shared_text_classifier_is_compared_with_each_site() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     let mut corpus = "site,text,label,split\n".to_owned();

@@ -104,7 +104,7 @@ impl SharedModel<'_> {
                 let (dataset, wide) = (read(spec)?, wide_spec.as_ref().map(read).transpose()?);
                 Ok((dataset, wide, card_warning(source, &file.metadata, None)))
             })?;
-        let found = dataset.row_account(spec, false).warnings();
+        let found = spec.name_text_limit(dataset.row_account(spec, false).warnings());
         let name_table = |warning: &String| format!("{}: {warning}", path.display());
         warnings.extend(found.iter().chain(&of_cards).map(name_table));
         Table::new(path, dataset, wide)

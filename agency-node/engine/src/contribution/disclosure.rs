@@ -19,17 +19,24 @@ pub(crate) fn describe_disclosure(plan: &Plan, operation: &OperationPlan) -> Str
 
 fn describe_statistics(plan: &Plan, operation: &OperationPlan) -> String {
     let counts = operation.row_counts.as_ref();
-    let statistics = match counts {
-        Some(counts) if counts.statistics_len == 0 => None,
-        _ if plan.grows_trees() => Some("counts of records by column, range of values and outcome"),
-        _ => Some("the means and variances of the numeric columns"),
+    let only_counts = counts.is_some_and(|counts| counts.statistics_len == 0);
+    let words = (plan.word_buckets > 0 && !only_counts)
+        .then_some("how often the hashed words of each text column occur");
+    let statistics = if only_counts {
+        None
+    } else if plan.grows_trees() {
+        Some("counts of records by column, range of values and outcome")
+    } else {
+        (plan.numeric_features > plan.word_buckets)
+            .then_some("the means and variances of the numeric columns")
     };
     let account = counts.map(|_| "counts of the rows that are used, left out or changed");
     let sizes = counts.and_then(|counts| counts.size_weight);
     let sizes = sizes.map(|_| "counts of persons by their number of rows");
     let labels = counts.filter(|counts| counts.targets > 0);
     let labels = labels.map(|_| "counts of the records or persons with a label for each target");
-    let content: Vec<&str> = [statistics, account, sizes, labels].into_iter().flatten().collect();
+    let content: Vec<&str> =
+        [statistics, words, account, sizes, labels].into_iter().flatten().collect();
     format!(
         "one masked vector of {} numbers for {} (up to {} attempts)",
         operation.vector_len,
@@ -116,4 +123,30 @@ fn describe_attribution(operation: &OperationPlan) -> String {
          single {unit}, and does not hide the agency (up to {} attempts)",
         operation.attempts
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_job::JobSpec;
+    use tributary_job::spec::FeatureSpec;
+
+    use super::*;
+    use crate::fixtures::JOB;
+
+    #[test]
+    fn a_steward_is_told_of_the_totals_of_words() {
+        let mut spec = JobSpec::from_toml(JOB).unwrap();
+        let describe = |spec: &JobSpec| {
+            let plan = Plan::expected(spec, &vec![1000; spec.agencies.len()], false).unwrap();
+            let text =
+                describe_disclosure(&plan, plan.for_operation(Operation::Statistics).unwrap());
+            (text.contains("numeric columns"), text.contains("hashed words"))
+        };
+        assert_eq!(describe(&spec), (true, false));
+        let words = FeatureSpec::Words { column: "t".into(), buckets: 16, max_words: 4, norm: 4.0 };
+        spec.data.features.push(words.clone());
+        assert_eq!(describe(&spec), (true, true));
+        spec.data.features = vec![words];
+        assert_eq!(describe(&spec), (false, true));
+    }
 }

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tributary_dp::Unit;
-use tributary_job::Job;
 use tributary_job::plan::TableSize;
+use tributary_job::{Job, Placement};
 use tributary_training::trainer::{NetworkValues, PassShape, Trial};
 use tributary_training::{Batch, Batches, ClippedSum, MICROBATCH, Rows, Trainer, TrainerError};
 
 use crate::engine::MakeTrainerError;
-use crate::policy::Policy;
+use crate::policy::{Policy, resources};
 use synthetic::{make_centre, make_labels, make_parameters, make_rows};
 
 /// The time for measuring a fast model on a sample, which unlike the trial's passes has gaps and no warm-up.
@@ -44,11 +44,18 @@ impl WorstCase {
         let (spec, plan, table) =
             (job.spec(), job.plan(), TableSize::upper_bound(declared_records));
         let memory = spec.model.family().memory(&spec.data);
+        // Text features on disk never enter the trainer's cache.
+        let uses_cache = spec.model.text_features().is_none()
+            || resources::placement(job, declared_records, policy) == Placement::Memory;
         Self {
             job: job.clone(),
             threads: policy.machine.compute.threads.get(),
             round_rows: plan.main().computed_rows(spec, &table) as usize,
-            cache_bytes: plan.cache_bytes(spec, &table, &memory) as usize,
+            cache_bytes: if uses_cache {
+                plan.cache_bytes(spec, &table, &memory) as usize
+            } else {
+                0
+            },
         }
     }
 

@@ -1,7 +1,7 @@
 //! Sums and predictions of a network whose inputs include hashed words.
 //!
 //! A record reads and adds to only the first layer's rows of its own inputs. At a node, every record is padded to the job's public limit
-//! on inputs, so its time follows that limit, and neither its text nor the number of buckets.
+//! on inputs, so the time of these products follows that limit, and neither its text nor the number of buckets.
 //!
 //! # Rounding
 //! The first layer's terms go straight into the sum of a group of `n <= SUM_GROUP_ROWS` records. With the clip norm C, each

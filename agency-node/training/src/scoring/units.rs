@@ -19,7 +19,7 @@ pub fn sum_scored_units<S>(
     mut score: impl FnMut(&[u32]) -> Result<Vec<S>, TrainerError>,
     program: impl Fn(&[S], &mut Contribution),
 ) -> Result<BoundedSum, TrainerError> {
-    while let Some(batch) = units.split_off(..batch_len(units)) {
+    while let Some(batch) = units.split_off(..batch_len(units, width)) {
         let rows = batch.concat();
         let scores = score(&rows)?;
         if scores.len() != rows.len() * width {
@@ -52,11 +52,13 @@ pub(super) fn divisor(rows: usize, min_divisor: Option<f64>) -> f64 {
 }
 
 /// Returns how many of the first units fit into one batch, and at least 1.
-fn batch_len(units: &[&[u32]]) -> usize {
-    let mut rows = 0;
+fn batch_len(units: &[&[u32]], width: usize) -> usize {
+    /// Limits a batch's memory if a model has thousands of outputs.
+    const MAX_ITEMS: usize = 1 << 22;
+    let (mut rows, max_rows) = (0, SUM_GROUP_ROWS.min(MAX_ITEMS / width.max(1)));
     let fitting = units.iter().take_while(|unit| {
         rows += unit.len();
-        rows <= SUM_GROUP_ROWS
+        rows <= max_rows
     });
     fitting.count().max(1)
 }

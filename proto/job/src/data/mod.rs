@@ -507,11 +507,11 @@ impl DataSpec {
             return errors.into_result();
         }
         self.check_class_names(&mut errors);
-        let mut columns = BTreeSet::new();
+        let (mut columns, is_label) = (BTreeSet::new(), self.label.column_test());
         for feature in &self.features {
             errors.check(feature.validate());
             for column in feature.columns() {
-                let problem = if self.label.reads(&column) {
+                let problem = if is_label(&column) {
                     format!("{column} is the label and cannot be a feature")
                 } else if self
                     .label

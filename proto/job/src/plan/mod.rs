@@ -88,8 +88,10 @@ pub struct Plan {
     pub layout: ParameterLayout,
     /// The split into shared and personalised tensors; absent if all are shared.
     pub personal: Option<Personal>,
-    /// Number of standardised features.
+    /// Number of standardised features, including `word_buckets`.
     pub numeric_features: usize,
+    /// Number of buckets of hashed words, whose totals the statistics round sums.
+    pub word_buckets: usize,
     /// The forest's update rule, if the model consists of trees.
     pub(crate) forest_grower: Option<ForestGrower>,
     /// The calibration rounds at the end of training, if the job recalibrates the model.

@@ -135,6 +135,7 @@ impl Plan {
         Ok(Self {
             thresholds,
             numeric_features,
+            word_buckets: spec.data.bucket_count(),
             forest_grower: grower,
             calibration: Calibration::from_job(spec),
             tail_rounds: TailRounds::from_job(spec),

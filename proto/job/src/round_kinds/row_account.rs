@@ -131,7 +131,8 @@ impl Plan {
         let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
         if let Some(account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing));
-            warnings.extend(account.change_warnings(min_share, spec.data.max_windows_per_text));
+            let changes = account.change_warnings(min_share, spec.data.max_windows_per_text);
+            warnings.extend(spec.data.name_text_limit(changes));
         }
         warnings.extend(self.cut_answers_warning(spec, state));
         warnings.extend(self.unlabelled_targets_warning(spec, state));
@@ -237,6 +238,17 @@ impl Plan {
 }
 
 impl DataSpec {
+    /// Makes a row account's warnings name the setting that cuts this job's texts. A job has either words or tokens.
+    #[must_use]
+    pub fn name_text_limit(&self, warnings: Vec<String>) -> Vec<String> {
+        if !self.has_words() {
+            return warnings;
+        }
+        let rename =
+            |text: &String| text.replace("data.text.context", "its max_words in data.features");
+        warnings.iter().map(rename).collect()
+    }
+
     /// Returns the share of a column's cells from which a change causes a warning.
     ///
     /// A model tolerates what would bias an estimate: it learns from a clamped feature or an unlisted value what it will

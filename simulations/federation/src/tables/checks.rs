@@ -64,7 +64,9 @@ impl Tables {
                 reason => reason == Change::Sampled,
             }
         });
-        warnings.extend(others.warnings_above(|_| 0.0, spec.max_windows_per_text));
+        warnings.extend(
+            spec.name_text_limit(others.warnings_above(|_| 0.0, spec.max_windows_per_text)),
+        );
         warnings.extend(self.test_table_warnings(job, &account)?);
         Ok(Findings { account, warnings, target_labels })
     }
@@ -129,7 +131,8 @@ impl Tables {
                 let (rows, column) = (entry.rows.count, entry.column.unwrap_or_default());
                 format!("{name}: {column} is beyond the bounds of training in {rows} of {} rows, and is scored with its real values", table.len())
             }));
-            warnings.extend(account.warnings().iter().map(|warning| format!("{name}: {warning}")));
+            let found = job.data.name_text_limit(account.warnings());
+            warnings.extend(found.iter().map(|warning| format!("{name}: {warning}")));
         }
         Ok(warnings)
     }

@@ -229,9 +229,17 @@ impl LabelSpec {
     /// Whether a column is the label or one of its targets. Several targets match any spelling that a header would.
     #[must_use]
     pub fn reads(&self, column: &str) -> bool {
-        let LabelValues::Targets(targets) = &self.values else { return self.column == column };
-        let key = fold(column);
-        targets.iter().any(|target| fold(&target.column) == key)
+        self.column_test()(column)
+    }
+
+    /// Returns [`Self::reads`] as a function that is cheap to call for many columns.
+    pub(crate) fn column_test(&self) -> impl Fn(&str) -> bool {
+        let keys: Option<BTreeSet<String>> =
+            self.has_targets().then(|| self.columns().map(|column| fold(column)).collect());
+        move |column| match &keys {
+            Some(keys) => keys.contains(&fold(column)),
+            None => self.column == column,
+        }
     }
 
     /// Names the label in a sentence: its column, or the first columns of its targets.

@@ -62,6 +62,7 @@ const SHRINKAGE_DEVIATIONS: f64 = 1.5;
 /// Returns the default of `training.shrinkage` for a job whose other settings are final.
 pub(super) fn default_shrinkage(job: &JobSpec, declared: &[u64]) -> Option<f32> {
     let (training, privacy) = (&job.training, &job.privacy);
+    // Local training, as in mode `silo`, has no input norm.
     input_norm(job).filter(|_| has_only_sparse_inputs(job) && privacy.mode.is_private())?;
     // The mean gradient of each of R rounds has a noise of `sqrt(R) / signal` clip norms.
     let signal = total_records(declared).max(1) as f64 * networks::mu(job);
