@@ -84,6 +84,21 @@ def train_shared(folder: Path, options: argparse.Namespace) -> dict[str, dict[st
     return results
 
 
+def count_gains(table: Any, folder: Path, options: argparse.Namespace) -> None:
+    """Compares one shared model with Tributary's own baselines, and counts the sites that gain or lose beyond chance."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for split in ("train", "test"):
+        table[table["split"] == split][["agency", "text", "label"]].to_csv(folder / f"{split}.csv", index=False)
+    test = {"partition.test": str(folder / "test.csv"), "partition.test_share": None}
+    training = {"epsilon": options.epsilon[0], "seed": 1, "settings": test, "out": folder / "run"}
+    sites = tributary.tune(folder / "train.csv", base=options.base, target="label", site="agency", **training).run.gains
+    size = sites["records"]
+    groups = {"all sites": sites, "small sites": sites[size < SMALL], "large sites": sites[size >= LARGE]}
+    for name, rows in ((name, rows) for name, rows in groups.items() if len(rows)):
+        shared, alone = (100 * rows[key].dot(rows["test_records"]) / rows["test_records"].sum() for key in ("accuracy", "accuracy_alone"))
+        print(f"{name}: {shared:.1f} shared, {alone:.1f} alone;", rows["verdict"].value_counts().to_dict())
+
+
 def encode(table: Any, base: str, job: dict[str, Any]) -> tuple[Any, Any]:
     """Each text's mean embedding and its text features, computed without Tributary."""
     features = runpy.run_path(str(SCRIPT))["Features"](base, {"text_features": TEXT_FEATURES, **job["model"]}, job["data"])
@@ -143,7 +158,7 @@ def report(table: Any, scores: Any, shared: str, folder: Path, axes: Any) -> Non
     best = summary["accuracy"][ORDINARY].idxmax()
     for baseline, label, marker in ((best, "the best ordinary model alone", "o"), (STRONG, "text features alone", "x")):
         gain = (accuracy[shared] - accuracy[baseline]).round(6)
-        print(f"against {baseline}: {(gain > 0).sum()} of {len(gain)} sites gain, and {(gain < 0).sum()} lose")
+        print(f"against {baseline}: {(gain > 0).sum()} of {len(gain)} sites are above, and {(gain < 0).sum()} below, perhaps by chance")
         axes.scatter(size, gain[size.index], s=18, marker=marker, label=f"against {label}")
     axes.axhline(0, color="grey", linewidth=0.8)
     axes.set(xscale="log", title=folder.name, xlabel="training texts of the site")
@@ -158,6 +173,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--settings", type=json.loads, default={}, help='such as {"defaults": 1, "model.embedding_norm": 4}')
     parser.add_argument("--codes", action="store_true", help='replace the labels by "code 0", "code 1" and so on')
+    parser.add_argument("--count-gains", action="store_true", help="only count the sites that gain beyond chance, in one run")
     parser.add_argument("--no-baselines", action="store_true")
     options = parser.parse_args()
     pyplot.rcParams["svg.fonttype"] = "none"
@@ -165,11 +181,14 @@ def main() -> None:
     for path, axes in zip(options.corpora, panels):
         table, folder = read_corpus(path, options.codes), options.out.resolve() / path.name.split(".")[0]
         print(f"\n{folder.name}", flush=True)
+        if options.count_gains:
+            count_gains(table, folder / "gains", options)
+            continue
         job = draft(table, options.base, folder)
         baselines = {} if options.no_baselines else train_baselines(table, options.base, job, folder)
         shared = train_shared(folder, options)
         report(table, 100 * pandas.DataFrame(baselines | shared), next(iter(shared)), folder, axes)
-    if not options.no_baselines:
+    if not (options.no_baselines or options.count_gains):
         panels[0].set_ylabel(f"gain at epsilon {options.epsilon[0]:g}, points of accuracy")
         panels[-1].legend(fontsize="small")
         figure.savefig(options.out / "gains.svg", metadata={"Date": None})

@@ -190,6 +190,17 @@ fn tables_are_accounted_for_and_unusable_ones_are_refused() {
 }
 
 #[test]
+fn adaptation_takes_the_rate_of_alone_if_that_is_better() {
+    if !trainer_is_built() {
+        return;
+    }
+    // One pass is too short at either rate, so the higher one gets further.
+    let card = Agency::new().adapt("shared own.csv --strength 1 --passes 1");
+    let rate = |model: &str| card["scores"][model]["training"]["learning_rate"].as_f64().unwrap();
+    assert_eq!(rate("adapted"), rate("alone"), "{card}");
+}
+
+#[test]
 fn adapted_model_carries_the_strength_that_suits_the_agency() {
     if !trainer_is_built() {
         return;

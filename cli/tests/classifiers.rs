@@ -263,14 +263,17 @@ fn a_few_texts_suffice_to_train_a_head_alone() {
     write_encoder(&folder.join("base"), 1.0);
     train(folder, "t.jsonl --base base");
     let unlabelled = json!({ "text": "calm", "label": "" });
-    write_lines(&folder.join("own.jsonl"), (0..45).map(row).chain([unlabelled]));
-    let unlisted = json!({ "text": "fire", "label": "smoke" });
-    write_lines(&folder.join("test.jsonl"), (0..19).map(row).chain([unlisted]));
+    // The job does not list these two labels, and the agency has only the first.
+    let [own, unknown] = [("calm calm fire", "alarm"), ("fire", "smoke")]
+        .map(|(text, label)| json!({ "text": text, "label": label }));
+    let own_rows = (0..45).map(row).chain([unlabelled]).chain(vec![own.clone(); 5]);
+    write_lines(&folder.join("own.jsonl"), own_rows);
+    write_lines(&folder.join("test.jsonl"), (0..18).map(row).chain([own, unknown]));
     let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
     command.args("model compare out own.jsonl --test test.jsonl".split(' ')).current_dir(folder);
     let output = command.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
-    for words in ["0.950 alone", "logistic regression, trained on 45 records", "count as errors"] {
+    for words in ["0.950 alone", "logistic regression, trained on 50 records", "count as errors"] {
         assert!(printed.contains(words), "{words}: {output:?}");
     }
 }

@@ -161,7 +161,7 @@ class Fitting(unittest.TestCase):
                 numpy.testing.assert_allclose(run.gains["accuracy"], is_right.groupby(test["site"]).mean())
                 alone = numpy.average(run.gains["accuracy_alone"], weights=run.gains["test_records"])
                 self.assertAlmostEqual(run.automation["accuracy_alone"][0], alone)
-                self.assertRegex(printed.getvalue(), r"(?m)^On their own records, \d of 3 agencies are better off")
+                self.assertRegex(printed.getvalue(), r"(?m)^On their own records, \d of 3 agencies are clearly better off")
 
     def test_a_question_names_the_argument_that_answers_it(self):
         frame = loans().assign(status=lambda rows: 1 + rows["defaulted"], days=lambda rows: rows["number"] % 90 + 1)

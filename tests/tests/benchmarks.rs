@@ -437,6 +437,7 @@ fn a_shared_text_classifier_is_compared_with_each_site() {
     fs::write(scripts.path("corpus.csv"), corpus).unwrap();
     scripts.run(
         "training/text_coding.py corpus.csv --out out --seeds 1 --epsilon 4",
-        "of 5 sites gain",
+        "of 5 sites are above",
     );
+    scripts.run("training/text_coding.py corpus.csv --out out --count-gains", "all sites: ");
 }

@@ -1,11 +1,14 @@
 """Compares training alone with scikit-learn's tuned regression on the same features: ``python test_alone.py``."""
 
+import tempfile
 import unittest
+import warnings
 
 import numpy
 import pandas
 import tributary
-from sklearn.linear_model import LogisticRegression
+from sklearn.linear_model import LinearRegression, LogisticRegression
+from sklearn.metrics import get_scorer
 from sklearn.model_selection import GridSearchCV, KFold
 from sklearn.preprocessing import normalize
 from threadpoolctl import threadpool_limits
@@ -37,6 +40,40 @@ class Alone(unittest.TestCase):
                 self.assertGreater(report["alone"]["classes"]["accuracy"], expected - 0.01)
                 self.assertEqual(report["records"], {"training": OWN_ROWS, "test": TEST_ROWS})
                 self.assertAlmostEqual(report["gain"], report["shared"]["score"] - report["alone"]["score"])
+
+    def test_a_small_table_gets_the_regression_and_numbers_do_too(self) -> None:
+        draw = numpy.random.default_rng(1)
+        table = pandas.DataFrame(draw.normal(size=(OWN_ROWS + TEST_ROWS, 8)), columns=list("abcdefgh"))
+        amount = table.to_numpy() @ numpy.linspace(0.5, 0, 8) + draw.normal(size=len(table))
+        for target, name, reference, measure in [
+            (amount, "linear regression", LinearRegression(), get_scorer("r2")),
+            ((amount > 1).astype(int), "logistic regression", LogisticRegression(), get_scorer("roc_auc")),
+        ]:
+            with self.subTest(name):
+                own, test = table.assign(y=target)[:OWN_ROWS], table.assign(y=target)[OWN_ROWS:]
+                model = tributary.fit(own, "y", epsilon=None, rounds=2, progress=False, no_comparisons=True)
+                with warnings.catch_warnings():
+                    # Some test values are beyond the bounds of the training rows.
+                    warnings.simplefilter("ignore")
+                    report = model.compare(own, test=test)
+                expected = measure(reference.fit(table[:OWN_ROWS], own["y"]), table[OWN_ROWS:], test["y"])
+                self.assertEqual((report["alone_model"], report["verdict"]), (name, "worse"))
+                self.assertAlmostEqual(report["alone"]["score"], expected, delta=0.01)
+
+    def test_a_simulated_site_learns_its_own_rare_codes(self) -> None:
+        common = ["nurse", "clerk", "cook"] * 12
+        jobs = [(site, job) for site in "abc" for job in common + [f"trade {site}{number}" for number in range(6)] * 2]
+        names = sorted({job for _, job in jobs})
+        rows = [{"site": site, "code": job, "vector": numpy.eye(len(names))[names.index(job)]} for site, job in jobs]
+        train = pandas.DataFrame(rows).sample(frac=1, random_state=1)
+        with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            train.to_parquet(f"{folder}/test.parquet")
+            test = {"partition.test": f"{folder}/test.parquet", "partition.test_share": None}
+            run = tributary.fit(train, "code", site="site", epsilon=8, rounds=20, seed=1, settings=test, progress=False).run
+        self.assertEqual(len(run.classes), 3)
+        self.assertEqual(list(run.gains["accuracy_alone"]), [1, 1, 1])
+        self.assertEqual(list(run.gains["verdict"]), ["worse"] * 3)
 
     def test_copied_test_records_are_not_trained_on(self) -> None:
         own = embeddings(2, 0.2)[:OWN_ROWS]

@@ -66,6 +66,20 @@ class TensorFile(unittest.TestCase):
         with self.assertRaisesRegex(tributary.ExportError, "cuts is not a tensor of the job"):
             tributary.export(changed, EXAMPLE, target="y", origin=first)
 
+    def test_alone_has_public_starting_values_but_not_those_of_a_job(self) -> None:
+        # Forty records cannot find one direction among 200.
+        x, net = torch.randn(600, 200).clamp(-3, 3), nn.Linear(200, 1)
+        nn.init.constant_(net.weight, 0.1)
+        net.weight.data[0, 0] = 0.2
+        records = {"x": x, "y": net(x).detach()}
+        own, test = ({name: values[rows] for name, values in records.items()} for rows in (slice(40), slice(40, None)))
+        first = tributary.fit(records, "y", model=net, origin="public", epsilon=None, **STILL)
+        self.assertLess(first.compare(own, test=test)["alone"]["loss"], 0.5)
+        for is_trained in (False, True):
+            head = nn.Sequential(tributary.load(nn.Linear(200, 1), first.run).requires_grad_(is_trained), nn.Linear(1, 1))
+            second = first.adapt(own, head=head, target="y", **STILL)
+            self.assertGreater(second.compare(own, test=test)["alone"]["loss"], 1)
+
     def test_a_checkpoint_keeps_its_running_statistics(self) -> None:
         net, other = (nn.Sequential(nn.Linear(3, 4), nn.BatchNorm1d(4)) for _ in range(2))
         net(self.x + 5)

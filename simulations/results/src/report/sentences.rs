@@ -71,7 +71,7 @@ fn classifier_gain(summary: &Summary) -> Option<Vec<String>> {
     let ((shared, alone), metric) = (summary.shared_and_alone()?, summary.metric_name());
     let rows = if summary.sites.is_some() { "their own records" } else { "the common test table" };
     let mut sentences = vec![format!(
-        "On {rows}, {better} of {compared} agencies are better off with the shared model: {metric} {shared:.3}, against {alone:.3} alone."
+        "On {rows}, {better} of {compared} agencies are clearly better off with the shared model: {metric} {shared:.3}, against {alone:.3} alone."
     )];
     sentences.extend(describe_others(summary, &tally));
     Some(sentences)
@@ -143,7 +143,7 @@ fn describe_verdict(summary: &Summary, tally: &Tally<'_>) -> String {
         "On its own records, no agency is clearly better off with it than alone.".to_owned()
     } else {
         format!(
-            "On their own records, {better} of {compared} agencies are better off with it than alone."
+            "On their own records, {better} of {compared} agencies are clearly better off with it than alone."
         )
     };
     [sentence].into_iter().chain(describe_others(summary, tally)).collect::<Vec<_>>().join(" ")
@@ -159,7 +159,7 @@ fn describe_others(summary: &Summary, tally: &Tally<'_>) -> Vec<String> {
     }
     if let undecided @ 1.. = tally.undecided() {
         sentences.push(format!(
-            "At {undecided} of the {}, chance can explain the difference.",
+            "Chance can explain the difference at {undecided} of {}.",
             tally.compared
         ));
     }
@@ -378,13 +378,10 @@ mod tests {
         };
         for (shared, words) in [
             ([0.7, 0.7, 0.7], "every agency is better off"),
-            ([0.7, 0.6, 0.6], "1 of 3 agencies are better off"),
+            ([0.7, 0.6, 0.6], "1 of 3 agencies are clearly better off"),
             ([0.6, 0.6, 0.6], "no agency is clearly better off"),
             ([0.68, 0.68, 0.68], "no agency is clearly better off"),
-            (
-                [0.68, 0.6, 0.66],
-                "It is worse at b. At 2 of the 3, chance can explain the difference.",
-            ),
+            ([0.68, 0.6, 0.66], "It is worse at b. Chance can explain the difference at 2 of 3."),
             ([0.3, 0.48, 0.43], "no better than guessing"),
         ] {
             assert!(

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_training::scoring::gain::Gain;
+
 use tributary_coordinator::record::AbortEntry;
 use tributary_dp::Adversary;
 use tributary_job::evaluation::{Calibration, Comparison, LossComparison, Mean, PredictionKind};
@@ -23,6 +25,7 @@ pub fn example() -> Summary {
         table_warnings: Vec::new(),
         row_account: None,
         sites: None,
+        gains: to_gains([0.03, 0.29, 0.14]),
         classification: None,
         job: "toy".into(),
         description: "Tell <good> from \"bad\".".into(),
@@ -67,6 +70,7 @@ pub fn example() -> Summary {
         squared_error: None,
         own_loss: None,
         metrics: Default::default(),
+        targets: Vec::new(),
         mode: "record".into(),
         protects_persons: false,
         epsilon: Some(1.5),
@@ -106,6 +110,16 @@ fn models(best: &str, trees: f64, logistic: f64) -> Models {
 fn point(round: u32, auc_and_accuracy: Option<(f64, f64)>, test_log_loss: f64) -> CurvePoint {
     let (test_auc, test_accuracy) = auc_and_accuracy.unzip();
     CurvePoint { round, test_auc, test_accuracy, test_explained: None, test_log_loss }
+}
+
+/// Returns a gain with a margin of 0.015.
+pub(crate) fn gain(value: f64) -> Gain {
+    Gain::new(value, Some([value - 0.015, value + 0.015]))
+}
+
+/// Returns such gains for the example's three agencies.
+pub(crate) fn to_gains(values: [f64; 3]) -> BTreeMap<String, Gain> {
+    ["a", "b", "c"].map(str::to_owned).into_iter().zip(values.map(gain)).collect()
 }
 
 /// Returns the example summary for a network that predicts numbers.
@@ -338,6 +352,7 @@ fn gain_column_is_omitted_without_baseline_models() {
         pooled_test_auc: None,
         pooled_test_accuracy: None,
         silo_test_auc: BTreeMap::new(),
+        gains: BTreeMap::new(),
         ..example()
     };
     assert!(!page(&uncompared, &example_job_log()).contains(gain_heading));
@@ -365,6 +380,7 @@ fn a_classifier_leads_with_the_gain_and_names_the_agencies_that_lose() {
     let summary = Summary {
         test_auc: None,
         silo_test_accuracy: [("a".into(), 0.72), ("b".into(), 0.28), ("c".into(), 0.8)].into(),
+        gains: to_gains([-0.02, 0.42, -0.1]),
         classification: Some(Classification {
             test: None,
             shared,
@@ -375,9 +391,10 @@ fn a_classifier_leads_with_the_gain_and_names_the_agencies_that_lose() {
     };
     let page = page(&summary, &example_job_log());
     for text in [
-        "<h1>On the common test table, 1 of 3 agencies are better off",
+        "<h1>On the common test table, 1 of 3 agencies are clearly better off",
         "accuracy 0.700, against 0.600 alone.</h1>",
         "It is worse at c, a.",
+        "+0.405 to +0.435",
         "1 of 2 test records have none",
         "&lt;arm&gt;",
     ] {
