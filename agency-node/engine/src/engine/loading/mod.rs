@@ -34,7 +34,7 @@ pub(super) use self::task::Task;
 use super::admission::deferral::Deferral;
 use super::cache_fill::CacheFill;
 use super::{Engine, EngineSetup, Now};
-use crate::policy::Refusal;
+use crate::policy::{Policy, Refusal};
 
 /// The estimated seconds of preparation from which a node says that it is preparing. For less, the other parties just wait.
 const MIN_ANNOUNCED_SECONDS: f64 = 10.0;
@@ -126,6 +126,9 @@ impl Engine {
         hidden_columns: Vec<String>,
     ) -> Result<PlannedLoad, Deferral> {
         let setup = &self.setup;
+        // Other jobs may have taken the store. This job's trainer must then be tried as at a node without one.
+        let prepared_limit_mib =
+            setup.policy.prepared_limit_mib.filter(|_| placement == Placement::Disk);
         Ok(PlannedLoad(Reader {
             source: resolve_participation(setup, &job)?.1.clone(),
             preparation: Preparation {
@@ -139,7 +142,7 @@ impl Engine {
             hidden_columns,
             agency: setup.agency.clone(),
             identity: setup.identity.clone(),
-            policy: setup.policy.clone(),
+            policy: Policy { prepared_limit_mib, ..setup.policy.clone() },
             trainers: setup.trainers.clone(),
             base_origin: setup.base_origin.clone(),
             on_table_loaded: setup.on_table_loaded.clone(),
