@@ -23,9 +23,31 @@ impl Default for PreparedConfig {
 }
 
 impl PreparedConfig {
+    /// Returns the default settings, with the limit halved until it is below a disk's free space. A limit may be published,
+    /// so it must not show that space more exactly.
+    pub(crate) fn within(free_bytes: u64) -> Self {
+        let mut config = Self::default();
+        while config.limit_mib > 0 && config.limit_mib << 20 >= free_bytes {
+            config.limit_mib /= 2;
+        }
+        config
+    }
+
     /// Returns the settings as dotted keys. Under a section's header, a line that a script appends would fall into the section.
     pub(crate) fn to_lines(&self) -> String {
         let folder = toml::Value::from(self.folder.to_string_lossy().as_ref());
         format!("prepared.folder = {folder}\nprepared.limit_mib = {}\n", self.limit_mib)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_limit_is_a_power_of_two_below_the_free_space() {
+        let limits =
+            [0, 8 << 30, 15 << 30, u64::MAX].map(|free| PreparedConfig::within(free).limit_mib);
+        assert_eq!(limits, [0, 4 << 10, 8 << 10, 128 << 10]);
     }
 }

@@ -131,7 +131,10 @@ impl Setup {
 
 /// Gives a newly enrolled node a store. An existing node gets none, because its agency has not agreed to copies on that disk.
 fn store_prepared_records(dir: &DataDir) -> anyhow::Result<()> {
-    let (prepared, file) = (PreparedConfig::default(), dir.config_file());
+    // The node has used its invitation by now, so a file system that reports no size must not fail the set-up.
+    let disk = rustix::fs::statvfs(dir.path());
+    let free_bytes = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    let (prepared, file) = (PreparedConfig::within(free_bytes), dir.config_file());
     let text = tributary_files::read_text(&file)? + &prepared.to_lines();
     tributary_files::save(&file, text.as_bytes(), dir.config()?.has_proxy_password())?;
     say!(
