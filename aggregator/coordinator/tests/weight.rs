@@ -181,6 +181,27 @@ fn job_begins_without_the_largest_agency_only_if_that_is_excused() {
 }
 
 #[test]
+fn a_small_agency_that_prepares_its_records_is_not_excused_with_the_largest() {
+    let (mut f, mut reason) = (offered(UNEQUAL), parse_refusal("not-approved"));
+    reason.detail = Some(RefusalDetail::Preparing);
+    for node in [0, 4] {
+        f.connect(node.into());
+        f.run(1);
+        f.discard_queued_events();
+        f.queue_event(Event::Refused(NodeIndex(node), Refusal::NotYet, reason.clone()));
+        f.run(1);
+    }
+    (1..4).for_each(|i| f.connect(i));
+    assert_waits_for_a(&mut f, 0);
+    require_two_thirds(&mut f, &["a"]);
+    wait(&mut f);
+    assert_eq!(f.coordinator.progress().round, 0);
+    f.connect(4);
+    assert_completes_once_a_is_excused(&mut f);
+    assert_eq!(f.entries(KIND_ROUND)[0]["survivors"], serde_json::json!(["b", "c", "d", "e"]));
+}
+
+#[test]
 fn agency_that_misses_key_agreements_gets_another() {
     let mut f = offered(UNEQUAL);
     f.nodes[0].mute = true;

@@ -18,7 +18,7 @@ pub(super) enum RefreshWait {
 }
 
 impl Member {
-    fn is_preparing(&self) -> bool {
+    pub(super) fn is_preparing(&self) -> bool {
         self.deferral.as_ref().is_some_and(|reason| reason.detail == Some(RefusalDetail::Preparing))
     }
 }

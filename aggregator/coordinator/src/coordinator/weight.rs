@@ -101,10 +101,30 @@ impl Coordinator {
             available = available.difference(&self.weight.dropouts);
         }
         (available.len() >= u_min && !self.weight.is_met_by(&available)).then(|| MissingWeight {
-            agencies: self.names(&self.weight.missing_from(&available)),
+            agencies: self.names(&self.weight.missing_from(&self.with_preparing(&available))),
             available_share: self.weight.share_of(&available),
             required_share: self.weight.min_share,
         })
+    }
+
+    /// Adds the agencies that prepare an offered job's records but cannot supply the missing weight, beginning with the
+    /// lightest. A user who goes on without the missing agencies would otherwise exclude these too, for the whole job.
+    fn with_preparing(&self, available: &NodeSet) -> NodeSet {
+        let members = (0..).map(NodeIndex).zip(&self.members).zip(&self.weight.weights);
+        let mut preparing: Vec<_> = members
+            .filter(|((_, member), _)| self.is_offered() && member.is_preparing())
+            .map(|((node, _), weight)| (node, *weight))
+            .collect();
+        preparing.sort_by(|one, other| one.1.total_cmp(&other.1));
+        let mut expected = available.clone();
+        for (node, _) in preparing {
+            expected.insert(node);
+            if self.weight.is_met_by(&expected) {
+                expected.remove(node);
+                break;
+            }
+        }
+        expected
     }
 
     /// Whether these agencies are enough for an attempt, in number and in weight, and no other is about to return.
