@@ -15,7 +15,7 @@ data.label.targets = [{ column = "fire", positive = "yes" }, { column = "place",
 model = { family = "mlp", hidden = [] }"#;
 
 const NUMBERS: &str = r#"
-data.features = [{ kind = "numeric", column = "size", min = 0, max = 2 }]
+data.features = [{ kind = "numeric", column = "size", min = 0, max = 3 }]
 data.label = { column = "place", classes = ["home", "road"] }
 model = { family = "mlp", hidden = [4] }"#;
 
@@ -95,7 +95,7 @@ fn an_agency_keeps_the_shared_tasks_and_adds_its_own() {
         panic!("{card}")
     };
     assert!(
-        fire["labels"] == 0 && score(fire, "adapted") > 0.99 && fire["verdict"] == "better",
+        fire["labels"] == 0 && score(fire, "adapted") > 0.99 && score(fire, "alone") < 0.6,
         "{fire}"
     );
     assert!(score(place, "shared") < 0.7 && score(place, "adapted") == 1.0, "{place}");

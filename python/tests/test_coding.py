@@ -48,7 +48,9 @@ class Coding(unittest.TestCase):
         own = table.assign(code=table["code"].replace(850, 999))
         with contextlib.redirect_stdout(io.StringIO()), tempfile.TemporaryDirectory() as folder:
             adapted = shared.adapt(own[:200], validation=own[200:300], test=own[300:], target=["died"], progress=False)
-            answers = tributary.load_model(adapted.save(folder)).predict(pandas.DataFrame({"story": ["hurt her hand and died"]}))
+            new = pandas.DataFrame({"story": ["hurt her hand and died"]})
+            answers, loaded = adapted.predict(new), tributary.load_model(adapted.save(folder)).predict(new)
+        self.assertTrue(adapted.predict_proba(new).equals(loaded))
         code, died = adapted.scores["tasks"]
         self.assertEqual((code["adapted"], died["adapted"], died["shared"]), (1, 1, None))
         self.assertLess(code["shared"], 0.8)

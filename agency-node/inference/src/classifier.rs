@@ -78,9 +78,14 @@ impl Table {
         Ok(Self { dataset, wide })
     }
 
+    /// Returns the reading that tells different texts apart best.
+    pub fn widest(&self) -> &Dataset {
+        self.wide.as_ref().unwrap_or(&self.dataset)
+    }
+
     /// Returns some rows as an agency's regression reads them.
     pub fn for_regression<'a>(&'a self, rows: &'a [u32]) -> Source<'a> {
-        Source { dataset: self.wide.as_ref().unwrap_or(&self.dataset), rows }
+        Source { dataset: self.widest(), rows }
     }
 
     pub fn all_rows(&self) -> Vec<u32> {

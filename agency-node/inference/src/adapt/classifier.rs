@@ -157,7 +157,7 @@ fn remove_copies(
 ) {
     let Some(other) = other else { return };
     let (is_copied, before) =
-        (find_copied(&table.dataset, &other.dataset, &mut Vec::new()), rows.len());
+        (find_copied(table.widest(), other.widest(), &mut Vec::new()), rows.len());
     rows.retain(|row| !is_copied[*row as usize]);
     if rows.len() < before {
         warnings.push(format!(

@@ -69,7 +69,7 @@ pub fn run(
         }
         Test::Table(path) => {
             let mut separate = shared.read(path, &spec, &mut warnings)?;
-            let is_copied = rows::find_copied(&own.dataset, &separate.dataset, &mut warnings);
+            let is_copied = rows::find_copied(own.widest(), separate.widest(), &mut warnings);
             separate.dataset.use_real_targets(&spec, &model.model);
             (own, is_copied, Some(separate))
         }

@@ -19,7 +19,7 @@ const CLASS_SIMILARITY: f32 = 20.0;
 
 /// The further logit of a text that contains a whole title, for a yes-or-no task and for a class.
 const YES_COVERAGE: f32 = 1.5;
-const CLASS_COVERAGE: f32 = 0.0;
+const CLASS_COVERAGE: f32 = 3.0;
 
 /// A variance below this share of the mean square is a rounding error.
 const ROUNDING_ERROR: f64 = 1e-9;
