@@ -36,7 +36,7 @@ FIELDS = ["title", "office", "bureau", "appointment"]
 def run(folder: Path, *arguments: Any) -> None:
     """Runs a command of Tributary, and keeps its output in the folder's log."""
     with open(folder / "commands.log", "a", encoding="utf-8") as log:
-        if subprocess.run([find(), *map(str, arguments)], cwd=folder, stdout=log, stderr=log, check=False).returncode:
+        if subprocess.run([find(), "tributary", *map(str, arguments)], cwd=folder, stdout=log, stderr=log, check=False).returncode:
             raise SystemExit(f"error: `tributary {arguments[0]}` failed; see {log.name}")
 
 

@@ -2,7 +2,6 @@
 //! program to save link time.
 
 mod adapt;
-mod adapt_classifier;
 mod calibration;
 mod cards;
 mod classifiers;
@@ -21,6 +20,5 @@ mod query_files;
 mod sites;
 mod states;
 mod sweep;
-mod targets;
 mod trainer;
 mod tuning;

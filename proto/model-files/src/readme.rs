@@ -94,7 +94,7 @@ fn usage(data: &DataSpec) -> Option<Section> {
         Section::new("Inputs and outputs")
             .paragraph(Text::from_markdown(
                 "The file's metadata `tributary.data` lists the features and the outputs in order. Tributary's \
-                 `docs/reference/training/words.py` has the rules for words, and predicts without Tributary.",
+                 `docs/reference/words.py` has the rules for words, and predicts without Tributary.",
             ))
             .paragraphs(inputs)
             .table(table.rows(outputs))

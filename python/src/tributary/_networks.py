@@ -144,7 +144,7 @@ class Program:
 
     def agencies_to_leave_out(self, cards: Mapping[str, Mapping[str, Any]]) -> list[str]:
         """Returns, with a warning, the agencies whose records would teach nothing because their ``cards`` lack targets."""
-        from .export.absent_targets import has_loss_without
+        from .export.trials.absent_targets import has_loss_without
 
         left_out = []
         for agency, columns in cards.items():

@@ -28,7 +28,7 @@ fn python_runs_simulations_and_sweeps() {
         "test_sweep.py",
         "test_predictions.py",
         "test_fitting.py",
-        "test_coding.py",
+        "scientific/test_coding.py",
     ];
     run_python_tests(&scripts);
 }

@@ -11,6 +11,7 @@ mod columns;
 mod extra_columns;
 mod features;
 mod inputs;
+mod local;
 mod moments;
 mod reading;
 mod real_targets;

@@ -1,8 +1,7 @@
 //! A [`Dataset`]'s contribution to the statistics round, which estimates each feature's mean and variance before
 //! training.
 
-use tributary_job::model::word_weights::TEXT_SQUARED_NORM;
-use tributary_job::sum::{Accumulator, Bound, BoundedSum, Contribution};
+use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use super::Dataset;
 
@@ -34,24 +33,6 @@ impl Dataset {
             });
         }
         sum.finish()
-    }
-
-    /// Adds a record's texts to the coordinates from `start` on.
-    fn add_words(&self, row: usize, mut start: usize, out: &mut Contribution) {
-        for (text, words) in self.texts_of(row).iter().zip(self.word_columns()) {
-            let factor = TEXT_SQUARED_NORM.sqrt() / words.norm;
-            for (bucket, value) in text.buckets.iter().zip(&text.values) {
-                out.add(start + *bucket as usize, factor * f64::from(*value));
-            }
-            start += words.buckets as usize;
-        }
-    }
-
-    /// Returns the unclipped [`Dataset::sum_moments`] of records, for local use, without the totals of words.
-    pub fn statistics_contribution(&self, rows: &[u32]) -> Vec<f64> {
-        let mut sums = self.sum_moments(rows, false, f64::INFINITY).into_values();
-        sums.truncate(3 * self.numeric_count);
-        sums
     }
 }
 

@@ -1,7 +1,6 @@
 //! The train/holdout split of a [`Dataset`]. It is derived from the columns that have been read, so it needs no
 //! extra memory while a table is read.
 
-use aws_lc_rs::digest::{Context, SHA256};
 use tributary_job::Version;
 
 use super::Dataset;
@@ -71,20 +70,7 @@ impl Dataset {
         });
     }
 
-    /// Returns a hash of all split keys, which determine the holdout set for any fraction. The hash is independent of
-    /// record order.
-    ///
-    /// The hash must stay private, because anyone who knows it can check a guess of the table's content.
-    pub fn split_keys_hash(&self) -> Vec<u8> {
-        let keys = self.split_keys.get_or_init(|| self.compute_split_keys());
-        let mut keys = keys.clone();
-        keys.sort_unstable();
-        let mut context = Context::new(&SHA256);
-        keys.iter().for_each(|split_key| context.update(&split_key.to_le_bytes()));
-        context.finish().as_ref().to_vec()
-    }
-
-    fn compute_split_keys(&self) -> Vec<u32> {
+    pub(super) fn compute_split_keys(&self) -> Vec<u32> {
         let secret = self.split_secret.as_ref();
         if self.has_key || self.persons.is_some() {
             let key = |identity: u32| {

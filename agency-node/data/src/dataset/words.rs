@@ -1,7 +1,9 @@
-//! The hashed words of a [`Dataset`]: their stored form, and their weighting by rarity.
+//! The hashed words of a [`Dataset`]: their stored form, their totals, and their weighting by rarity.
 
 use tributary_job::Normalisation;
+use tributary_job::model::word_weights::TEXT_SQUARED_NORM;
 use tributary_job::spec::{HashedText, Words, scale_to_norm};
+use tributary_job::sum::Contribution;
 
 use super::{Dataset, Feature};
 
@@ -65,5 +67,16 @@ impl Dataset {
             }
         }
         texts
+    }
+
+    /// Adds a record's texts to the coordinates from `start` on.
+    pub(super) fn add_words(&self, row: usize, mut start: usize, out: &mut Contribution) {
+        for (text, words) in self.texts_of(row).iter().zip(self.word_columns()) {
+            let factor = TEXT_SQUARED_NORM.sqrt() / words.norm;
+            for (bucket, value) in text.buckets.iter().zip(&text.values) {
+                out.add(start + *bucket as usize, factor * f64::from(*value));
+            }
+            start += words.buckets as usize;
+        }
     }
 }

@@ -461,6 +461,7 @@ mod tests {
             Kind::Binary => 0.25,
             Kind::Number => f64::from(1.0 / target.residual_scale()),
             Kind::Classes(_) => (4.0_f64 / 27.0).sqrt(),
+            Kind::Tasks(_) => 0.25 * (target.outputs() as f64).sqrt(),
             Kind::Count | Kind::Event => 1.0,
         }
     }

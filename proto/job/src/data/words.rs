@@ -3,7 +3,7 @@
 //!
 //! A text's inputs depend on that text and on the job alone, until [public weights](crate::model::word_weights) are applied.
 //! Characters are classified by fixed
-//! ranges instead of Unicode's categories, which change between releases. `docs/reference/training/words.py` repeats the rules.
+//! ranges instead of Unicode's categories, which change between releases. `docs/reference/words.py` repeats the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -107,6 +107,7 @@ pub(super) fn summarise(
             .then(|| losses(final_evaluation, best_baselines, LN_2))
             .transpose()?,
         metrics: BTreeMap::new(),
+        targets: Vec::new(),
         own_loss: spec
             .model
             .has_own_loss()
@@ -157,6 +158,7 @@ pub(super) fn summarise(
         table_warnings: Vec::new(),
         row_account: plan.row_account(spec, &replayed.state),
         sites: None,
+        gains: BTreeMap::new(),
         classification: None,
         calibration,
         software_version: env!("CARGO_PKG_VERSION").into(),

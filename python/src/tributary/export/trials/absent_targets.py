@@ -8,9 +8,9 @@ from collections.abc import Collection, Mapping
 import torch
 from torch import Tensor, nn
 
-from . import check
-from .interpreter import values
-from .network import Network
+from .. import check
+from ..interpreter import values
+from ..network import Network
 
 
 def has_loss_without(network: Network, module: nn.Module, record: Mapping[str, float], absent: Collection[str]) -> bool:
