@@ -19,6 +19,7 @@ import numpy
 import pandas
 from matplotlib import pyplot
 from scipy import sparse
+from sklearn import set_config
 from sklearn.feature_extraction.text import TfidfVectorizer
 from sklearn.linear_model import LogisticRegression
 from sklearn.metrics import average_precision_score, f1_score, roc_auc_score
@@ -113,7 +114,7 @@ def regress_on_tf_idf(own: Any, test: Any, tasks: list[str]) -> Any:
 
 def score_task(labels: Any, probabilities: Any) -> dict[str, float]:
     is_known = labels.notna().to_numpy()
-    truth, found = labels.dropna().astype(int), probabilities[is_known]
+    truth, found = labels.dropna().to_numpy(int), probabilities.to_numpy()[is_known]
     return {"AUC": roc_auc_score(truth, found), "average precision": average_precision_score(truth, found)}
 
 
@@ -220,6 +221,8 @@ def main() -> None:
     parser.add_argument("--validation", action="store_true", help="score the validation records instead of the test records")
     parser.add_argument("--every", type=int, default=1, metavar="N", help="score only every Nth state, in the order of size")
     options = parser.parse_args()
+    # Checking the arguments takes longer than the many small scores do.
+    set_config(skip_parameter_validation=True)
     if options.study == "occupations" and options.codes is None:
         parser.error("occupations needs --codes")
     folder = options.out.resolve() / "-".join([options.study, *(name for name in ("control", "validation") if getattr(options, name))])
