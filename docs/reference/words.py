@@ -84,6 +84,8 @@ def to_probabilities(logits: Any, label: dict[str, Any]) -> dict[str, float]:
     found: dict[str, float] = {}
     for target in label.get("targets", [label]):
         values = target.get("classes") or target.get("codes")
+        if not values and (target.get("positive") is None or target.get("duration")):
+            raise SystemExit("error: this script runs only models that predict classes, codes, or yes and no")
         if "targets" in label:
             names = [f"{target['column']}={value}" for value in values] if values else [target["column"]]
         else:

@@ -39,4 +39,5 @@ pub use structure::{check_counted, check_structure, check_table};
 pub use table::bad_rows::Skipped;
 pub use table::classes::Classes;
 pub use table::date_parts::DatePartsTable;
+pub use table::missing_markers;
 pub use table::targets::split_codes;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tributary_data::{Assets, Dataset};
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_model_files::adapted_classifier::{self, Regression};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::{ExportError, ModelFile};
@@ -65,6 +65,21 @@ pub(crate) fn regression_spec(data: &DataSpec) -> DataSpec {
     own::widen(data).unwrap_or_else(|| data.clone())
 }
 
+/// Returns a warning if a single yes-or-no label has other values. The row account reports those of several targets.
+fn describe_third_answers(spec: &DataSpec, dataset: &Dataset) -> Option<String> {
+    let LabelValues::Binary { positive, negative: Some(negative) } = &spec.label.values else {
+        return None;
+    };
+    let count = (0..dataset.len() as u32).filter(|row| dataset.label(*row) > 1.0).count();
+    (count > 0).then(|| {
+        format!(
+            "{count} values of {} are neither {positive:?} nor {negative:?}, and no model learns from them. Recode them as one \
+             of the two.",
+            spec.label.column
+        )
+    })
+}
+
 impl Table {
     /// Joins the two readings of the table at `path`.
     pub fn new(
@@ -109,7 +124,8 @@ impl SharedModel<'_> {
                 let (dataset, wide) = (read(spec)?, wide_spec.as_ref().map(read).transpose()?);
                 Ok((dataset, wide, card_warning(source, &file.metadata, None)))
             })?;
-        let found = spec.name_text_limit(dataset.row_account(spec, false).warnings());
+        let mut found = spec.reword_warnings(dataset.row_account(spec, false).warnings());
+        found.extend(describe_third_answers(spec, &dataset));
         let name_table = |warning: &String| format!("{}: {warning}", path.display());
         warnings.extend(found.iter().chain(&of_cards).map(name_table));
         Table::new(path, dataset, wide)

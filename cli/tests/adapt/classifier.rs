@@ -153,6 +153,23 @@ fn unseen_records_choose_the_strength_and_bad_requests_are_refused() {
 }
 
 #[test]
+fn own_labels_keep_their_meaning_however_they_are_written() {
+    let agency = Agency::new(WORDS);
+    let row = |at: usize| {
+        let (harm, fire) = (["None", "Mild", "Severe"][at % 3], ["yes", "no", "unsure"][at % 3]);
+        format!("{harm} harm {at},{harm},{fire},{}\n", ["Y", ""][at % 2])
+    };
+    let table = "text,harm,fire,ticked\n".to_owned() + &(0..90).map(row).collect::<String>();
+    fs::write(agency.0.path().join("odd.csv"), table).unwrap();
+    let error = agency.call("model adapt shared odd.csv --target ticked --out own").unwrap_err();
+    assert!(error.contains("only the answer yes in ticked"), "{error}");
+    let card = agency.json("model adapt shared odd.csv --target harm --out own");
+    assert!(card["warnings"].to_string().contains("was not learned"), "{card}");
+    let tasks = &card["scores"]["tasks"];
+    assert!(tasks[0]["labels"] == 60 && tasks[2]["labels"] == 90, "{tasks}");
+}
+
+#[test]
 fn a_perceptron_on_a_table_learns_an_own_class() {
     let agency = Agency::new(NUMBERS);
     let card =

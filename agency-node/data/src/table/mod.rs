@@ -9,6 +9,7 @@ pub(crate) mod classes;
 pub(crate) mod columns;
 pub(crate) mod date_parts;
 pub(crate) mod groups;
+pub mod missing_markers;
 pub(crate) mod numeric_label;
 pub(crate) mod omissions;
 pub(crate) mod targets;

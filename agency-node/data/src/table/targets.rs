@@ -3,7 +3,7 @@
 //! Each label depends on one cell. Whether a column is absent depends only on the header.
 
 use tributary_job::account::Change;
-use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TargetSpec};
+use tributary_job::spec::{DEFAULT_SEPARATORS, DataSpec, RowCause, RowOutcome, TargetSpec};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 use crate::error::DataError;
@@ -28,10 +28,14 @@ impl TargetColumns {
     /// Appends the targets' columns to `selected`.
     pub(crate) fn new(spec: &DataSpec, selected: &mut Vec<String>) -> Self {
         let values = |target: &TargetSpec| match target.to_label() {
-            Some(label) => Values::Classes(Classes::from_label(&label, spec.score_unlisted)),
+            Some(label) => {
+                // No third value can be scored as a wrong answer to a yes-or-no question.
+                let score_unlisted = spec.score_unlisted && !target.classes.is_empty();
+                Values::Classes(Classes::from_label(&label, score_unlisted))
+            }
             None => {
                 let codes = ValueIndex::new((0..).zip(target.codes.iter().map(String::as_str)));
-                Values::Codes(target.clone(), codes, index_titles(&target.titles))
+                Values::Codes(with_commas(target), codes, index_titles(&target.titles))
             }
         };
         let targets = spec.label.targets();
@@ -73,6 +77,13 @@ impl TargetColumns {
             }
         }
     }
+}
+
+/// Returns a target whose cells are also split at commas, unless it names its separator or a code contains a comma.
+fn with_commas(target: &TargetSpec) -> TargetSpec {
+    let has_comma = target.codes.iter().any(|code| code.contains(','));
+    let all = (!has_comma).then(|| DEFAULT_SEPARATORS.iter().chain(&[',']).collect());
+    TargetSpec { separator: target.separator.clone().or(all), ..target.clone() }
 }
 
 /// Returns the codes that a cell lists, or `None` if its label is missing. The cell is a list as JSON or Python writes it, or
@@ -205,6 +216,21 @@ mod tests {
             assert!(changed.contains(&(Change::Unlisted, Some(column))), "{changed:?}");
         }
         assert!(changed.contains(&(Change::Cut, Some("text"))), "{changed:?}");
+    }
+
+    #[test]
+    fn a_scored_table_has_no_third_answer_to_a_yes_or_no_question() {
+        let table = "text,a\nu,maybe\nv,no\n";
+        let data = Dataset::read_csv(table.as_bytes(), &spec().for_scoring()).unwrap();
+        assert_eq!([labels(&data)[0][0], labels(&data)[1][0]], [None, Some(0)]);
+    }
+
+    #[test]
+    fn commas_separate_codes_that_contain_none() {
+        let targets = vec![toml::from_str("column = 'c'\ncodes = ['01', 'p', 'q']").unwrap()];
+        let spec = DataSpec { label: tributary_job::spec::LabelSpec::several(targets), ..spec() };
+        let data = Dataset::read_csv("text,c\nu,\"q, 7,01\"\n".as_bytes(), &spec).unwrap();
+        assert_eq!(labels(&data), [[Some(1), Some(0), Some(1)]]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, TargetSpec};
 use tributary_model_files::adapted::create_folder;
 use tributary_model_files::adapted_classifier::{
     self, Candidate, ClassifierCard, RecordCounts, Regression, Report, Strength, StrengthSource,
@@ -79,6 +79,12 @@ pub(super) fn run(
             format!("leaves no label to learn from: it needs one in {}", data.label.name());
         return Err(InferenceError::file(path, problem));
     }
+    if let Some(column) = find_target_without_no(&data, examples.labels()) {
+        let problem = format!(
+            "has only the answer yes in {column}. An empty cell is a missing label: if it means no, write no into it"
+        );
+        return Err(InferenceError::file(path, problem));
+    }
     on_status("fitting the regression");
     let base = Shared { label: &model.data.label, weight: options.strength };
     let fitted = OwnModel::fit(&wide, &examples, Some(base));
@@ -119,6 +125,21 @@ pub(super) fn run(
     let report = Report { records, strength, scores, warnings };
     adapted_classifier::write(&options.out, (shared.path, model, file), regression, report)
         .map_err(|error| InferenceError::Settings(error.to_string()))
+}
+
+/// Returns a yes-or-no target whose labels `[records, tasks]` are too many to be all yes by chance. A column of ticks and
+/// blanks has such labels, from which a model would learn that every record is a case.
+fn find_target_without_no(data: &DataSpec, labels: &[f32]) -> Option<String> {
+    const MIN_LABELS: usize = 20;
+    let (targets, tasks) = (data.label.targets(), data.label.tasks().len());
+    let lacks_no = |(target, task): &(&TargetSpec, usize)| {
+        let mut known = labels.iter().skip(*task).step_by(tasks).filter(|label| !label.is_nan());
+        target.positive.is_some()
+            && known.clone().count() >= MIN_LABELS
+            && known.all(|label| *label == 1.0)
+    };
+    let found = targets.iter().zip(data.label.first_tasks()).find(lacks_no);
+    found.map(|(target, _)| target.column.clone())
 }
 
 /// Returns for each row of a table whether the shared model's jobs held it out.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use tributary_data::missing_markers::is_real_value;
 use tributary_data::source::{Row, Table as _, column_key};
 use tributary_data::split_codes;
 use tributary_job::spec::{DEFAULT_SEPARATORS, DataSpec, LabelSpec, TargetSpec};
@@ -150,12 +151,16 @@ fn read_cells(
 /// Appends the labels among `cells` that are none of a target's classes.
 fn add_classes(target: &mut TargetSpec, cells: &[String]) {
     let listed = ValueIndex::new((0..).zip(target.classes.iter().map(String::as_str)));
-    let is_own =
-        |cell: &&String| !is_missing(cell.as_bytes()) && listed.find(cell.as_bytes()).is_none();
+    let is_own = |cell: &&String| is_label(cell, cells) && listed.find(cell.as_bytes()).is_none();
     target.classes.extend(one_spelling_each(cells.iter().filter(is_own).cloned()));
     if !target.titles.is_empty() {
         target.titles.resize(target.classes.len(), String::new());
     }
+}
+
+/// Whether one of a column's `cells` is a label, as `None` is beside `Mild` and `Severe`.
+fn is_label(cell: &str, cells: &[String]) -> bool {
+    !is_missing(cell.as_bytes()) || is_real_value(cell, cells.iter().map(String::as_str))
 }
 
 /// Sets the kind and the values of a new target from its cells.

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
+use tributary_data::missing_markers::{is_doubtful_as_missing, is_doubtful_as_value};
 use tributary_value::calendar::Moment;
 use tributary_value::matching::fold;
 
 use crate::conformance::find_variants;
 use crate::rules::codes::find_trailing_zero_pair;
-use crate::rules::missing_markers::{is_doubtful_as_missing, is_doubtful_as_value};
 use crate::rules::sentinels::{CODES_ONLY, Sentinels, find_placeholder_dates};
 use crate::rules::words::{is_code, parse_limit};
 use crate::survey::{Dates, Profile};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use tributary_data::missing_markers::is_real_value;
 use tributary_job::catalogue::{MAX_VALUES, NumberCard};
 use tributary_value::matching::{canonical_key, exact_number};
 use tributary_value::spellings::merge_value_lists;
 
 use crate::rules::codes::{are_decimal_codes, is_zero_padded};
-use crate::rules::missing_markers::is_real_value;
 use crate::rules::words::{FEW_NUMBERS, FEW_WORDS, Mix, Word};
 use crate::survey::{Dates, Profile};
 

@@ -34,7 +34,7 @@ pub struct CodeCounts {
     bracketed: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Code {
     text: String,
     rows: u64,
@@ -104,7 +104,7 @@ impl CodeCounts {
         let is_common = |code: &Code| code.persons.len() as u64 >= threshold.min_persons;
         let listed = all.iter().filter(|code| keeps_rare || is_common(code));
         let listed = listed.filter(|code| code.text.len() <= MAX_NAME_BYTES).take(MAX_CLASSES);
-        let listed: Vec<&&Code> = listed.collect();
+        let listed: Vec<&Code> = listed.collect();
         if listed.is_empty() {
             return Err(format!(
                 "no code in column {name:?} occurs in at least {threshold}: list the codes with --codes"
@@ -144,9 +144,35 @@ impl CodeCounts {
             .then(|| Decision::new(Topic::Classes, &self.column, text).warn_if(true))
     }
 
-    fn by_frequency(&self) -> Vec<&Code> {
-        let mut codes: Vec<&Code> = self.codes.values().collect();
+    fn by_frequency(&self) -> Vec<Code> {
+        let mut codes: Vec<Code> = if self.has_lists_with_commas() {
+            self.split_at_commas().into_values().collect()
+        } else {
+            self.codes.values().cloned().collect()
+        };
         codes.sort_by(|a, b| b.rows.cmp(&a.rows).then_with(|| a.text.cmp(&b.text)));
+        codes
+    }
+
+    /// Whether most texts with a comma end in a code of its own. Titles such as `Pain, chest` do not.
+    fn has_lists_with_commas(&self) -> bool {
+        let ends = || self.codes.values().filter_map(|code| Some(code.text.rsplit_once(',')?.1));
+        2 * ends().filter(|end| self.codes.contains_key(&fold(end.trim()))).count() > ends().count()
+    }
+
+    fn split_at_commas(&self) -> HashMap<String, Code> {
+        let mut lists: Vec<&Code> = self.codes.values().collect();
+        // The order decides a code's spelling, which must not differ between runs.
+        lists.sort_by_key(|list| &list.text);
+        let mut codes = HashMap::<String, Code>::new();
+        for list in lists {
+            for part in list.text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+                let new = || Code { text: part.to_owned(), ..Code::default() };
+                let code = codes.entry(fold(part)).or_insert_with(new);
+                code.rows += list.rows;
+                code.persons.extend(&list.persons);
+            }
+        }
         codes
     }
 }

@@ -171,11 +171,8 @@ impl WithSimd for Scatter<'_> {
     type Output = ();
 
     #[inline(always)]
-    #[expect(
-        clippy::needless_range_loop,
-        reason = "iterators are not inlined in builds without LTO"
-    )]
     fn with_simd<S: Simd>(self, simd: S) {
+        // The loops use indices, because iterators are not inlined in builds without LTO.
         let width = self.weighted.width();
         let mut gradient = vec![0.0; width];
         for row in 0..self.inputs.len() {

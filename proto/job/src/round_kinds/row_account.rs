@@ -132,7 +132,7 @@ impl Plan {
         if let Some(account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing));
             let changes = account.change_warnings(min_share, spec.data.max_windows_per_text);
-            warnings.extend(spec.data.name_text_limit(changes));
+            warnings.extend(spec.data.reword_warnings(changes));
         }
         warnings.extend(self.cut_answers_warning(spec, state));
         warnings.extend(self.unlabelled_targets_warning(spec, state));
@@ -238,15 +238,19 @@ impl Plan {
 }
 
 impl DataSpec {
-    /// Makes a row account's warnings name the setting that cuts this job's texts. A job has either words or tokens.
+    /// Adjusts a row account's warnings to this job: words have another limit than tokens, and a target has no value "other".
     #[must_use]
-    pub fn name_text_limit(&self, warnings: Vec<String>) -> Vec<String> {
-        if !self.has_words() {
-            return warnings;
+    pub fn reword_warnings(&self, mut warnings: Vec<String>) -> Vec<String> {
+        for text in &mut warnings {
+            if self.has_words() {
+                *text = text.replace("data.text.context", "its max_words in data.features");
+            }
+            let is_named = |column: &String| text.contains(&format!("because {column} has a"));
+            if self.label.columns().any(is_named) {
+                *text = text.replace("treated as \"other\"", "not learned");
+            }
         }
-        let rename =
-            |text: &String| text.replace("data.text.context", "its max_words in data.features");
-        warnings.iter().map(rename).collect()
+        warnings
     }
 
     /// Returns the share of a column's cells from which a change causes a warning.

@@ -65,7 +65,7 @@ impl Tables {
             }
         });
         warnings.extend(
-            spec.name_text_limit(others.warnings_above(|_| 0.0, spec.max_windows_per_text)),
+            spec.reword_warnings(others.warnings_above(|_| 0.0, spec.max_windows_per_text)),
         );
         warnings.extend(self.test_table_warnings(job, &account)?);
         Ok(Findings { account, warnings, target_labels })
@@ -131,7 +131,7 @@ impl Tables {
                 let (rows, column) = (entry.rows.count, entry.column.unwrap_or_default());
                 format!("{name}: {column} is beyond the bounds of training in {rows} of {} rows, and is scored with its real values", table.len())
             }));
-            let found = job.data.name_text_limit(account.warnings());
+            let found = job.data.reword_warnings(account.warnings());
             warnings.extend(found.iter().map(|warning| format!("{name}: {warning}")));
         }
         Ok(warnings)

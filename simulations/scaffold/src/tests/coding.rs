@@ -128,6 +128,8 @@ fn classes_with_a_separator_are_lists_only_if_their_parts_are_codes() {
         assert_eq!(target(&run_new(&lists, arguments), "y").codes, ["0801", "0850"]);
     }
     assert_eq!(run_new(&lists, "--text story --category y").classes().len(), 3);
+    let commas = run_new(&labels(["R50", "R21", "\"R99, R21\""]), "--multilabel y");
+    assert_eq!(target(&commas, "y").codes, ["R21", "R50", "R99"]);
     let names = run_new(&labels(["burn; hot", "burn; acid", "cut"]), "--text story");
     assert!(names.classes().len() == 3 && !names.printed.contains("--multilabel"));
 }

@@ -161,7 +161,10 @@ impl Examples {
         is_unseen: bool,
     ) -> Result<(), TrainerError> {
         self.records.append(encoder, data, source)?;
-        self.labels.extend(source.dataset.task_labels(source.rows));
+        // A table that is read for scoring gives an unlisted value of a single yes-or-no label an index above 1.
+        let is_binary = data.output_width() == 1;
+        let to_known = |label: f32| if is_binary && label > 1.0 { f32::NAN } else { label };
+        self.labels.extend(source.dataset.task_labels(source.rows).into_iter().map(to_known));
         self.folds.extend(training_folds(source).into_iter().map(|fold| fold - 1));
         self.is_unseen.resize(self.records.len(), is_unseen);
         Ok(())

@@ -10,9 +10,9 @@ use crate::family::ModelSpec;
 /// The initial logit of a text that equals a title, for a yes-or-no task and for a class. A class must outweigh all others.
 const TITLE_LOGITS: (f64, f64) = (10.0, 20.0);
 
-/// The more yes-or-no tasks a job has, the rarer is a yes. The initial log-odds fall by the first value whenever the tasks
-/// double, down to the second.
-const PRIOR_LOG_ODDS: (f64, f64) = (-0.6, -3.0);
+/// The initial log-odds of a yes, which is usually the rarer answer. From even odds, the many records without a rare event
+/// would drive all weights down before the few with it, whose gradients are clipped, could tell the words apart.
+const PRIOR_LOG_ODDS: f32 = -3.0;
 
 impl ParameterLayout {
     /// Returns the layout of a job's model with its initial values. The model and the data must be valid.
@@ -52,12 +52,9 @@ fn title_weights(data: &DataSpec) -> impl Iterator<Item = (usize, f32)> {
 }
 
 fn initial_biases(data: &DataSpec) -> Vec<f32> {
-    let mut tasks = data.label.tasks();
-    tasks.retain(|task| task.is_yes_or_no());
-    let doublings = f64::from(tasks.len().max(1).ilog2());
     let mut biases = vec![0.0; data.output_width()];
-    for task in tasks.into_iter().filter(|_| doublings > 0.0) {
-        biases[task.outputs].fill((PRIOR_LOG_ODDS.0 * doublings).max(PRIOR_LOG_ODDS.1) as f32);
+    for task in data.label.tasks().into_iter().filter(|task| task.is_yes_or_no()) {
+        biases[task.outputs].fill(PRIOR_LOG_ODDS);
     }
     biases
 }

@@ -46,6 +46,7 @@ impl LetterCase {
 /// real if `others` contains a word, that is, a non-missing text with a letter. `None` (Python's missing value) and
 /// `NONE` are real only if `others` contains a word in the same letter case, and not only `True` and `False`. `NA` is
 /// real among the codes of countries or continents.
+#[must_use]
 pub fn is_real_value<'a>(text: &str, others: impl IntoIterator<Item = &'a str>) -> bool {
     if !WORDS.contains(&text) && text != "NA" {
         return false;
@@ -64,7 +65,8 @@ pub fn is_real_value<'a>(text: &str, others: impl IntoIterator<Item = &'a str>) 
 
 /// Whether a marker that is read as missing may have been meant as a value. What programs write, such as R's `NA` or
 /// `NaN`, is beyond doubt, unless the column's other `words` are codes of the same form.
-pub(crate) fn is_doubtful_as_missing<'a>(
+#[must_use]
+pub fn is_doubtful_as_missing<'a>(
     text: &str,
     words: impl Iterator<Item = &'a str>,
     has_texts: bool,
@@ -82,7 +84,8 @@ pub(crate) fn is_doubtful_as_missing<'a>(
 
 /// Whether a marker that is read as a value may have been meant as missing. Only `NA` and `None` are written by
 /// programs, and Python's `None` does not occur beside other missing cells.
-pub(crate) fn is_doubtful_as_value(text: &str, has_other_missing_cells: bool) -> bool {
+#[must_use]
+pub fn is_doubtful_as_value(text: &str, has_other_missing_cells: bool) -> bool {
     text == "NA" || (text == "None" && !has_other_missing_cells)
 }
 
