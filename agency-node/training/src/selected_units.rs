@@ -1,4 +1,15 @@
-//! The records of a table that are selected for a sum, grouped into the privacy units that are clipped.
+//! Selections of a table's records: plain rows, and the rows of a sum, grouped into the privacy units that are clipped.
+
+use tributary_data::dataset::Dataset;
+
+/// Some records of one dataset.
+#[derive(Debug, Clone, Copy)]
+pub struct Source<'a> {
+    /// The dataset.
+    pub dataset: &'a Dataset,
+    /// The selected row indices.
+    pub rows: &'a [u32],
+}
 
 /// Selected privacy units of a table, as row indices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

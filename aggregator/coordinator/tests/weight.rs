@@ -20,7 +20,7 @@ fn require_two_thirds(f: &mut Federation, excused: &[&str]) {
 }
 
 fn offered(declared: [u64; 5]) -> Federation {
-    let mut f = Federation::with_records(declared);
+    let mut f = Federation::with_records(&declared);
     require_two_thirds(&mut f, &[]);
     f
 }
@@ -182,23 +182,25 @@ fn job_begins_without_the_largest_agency_only_if_that_is_excused() {
 
 #[test]
 fn a_small_agency_that_prepares_its_records_is_not_excused_with_the_largest() {
-    let (mut f, mut reason) = (offered(UNEQUAL), parse_refusal("not-approved"));
+    let mut f = Federation::with_records(&[20_000, 100, 100, 100, 100, 100]);
+    require_two_thirds(&mut f, &[]);
+    let mut reason = parse_refusal("not-approved");
     reason.detail = Some(RefusalDetail::Preparing);
-    for node in [0, 4] {
+    for node in [0, 5] {
         f.connect(node.into());
         f.run(1);
         f.discard_queued_events();
         f.queue_event(Event::Refused(NodeIndex(node), Refusal::NotYet, reason.clone()));
         f.run(1);
     }
-    (1..4).for_each(|i| f.connect(i));
+    (1..5).for_each(|i| f.connect(i));
     assert_waits_for_a(&mut f, 0);
     require_two_thirds(&mut f, &["a"]);
     wait(&mut f);
     assert_eq!(f.coordinator.progress().round, 0);
-    f.connect(4);
+    f.connect(5);
     assert_completes_once_a_is_excused(&mut f);
-    assert_eq!(f.entries(KIND_ROUND)[0]["survivors"], serde_json::json!(["b", "c", "d", "e"]));
+    assert_eq!(f.entries(KIND_ROUND)[0]["survivors"], serde_json::json!(["b", "c", "d", "e", "f"]));
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn unseen_records_choose_the_strength_and_bad_requests_are_refused() {
 
 #[test]
 fn own_labels_keep_their_meaning_however_they_are_written() {
-    let agency = Agency::new(WORDS);
+    let agency = Agency::new(&WORDS.replace(r#""yes" }"#, r#""yes", negative = "no" }"#));
     let row = |at: usize| {
         let (harm, fire) = (["None", "Mild", "Severe"][at % 3], ["yes", "no", "unsure"][at % 3]);
         format!("{harm} harm {at},{harm},{fire},{}\n", ["Y", ""][at % 2])
@@ -164,7 +164,7 @@ fn own_labels_keep_their_meaning_however_they_are_written() {
     let error = agency.call("model adapt shared odd.csv --target ticked --out own").unwrap_err();
     assert!(error.contains("only the answer yes in ticked"), "{error}");
     let card = agency.json("model adapt shared odd.csv --target harm --out own");
-    assert!(card["warnings"].to_string().contains("was not learned"), "{card}");
+    assert!(card["warnings"].to_string().contains("as a missing label"), "{card}");
     let tasks = &card["scores"]["tasks"];
     assert!(tasks[0]["labels"] == 60 && tasks[2]["labels"] == 90, "{tasks}");
 }

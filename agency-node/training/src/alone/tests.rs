@@ -82,10 +82,16 @@ fn every_candidate_predicts_the_codes_that_the_job_omits() {
 #[test]
 fn the_regression_wins_unless_the_outcome_is_clearly_not_linear() {
     let label = r#"{"column": "y", "positive": "true", "negative": "false"}"#;
-    let linear = train_perceptron(label, 300, |[a, b, luck]| {
-        (luck < 1.0 / (1.0 + (3.0 - 2.0 * a - 2.0 * b).exp())).to_string()
-    });
-    assert_eq!(linear[0].0, "logistic regression");
+    let linear =
+        |[a, b, luck]: [f64; 3]| (luck < 1.0 / (1.0 + (3.0 - 2.0 * a - 2.0 * b).exp())).to_string();
+    // `MAX_P_VALUE` lets a rival win on some tables by chance, so one table proves nothing.
+    let (data, model) = (to_spec(label), perceptron());
+    let winners = Vec::from_iter((1..=9).map(|seed| {
+        let own = draw(&data, 300, seed, linear);
+        train(task(&model, &data), &own, &own)[0].0
+    }));
+    let wins = winners.iter().filter(|name| **name == "logistic regression").count();
+    assert!(2 * wins > winners.len(), "{winners:?}");
     let crossed = train_perceptron(label, 300, |[a, b, _]| ((a > 0.5) == (b > 0.5)).to_string());
     assert!(crossed[0].1.whole.auc.unwrap() > 0.95, "{}", crossed[0].0);
 }
@@ -100,7 +106,7 @@ fn regressions_recover_a_line_and_a_rate_with_exposures() {
         (200.0 + 90.0 * a - 30.0 * b).to_string()
     });
     assert!(explained("linear regression", line) > 0.999);
-    let label = r#"{"column": "y", "count": true, "max": 5000, "exposure": "years"}"#;
+    let label = r#"{"column": "y", "counts": true, "max": 5000, "exposure": "years"}"#;
     let rate = train_perceptron(label, 100, |[a, b, size]| {
         let years = 1.0 + 9.0 * size;
         format!("{:.0},{years}", years * (4.0 + 2.0 * a - b).exp())

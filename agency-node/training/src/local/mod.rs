@@ -14,7 +14,8 @@ use tributary_job::Normalisation;
 use crate::batch::{Batch, MICROBATCH, Rows};
 use crate::trainer::{Trainer, TrainerError};
 use steps::{ShuffledBatches, gather};
-use tributary_data::dataset::Dataset;
+
+pub use crate::selected_units::Source;
 
 /// Maximum number of rows whose features are copied into the trainer's input buffer at once.
 const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
@@ -49,15 +50,6 @@ pub enum Optimiser {
         /// Learning rate.
         learning_rate: f32,
     },
-}
-
-/// Some records of one dataset.
-#[derive(Debug, Clone, Copy)]
-pub struct Source<'a> {
-    /// The dataset.
-    pub dataset: &'a Dataset,
-    /// The selected row indices.
-    pub rows: &'a [u32],
 }
 
 /// SCAFFOLD's correction of local training (Karimireddy et al. 2020, "SCAFFOLD", Algorithm 1, line 10).
@@ -219,6 +211,7 @@ mod tests {
     use super::*;
     use crate::built_in::BuiltInTrainer;
     use crate::scoring::evaluation::evaluate;
+    use tributary_data::dataset::Dataset;
     use tributary_job::ParameterLayout;
     use tributary_job::family;
     use tributary_job::model::state::Noise;

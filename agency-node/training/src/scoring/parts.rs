@@ -11,7 +11,7 @@ use tributary_job::spec::{DataSpec, LabelValues};
 use super::classes::{Decision, decide};
 use super::evaluation::{CHUNK, Evaluation, evaluate, measure_windows, predict};
 use super::tasks;
-use crate::local::Source;
+use crate::selected_units::Source;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 
 /// The maximum number of parts. A comparison enumerates all of their subsets.

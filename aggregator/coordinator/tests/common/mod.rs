@@ -213,27 +213,31 @@ impl Federation {
     }
 
     fn create(job: &str, version: u32, from: Option<&Self>) -> Self {
-        Self::create_with_records(job, version, from, [100; 5])
+        Self::create_with_records(job, version, from, &[100; 5])
     }
 
-    /// Creates a private job with 12 training rounds and an evaluation, whose agencies declare these counts.
-    pub fn with_records(declared: [u64; 5]) -> Self {
+    /// Creates a private job with 12 training rounds and an evaluation, whose five or six agencies declare these counts.
+    pub fn with_records(declared: &[u64]) -> Self {
         let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
         let job = job.replace("rounds = 3", "rounds = 12") + "[evaluation]\n";
+        let job = match declared.len() {
+            6 => job.replace("\"e\"]", "\"e\", \"f\"]"),
+            _ => job,
+        };
+        let job = job.replace(
+            "min_survivors = 4",
+            "min_survivors = 4\ncorrupt_fraction = 0.1\ndropout_fraction = 0.35",
+        );
         Self::create_with_records(&job, MANIFEST_VERSION, None, declared)
     }
 
-    fn create_with_records(
-        job: &str,
-        version: u32,
-        from: Option<&Self>,
-        declared: [u64; 5],
-    ) -> Self {
+    fn create_with_records(job: &str, version: u32, from: Option<&Self>, declared: &[u64]) -> Self {
         let identity = Arc::new(Identity::generate().unwrap());
-        let keys: Vec<_> = (0..5).map(|_| Arc::new(Identity::generate().unwrap())).collect();
+        let keys: Vec<_> =
+            declared.iter().map(|_| Arc::new(Identity::generate().unwrap())).collect();
         let spec = JobSpec::from_toml(job).unwrap();
         let roster = spec.agencies.iter().zip(&keys).zip(declared).map(
-            |((agency, key), declared_records)| RosterEntry {
+            |((agency, key), &declared_records)| RosterEntry {
                 agency: agency.clone(),
                 signing_key: key.verifying_key().to_string(),
                 declared_records,
@@ -529,7 +533,7 @@ impl Federation {
     }
 
     fn deliver_frame(&mut self, n: NodeIndex, frame: &[u8]) {
-        let message = ServerMessage::decode(frame, &Limits::for_members(5)).unwrap();
+        let message = ServerMessage::decode(frame, &Limits::for_members(6)).unwrap();
         // No node may receive a certificate before the certified state is durable. Otherwise a crash would leave the
         // nodes permanently one round ahead of the coordinator.
         if let ServerMessage::ResultQc(qc) = &message {

@@ -18,7 +18,7 @@ mod tests;
 mod tuning;
 mod words;
 
-use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, TableHints, Topic};
+use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, Reason, TableHints, Topic};
 use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{BoundsFrom, SpecError};
 
@@ -171,13 +171,13 @@ pub fn classifies_pictures(columns: &Columns, options: &JobOptions) -> bool {
 }
 
 impl Task {
-    /// Whether an option that brings a column back would add it to this job's inputs.
-    fn can_add_input_with(&self, option: &str) -> bool {
+    /// Whether the option that brings a column back would add it to this job's inputs.
+    fn can_add_input(&self, column: &LeftOut) -> bool {
         match self {
             // An encoder reads one column, so naming another one would replace it.
             Self::Classifier(_) => false,
             Self::Prediction(Draft { target: Target::Event { .. }, .. }) => {
-                !option.starts_with("--text ")
+                !matches!(column.reason, Reason::FreeText | Reason::Untyped(_))
             }
             _ => true,
         }
@@ -236,8 +236,9 @@ impl DraftedJob {
             "{subject} come from the table, so they are not covered by epsilon and can reveal single persons."
         );
         let privacy = bounds_warning.map(|_| Decision::about_job(Topic::Privacy, &text));
-        let left_out = left_out.iter().map(LeftOut::decision).map(|mut decision| {
-            decision.option.take_if(|option| !self.task.can_add_input_with(option));
+        let left_out = left_out.iter().map(|column| {
+            let mut decision = column.decision();
+            decision.option.take_if(|_| !self.task.can_add_input(column));
             decision
         });
         self.notes.iter().cloned().chain(length).chain(left_out).chain(privacy).collect()

@@ -245,9 +245,9 @@ impl DataSpec {
             if self.has_words() {
                 *text = text.replace("data.text.context", "its max_words in data.features");
             }
-            let is_named = |column: &String| text.contains(&format!("because {column} has a"));
-            if self.label.columns().any(is_named) {
-                *text = text.replace("treated as \"other\"", "not learned");
+            if self.label.has_targets() {
+                *text = text
+                    .replace("as \"other\"", "as \"other\" or, in a target, as a missing label");
             }
         }
         warnings

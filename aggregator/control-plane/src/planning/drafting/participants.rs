@@ -63,8 +63,9 @@ pub(super) fn participants<'a>(
         }
     };
     needed.extend_from_slice(&request.options.text);
-    let is_current =
-        |(entry, _): &Member<'_>| entry.report.manifest_version >= Version::SEVENTEEN.number();
+    let is_current = |(entry, _): &Member<'_>| {
+        !Version::shared_with(entry.report.manifest_version).predates_release_0_8()
+    };
     let optional: Vec<String> = match (&request.options.network, earlier) {
         // A network whose agencies all have its targets also runs on older nodes.
         (Some(_), _) if !members.iter().all(is_current) => Vec::new(),
