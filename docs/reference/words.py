@@ -113,7 +113,9 @@ def main() -> None:
         for at, (weights, biases) in enumerate(layers):
             values = weights @ (values.clip(0) if at else values) + biases
         probabilities = to_probabilities(values, data["label"])
-        output.writerows([probabilities.keys(), probabilities.values()][number > 0 :])
+        if number == 0:
+            output.writerow(probabilities)
+        output.writerow(probabilities.values())
 
 
 if __name__ == "__main__":

@@ -110,7 +110,7 @@ def adapt(
     with tempfile.TemporaryDirectory(prefix="tributary-") as copies:
         given = {"validation": validation, "test": test}
         held_out = {name: _to_file(model, table, Path(copies, name), more) for name, table in given.items() if table is not None}
-        options = {**held_out, "learning_rate": learning_rate, "passes": passes, "no_alone": not alone, "seed": seed}
+        options: dict[str, object] = {**held_out, "learning_rate": learning_rate, "passes": passes, "no_alone": not alone, "seed": seed}
         files = [Path(model).expanduser(), _to_file(model, data, Path(copies, "data"), more)]
         options["target"] = target if target is None or isinstance(target, str) else list(target)
         output = call("model adapt", files, folder, {**options, "strength": strength, **more}, shown)
