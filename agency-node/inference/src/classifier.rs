@@ -73,7 +73,7 @@ fn describe_third_answers(spec: &DataSpec, dataset: &Dataset) -> Option<String> 
     let count = (0..dataset.len() as u32).filter(|row| dataset.label(*row) > 1.0).count();
     (count > 0).then(|| {
         format!(
-            "{count} values of {} are neither {positive:?} nor {negative:?}, and no model learns from them. Recode them as one \
+            "{count} values of {} are neither {positive:?} nor {negative:?}, and neither the shared model nor an adapted one learns from them. Recode them as one \
              of the two.",
             spec.label.column
         )

@@ -170,6 +170,18 @@ fn own_labels_keep_their_meaning_however_they_are_written() {
 }
 
 #[test]
+fn a_cell_with_the_title_of_a_class_adds_no_class() {
+    let agency =
+        Agency::new(&WORDS.replace(r#""road"]"#, r#""road"], titles = ["house", "street"]"#));
+    let row = |at: usize| format!("{0} {at},{0}\n", ["house", "street"][at % 2]);
+    let table = "text,place\n".to_owned() + &(0..40).map(row).collect::<String>();
+    fs::write(agency.0.path().join("titled.csv"), table).unwrap();
+    agency.call("model adapt shared titled.csv --out own").unwrap();
+    let predicted = agency.call("predict titled.csv --model own --out -").unwrap();
+    assert_eq!(predicted.lines().next(), Some("fire,place=home,place=road"));
+}
+
+#[test]
 fn a_perceptron_on_a_table_learns_an_own_class() {
     let agency = Agency::new(NUMBERS);
     let card =

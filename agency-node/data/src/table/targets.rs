@@ -3,7 +3,7 @@
 //! Each label depends on one cell. Whether a column is absent depends only on the header.
 
 use tributary_job::account::Change;
-use tributary_job::spec::{DEFAULT_SEPARATORS, DataSpec, RowCause, RowOutcome, TargetSpec};
+use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TargetSpec};
 use tributary_value::matching::{ValueIndex, is_missing};
 
 use crate::error::DataError;
@@ -20,8 +20,50 @@ pub(crate) struct TargetColumns {
 
 enum Values {
     Classes(Classes),
-    /// The target, with the index of its codes and that of its titles.
-    Codes(TargetSpec, ValueIndex, ValueIndex),
+    Codes(CodeIndex),
+}
+
+/// The codes of a target whose cells list any number of them.
+struct CodeIndex {
+    target: TargetSpec,
+    codes: ValueIndex,
+    titles: ValueIndex,
+    /// Whether commas separate codes too: the target names no separator, and no code contains a comma.
+    splits_at_commas: bool,
+}
+
+impl CodeIndex {
+    fn new(target: &TargetSpec) -> Self {
+        let has_comma = target.codes.iter().any(|code| code.contains(','));
+        Self {
+            target: target.clone(),
+            codes: ValueIndex::new((0..).zip(target.codes.iter().map(String::as_str))),
+            titles: index_titles(&target.titles),
+            splits_at_commas: target.separator.is_none() && !has_comma,
+        }
+    }
+
+    fn find(&self, text: &[u8]) -> Option<u32> {
+        self.codes.find(text).or_else(|| self.titles.find(text))
+    }
+
+    /// Returns the index of each code in a cell, which is `None` for an unlisted one. A missing label has no list.
+    fn read(&self, cell: &[u8]) -> Option<Vec<Option<u32>>> {
+        // A card turns a cell with one code into its title, which may contain a separator.
+        if let Some(code) = self.titles.find(cell).filter(|_| self.codes.find(cell).is_none()) {
+            return Some(vec![Some(code)]);
+        }
+        let mut found = Vec::new();
+        for part in split_codes(&self.target, cell)? {
+            match self.find(part.as_bytes()) {
+                None if self.splits_at_commas => {
+                    found.extend(part.split(',').map(|code| self.find(code.trim().as_bytes())));
+                }
+                code => found.push(code),
+            }
+        }
+        Some(found)
+    }
 }
 
 impl TargetColumns {
@@ -33,10 +75,7 @@ impl TargetColumns {
                 let score_unlisted = spec.score_unlisted && !target.classes.is_empty();
                 Values::Classes(Classes::from_label(&label, score_unlisted))
             }
-            None => {
-                let codes = ValueIndex::new((0..).zip(target.codes.iter().map(String::as_str)));
-                Values::Codes(with_commas(target), codes, index_titles(&target.titles))
-            }
+            None => Values::Codes(CodeIndex::new(target)),
         };
         let targets = spec.label.targets();
         let targets = targets.iter().filter(|_| spec.label.has_targets());
@@ -57,19 +96,15 @@ impl TargetColumns {
                     out.task_labels.push(class);
                     class.is_none() && classes.is_unlisted(text)
                 }
-                Values::Codes(target, codes, titles) => {
-                    // A card turns a cell with one code into its title, which may contain a separator.
-                    let titled = titles.find(text).filter(|_| codes.find(text).is_none());
-                    let titled = titled.map(|code| vec![target.codes[code as usize].clone()]);
-                    let listed = titled.or_else(|| split_codes(target, text));
-                    let start = out.task_labels.len();
-                    out.task_labels.resize(start + target.codes.len(), listed.as_ref().map(|_| 0));
+                Values::Codes(codes) => {
+                    let (listed, start) = (codes.read(text), out.task_labels.len());
+                    let end = start + codes.target.codes.len();
+                    out.task_labels.resize(end, listed.as_ref().map(|_| 0));
                     let listed = listed.unwrap_or_default();
-                    let find = |code: &[u8]| codes.find(code).or_else(|| titles.find(code));
-                    for code in listed.iter().filter_map(|code| find(code.as_bytes())) {
-                        out.task_labels[start + code as usize] = Some(1);
+                    for code in listed.iter().flatten() {
+                        out.task_labels[start + *code as usize] = Some(1);
                     }
-                    !listed.is_empty() && !out.task_labels[start..].contains(&Some(1))
+                    !listed.is_empty() && listed.iter().all(Option::is_none)
                 }
             };
             if is_unlisted {
@@ -77,13 +112,6 @@ impl TargetColumns {
             }
         }
     }
-}
-
-/// Returns a target whose cells are also split at commas, unless it names its separator or a code contains a comma.
-fn with_commas(target: &TargetSpec) -> TargetSpec {
-    let has_comma = target.codes.iter().any(|code| code.contains(','));
-    let all = (!has_comma).then(|| DEFAULT_SEPARATORS.iter().chain(&[',']).collect());
-    TargetSpec { separator: target.separator.clone().or(all), ..target.clone() }
 }
 
 /// Returns the codes that a cell lists, or `None` if its label is missing. The cell is a list as JSON or Python writes it, or
@@ -227,10 +255,12 @@ mod tests {
 
     #[test]
     fn commas_separate_codes_that_contain_none() {
-        let targets = vec![toml::from_str("column = 'c'\ncodes = ['01', 'p', 'q']").unwrap()];
+        let target = "column = 'c'\ncodes = ['01', 'p', 'q']\ntitles = ['', 'pain, chest', '']";
+        let targets = vec![toml::from_str(target).unwrap()];
         let spec = DataSpec { label: tributary_job::spec::LabelSpec::several(targets), ..spec() };
-        let data = Dataset::read_csv("text,c\nu,\"q, 7,01\"\n".as_bytes(), &spec).unwrap();
-        assert_eq!(labels(&data), [[Some(1), Some(0), Some(1)]]);
+        let table = "text,c\nu,\"q, 7,01\"\nv,\"pain, chest;q\"\n";
+        let data = Dataset::read_csv(table.as_bytes(), &spec).unwrap();
+        assert_eq!(labels(&data), [[1, 0, 1].map(Some), [0, 1, 1].map(Some)]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tributary_data::missing_markers::is_real_value;
 use tributary_data::source::{Row, Table as _, column_key};
-use tributary_data::split_codes;
+use tributary_data::{Classes, split_codes};
 use tributary_job::spec::{DEFAULT_SEPARATORS, DataSpec, LabelSpec, TargetSpec};
 use tributary_value::matching::{ValueIndex, canonical_key, is_missing, parse_bool};
 
@@ -150,7 +150,8 @@ fn read_cells(
 
 /// Appends the labels among `cells` that are none of a target's classes.
 fn add_classes(target: &mut TargetSpec, cells: &[String]) {
-    let listed = ValueIndex::new((0..).zip(target.classes.iter().map(String::as_str)));
+    let Some(label) = target.to_label() else { return };
+    let listed = Classes::from_label(&label, false);
     let is_own = |cell: &&String| is_label(cell, cells) && listed.find(cell.as_bytes()).is_none();
     target.classes.extend(one_spelling_each(cells.iter().filter(is_own).cloned()));
     if !target.titles.is_empty() {
