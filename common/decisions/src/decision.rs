@@ -74,9 +74,21 @@ impl Decision {
         Self { column: None, ..Self::new(topic, "", text) }
     }
 
-    /// Creates the note on who has labels for these targets: `agencies` out of `all`.
-    #[must_use]
-    pub fn about_suppliers(targets: &[&str], agencies: &[&str], all: usize) -> Self {
+    /// Creates the notes on who has labels for each target, out of `all` agencies. Targets with the same agencies share a note.
+    pub fn about_suppliers<'a>(
+        targets: impl Iterator<Item = (&'a str, Vec<&'a str>)>,
+        all: usize,
+    ) -> Vec<Self> {
+        let mut by_agencies = std::collections::BTreeMap::<Vec<&str>, Vec<&str>>::new();
+        targets
+            .for_each(|(target, agencies)| by_agencies.entry(agencies).or_default().push(target));
+        let notes = by_agencies.iter();
+        notes
+            .map(|(agencies, targets)| Self::about_shared_suppliers(targets, agencies, all))
+            .collect()
+    }
+
+    fn about_shared_suppliers(targets: &[&str], agencies: &[&str], all: usize) -> Self {
         const SHOWN: usize = 8;
         let list = |names: &[&str]| match names.split_at_checked(SHOWN) {
             Some((shown, [_, more @ ..])) => {

@@ -19,10 +19,10 @@ def list_outputs(target: dict[str, Any]) -> list[str]:
 
 
 def list_titles(label: dict[str, Any]) -> list[str]:
-    """Each output's title, or else its name. A single output without a title has none."""
+    """Each output's title, or else its name. A lone yes-or-no target without a title has none."""
     targets = label.get("targets", [label])
     titles = [title or name for each in targets for name, title in zip_longest(list_outputs(each), each.get("titles", []))]
-    return titles if len(titles) > 1 or "titles" in label else []
+    return [] if len(targets) == 1 and "positive" in targets[0] and "titles" not in targets[0] else titles
 
 
 class Features:

@@ -115,15 +115,11 @@ pub(super) fn describe_suppliers<'a>(
     targets: impl Iterator<Item = &'a String>,
     has_labels: &BTreeMap<String, Vec<bool>>,
 ) -> Vec<Decision> {
-    let mut suppliers = BTreeMap::<Vec<&str>, Vec<&str>>::new();
-    for (at, target) in targets.enumerate() {
+    let suppliers = targets.enumerate().map(|(at, target)| {
         let sites = has_labels.iter().filter(|(_, flags)| flags.get(at) == Some(&true));
-        suppliers.entry(sites.map(|(site, _)| site.as_str()).collect()).or_default().push(target);
-    }
-    let describe = |(sites, targets): (Vec<&str>, Vec<&str>)| {
-        Decision::about_suppliers(&targets, &sites, has_labels.len())
-    };
-    suppliers.into_iter().map(describe).collect()
+        (target.as_str(), sites.map(|(site, _)| site.as_str()).collect())
+    });
+    Decision::about_suppliers(suppliers, has_labels.len())
 }
 
 pub(super) fn read_text(row: &Row, at: usize) -> String {

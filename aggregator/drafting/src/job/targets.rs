@@ -87,15 +87,11 @@ pub(super) fn describe_suppliers<'a>(
 ) -> Vec<Decision> {
     let all = columns.iter().map(|column| column.describing_agencies().count()).max();
     let Some(all) = all.filter(|all| *all > 1) else { return Vec::new() };
-    let mut suppliers = BTreeMap::<Vec<&str>, Vec<&str>>::new();
-    for name in targets {
+    let suppliers = targets.map(|name| {
         let agencies = columns.find(name).into_iter().flat_map(MergedColumn::describing_agencies);
-        suppliers.entry(agencies.collect()).or_default().push(name);
-    }
-    let describe = |(agencies, targets): (Vec<&str>, Vec<&str>)| {
-        Decision::about_suppliers(&targets, &agencies, all)
-    };
-    suppliers.into_iter().map(describe).collect()
+        (name.as_str(), agencies.collect())
+    });
+    Decision::about_suppliers(suppliers, all)
 }
 
 /// Derives one of several targets.

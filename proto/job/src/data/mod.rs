@@ -46,7 +46,7 @@ pub use scale::Scale;
 pub use text::{
     END_TOKEN_NAMES, MAX_CONTEXT, MAX_VOCABULARY, TextSpec, Tokenization, TokenizerSpec,
 };
-pub use words::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, MAX_WORDS, Words, count_words};
+pub use words::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, Words};
 
 /// Maximum length of a column name or listed value, in bytes.
 pub const MAX_NAME_BYTES: usize = 256;

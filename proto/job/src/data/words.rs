@@ -22,7 +22,7 @@ pub const DEFAULT_MAX_WORDS: u32 = 256;
 const BUCKETS: std::ops::RangeInclusive<u32> = 16..=65_536;
 
 /// The highest limit on the distinct words of a text.
-pub const MAX_WORDS: u32 = 4096;
+const MAX_WORDS: u32 = 4096;
 
 /// A word is cut to this many letters, which joins most of its inflected forms.
 const STEM_LETTERS: usize = 6;
@@ -114,14 +114,6 @@ impl Words {
         require((1..=MAX_WORDS).contains(&self.max_words), field, problem)?;
         check_norm(field, self.norm)
     }
-}
-
-/// Counts the distinct words of a text, which `max_words` limits.
-#[must_use]
-pub fn count_words(text: &str) -> usize {
-    let mut seen = BTreeSet::new();
-    visit_words(text, |hash, _| _ = seen.insert(hash));
-    seen.len()
 }
 
 /// Calls `visit` with the hash and the weight of each word, in order. In a script without spaces, each character and each
@@ -222,6 +214,5 @@ mod tests {
         let cut = WORDS.encode(&text);
         assert!(cut.is_cut && cut.buckets == WORDS.encode("0 1 2 3 4 5 6 7").buckets);
         assert!(!WORDS.encode("0 1 2 3 4 5 6 7 0").is_cut);
-        assert_eq!(count_words(&text), 500);
     }
 }

@@ -46,9 +46,7 @@ pub use crate::data::{
     MAX_NAME_BYTES, MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, RowCause,
     RowOutcome, Scale, Scaling, TextSpec, Tokenization, TokenizerSpec, Transform,
 };
-pub use crate::data::{
-    DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, MAX_WORDS, Words, count_words,
-};
+pub use crate::data::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, Words};
 pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
 pub use crate::data::{DEFAULT_SEPARATORS, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task};
 pub use crate::data::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};

@@ -222,9 +222,8 @@ fn find_blocks(data: &DataSpec, width: usize) -> Vec<Block> {
 
 /// Returns the columns of the first text that each output's title has; nothing if there are no titles to compare.
 fn encode_titles(data: &DataSpec) -> Vec<Vec<usize>> {
-    // As in the shared model, the column of a single binary label is no title.
-    let is_unnamed = data.output_width() == 1 && data.label.targets()[0].titles.is_empty();
-    let Some((first, words)) = data.words().next().filter(|_| !is_unnamed) else {
+    let Some((first, words)) = data.words().next().filter(|_| data.label.has_telling_titles())
+    else {
         return Vec::new();
     };
     let encode =

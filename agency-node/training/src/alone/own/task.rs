@@ -109,7 +109,6 @@ impl TaskModel {
             );
             self.write_prior(table, row, settings.weight, &mut prior);
             self.append_offsets(&mut prior, &mut offsets);
-            // A label that is neither value of a yes-or-no task is no yes.
             let class = self.classes.binary_search(&label).unwrap_or(usize::from(label == 1));
             let weight = settings.class_weights.get(label as usize).copied().unwrap_or(1.0) as f32;
             outcomes.push(Example {

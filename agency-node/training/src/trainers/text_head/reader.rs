@@ -168,11 +168,9 @@ impl Reader {
 /// Returns the titles or names of the classes on which the features focus.
 fn focus_names(model: &ModelSpec, data: &DataSpec) -> Vec<String> {
     let has_focus = model.text_features().is_some_and(|settings| settings.name_focus > 0.0);
-    // A single binary label has no name that its texts would mention, unless it has a title.
-    let is_unnamed = data.output_width() == 1 && data.label.titles.is_empty();
+    let is_used = has_focus && data.label.has_telling_titles();
     let targets = data.label.targets();
-    let titles =
-        targets.iter().filter(|_| has_focus && !is_unnamed).flat_map(TargetSpec::output_titles);
+    let titles = targets.iter().filter(|_| is_used).flat_map(TargetSpec::output_titles);
     titles.filter(|title| is_name(title)).map(str::to_owned).collect()
 }
 

@@ -216,6 +216,13 @@ impl LabelSpec {
         self.targets().iter().map(start).collect()
     }
 
+    /// Whether the titles or names of the outputs may say what texts mention. The name of a lone yes-or-no target does not,
+    /// because it is usually a word such as "label".
+    #[must_use]
+    pub fn has_telling_titles(&self) -> bool {
+        !matches!(&self.targets()[..], [only] if only.positive.is_some() && only.titles.is_empty())
+    }
+
     /// Returns the column of the label, or those of its targets.
     pub fn columns(&self) -> impl Iterator<Item = &String> {
         let (single, targets) = match &self.values {

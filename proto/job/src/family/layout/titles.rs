@@ -34,9 +34,9 @@ impl ParameterLayout {
 /// Returns the initial weights that are not zero, with their positions in `[outputs, inputs]`. They read the first text.
 fn title_weights(data: &DataSpec) -> impl Iterator<Item = (usize, f32)> {
     let (mut weights, width) = (Vec::new(), data.input_width());
-    // The column of a single binary label is more often called "label" than something that its texts mention.
-    let is_unnamed = data.output_width() == 1 && data.label.titles.is_empty();
-    if let Some((first_input, words)) = data.words().next().filter(|_| !is_unnamed) {
+    if let Some((first_input, words)) =
+        data.words().next().filter(|_| data.label.has_telling_titles())
+    {
         let mut start = first_input;
         for target in data.label.targets().iter() {
             let logit = if target.classes.is_empty() { TITLE_LOGITS.0 } else { TITLE_LOGITS.1 };
