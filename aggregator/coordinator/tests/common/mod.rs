@@ -221,13 +221,13 @@ impl Federation {
         let job = JOB.replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0");
         let job = job.replace("rounds = 3", "rounds = 12") + "[evaluation]\n";
         let job = match declared.len() {
-            6 => job.replace("\"e\"]", "\"e\", \"f\"]"),
+            // Four of the six must suffice, as four of five do.
+            6 => job.replace("\"e\"]", "\"e\", \"f\"]").replace(
+                "min_survivors = 4",
+                "min_survivors = 4\ncorrupt_fraction = 0.1\ndropout_fraction = 0.35",
+            ),
             _ => job,
         };
-        let job = job.replace(
-            "min_survivors = 4",
-            "min_survivors = 4\ncorrupt_fraction = 0.1\ndropout_fraction = 0.35",
-        );
         Self::create_with_records(&job, MANIFEST_VERSION, None, declared)
     }
 
@@ -533,7 +533,8 @@ impl Federation {
     }
 
     fn deliver_frame(&mut self, n: NodeIndex, frame: &[u8]) {
-        let message = ServerMessage::decode(frame, &Limits::for_members(6)).unwrap();
+        let limits = Limits::for_members(self.job.roster().size());
+        let message = ServerMessage::decode(frame, &limits).unwrap();
         // No node may receive a certificate before the certified state is durable. Otherwise a crash would leave the
         // nodes permanently one round ahead of the coordinator.
         if let ServerMessage::ResultQc(qc) = &message {

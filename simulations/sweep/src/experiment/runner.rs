@@ -248,6 +248,10 @@ impl<'a> Runner<'a> {
             }
             // Accuracy counts a NaN prediction merely as wrong, so check the loss to detect that training diverged.
             require_defined(evaluation.log_loss)?;
+            // Several targets have an accuracy only if one of them has classes.
+            if !job.data.label.has_targets() {
+                require_defined(evaluation.accuracy)?;
+            }
             match agency {
                 Some(agency) => {
                     let accuracy = require_defined(evaluation.accuracy)?;
