@@ -132,7 +132,7 @@ fn only_standardised_features_need_statistics() {
 fn invalid_labels_features_and_person_settings_are_rejected() {
     let label = r#"label = { column = "y", positive = "1", negative = "0" }"#;
     let x = r#"{ kind = "numeric", column = "x", min = 0.0, max = 10.0 }"#;
-    let many: Vec<String> = (0..1001).map(|i| format!("\"{i}\"")).collect();
+    let many: Vec<String> = (0..5001).map(|i| format!("\"{i}\"")).collect();
     let many = format!(r#"label = {{ column = "y", classes = [{}] }}"#, many.join(","));
     for (from, to, expected) in [
         (label, r#"label = { column = "y" }"#, "specify the label type of column \"y\""),
@@ -147,7 +147,7 @@ fn invalid_labels_features_and_person_settings_are_rejected() {
         (label, r#"label = { column = "y", classes = ["a", "b"], other = 1 }"#, "other"),
         (label, r#"label = { column = "y", classes = ["a"] }"#, "between 2"),
         (label, r#"label = { column = "y", classes = ["a", " a"] }"#, "distinct"),
-        (label, &many, "1000"),
+        (label, &many, "5000"),
         (label, r#"label = { column = "y", positive = "1", negative = "1" }"#, "differ"),
         (
             x,

@@ -116,7 +116,7 @@ fn tune(rows: &str, arguments: &[&str]) -> (toml::Value, Vec<Decision>) {
 fn free_text_and_unused_columns_can_join_a_tuning_jobs_prompt() {
     let report = |row| format!("report number {row} of the year");
     let drafted = run_new(&table_with("x", |row| format!("report number {row} of the year")), "");
-    assert!(drafted.decision(Topic::LeftOut, "x").text.contains("with the column in its prompt"));
+    assert_eq!(drafted.option(Topic::LeftOut, "x"), "--text x");
     let rows = lines(|row| json!({ "x": report(row), "id": row, "y": "yes" }));
     let (text, left_out) = tune(&rows, &["--target", "y"]);
     let reported = left_out.iter().map(|each| (each.option.as_deref().unwrap(), each.warning));

@@ -49,3 +49,19 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot train a model with more than 1,000 classes",
     },
 ];
+
+#[cfg(test)]
+mod tests {
+    use crate::spec::LabelSpec;
+    use crate::{JobSpec, Version};
+
+    #[test]
+    fn more_than_1000_classes_need_this_version() {
+        let text = include_str!("../../../../../simulations/scenarios/toy-job.toml");
+        let mut job = JobSpec::from_toml(text).unwrap();
+        for (count, is_new) in [(1000, false), (1001, true)] {
+            job.data.label = LabelSpec::classes("y", (0..count).map(|class| class.to_string()));
+            assert_eq!(Version::minimum_for(&job) == Version::SEVENTEEN, is_new, "{count}");
+        }
+    }
+}
