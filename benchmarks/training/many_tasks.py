@@ -197,6 +197,8 @@ def report(rows: Any, folder: Path) -> None:
             gains = first["adapted"] - first[baseline]
             counts = f"{(gains > 0).sum()} sites higher, {(gains < 0).sum()} lower, the worst by {gains.min():+.1f}"
             print(f"adapted against {baseline}: {counts}; mean {gains.mean():+.1f} ± {2 * gains.sem():.1f}")
+        by_size, third = (first["adapted"] - first["alone"]).sort_index(level="records"), max(len(first) // 3, 1)
+        print(f"mean gain of the {third} smallest and largest sites: {by_size.head(third).mean():+.1f}, {by_size.tail(third).mean():+.1f}")
         for model, marker in (("adapted", "o"), ("shared", "x")):
             if model in first:
                 axes.scatter(scores.index.get_level_values("records"), first[model] - first["alone"], s=16, marker=marker, label=model)
