@@ -79,9 +79,10 @@ def encode(row: dict[str, str], features: list[dict[str, Any]], scales: dict[str
     return numpy.concatenate(inputs)
 
 
-def to_probabilities(logits: Any, label: dict[str, Any]) -> dict[str, float]:
-    """The probability of each class, each code and each yes."""
-    found: dict[str, float] = {}
+def to_probabilities(logits: Any, data: dict[str, Any]) -> dict[str, Any]:
+    """The probability of each class, each code and each yes. A target that no agency offered has none."""
+    found: dict[str, Any] = {}
+    label = data["label"]
     for target in label.get("targets", [label]):
         values = target.get("classes") or target.get("codes")
         if not values and (target.get("positive") is None or target.get("duration")):
@@ -92,7 +93,8 @@ def to_probabilities(logits: Any, label: dict[str, Any]) -> dict[str, float]:
             names = values or ["probability"]
         own = logits[len(found) :][: len(names)]
         total = numpy.logaddexp.reduce(own) if "classes" in target else numpy.logaddexp(0, own)
-        found.update(zip(names, numpy.exp(own - total)))
+        is_offered = target["column"] not in data.get("unoffered_targets", [])
+        found.update(zip(names, numpy.exp(own - total)) if is_offered else dict.fromkeys(names))
     return found
 
 
@@ -112,7 +114,7 @@ def main() -> None:
         values = encode(row, data["features"], scales)
         for at, (weights, biases) in enumerate(layers):
             values = weights @ (values.clip(0) if at else values) + biases
-        probabilities = to_probabilities(values, data["label"])
+        probabilities = to_probabilities(values, data)
         if number == 0:
             output.writerow(probabilities)
         output.writerow(probabilities.values())

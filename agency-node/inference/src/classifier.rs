@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use tributary_data::{Assets, Dataset};
-use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_job::spec::{DataSpec, LabelValues, printable};
 use tributary_model_files::adapted_classifier::{self, Regression};
-use tributary_model_files::description::ModelDescription;
+use tributary_model_files::description::{KEY_FEW_LABELS, ModelDescription};
 use tributary_model_files::export::{ExportError, ModelFile};
 use tributary_training::Trainer;
 use tributary_training::alone::own::{self, Mismatch, OwnModel, Records};
@@ -51,13 +51,27 @@ pub(crate) fn read_model(
             other => InferenceError::file(path, other),
         })?;
     let restore = |Regression { data, records, tensors }| {
-        let regression =
-            OwnModel::from_tensors(&regression_spec(&data), &model.data.label, tensors);
+        let regression = OwnModel::from_tensors(&regression_spec(&data), &model.data, tensors);
         let regression = regression.ok_or_else(|| InferenceError::file(path, Mismatch))?;
         Ok::<_, InferenceError>(Adapted { data, records, regression })
     };
     let adapted = regression.map(restore).transpose()?;
     Ok((model, file, adapted))
+}
+
+/// Returns the warnings about the targets that a model has not learned, or may not have.
+pub(crate) fn label_warnings(
+    model: &ModelDescription,
+    file: &ModelFile,
+    adapted: Option<&Adapted>,
+) -> Vec<String> {
+    let few_labels = file.metadata.get(KEY_FEW_LABELS).map(|text| printable(text));
+    let few_labels = few_labels.map(|text| match adapted {
+        Some(_) => format!("About the shared model that was adapted: {text}"),
+        None => text,
+    });
+    let data = adapted.map_or(&model.data, |adapted| &adapted.data);
+    data.unoffered_warning().into_iter().chain(few_labels).collect()
 }
 
 /// Returns the specification of [`Table::for_regression`].
@@ -124,7 +138,7 @@ impl SharedModel<'_> {
                 let (dataset, wide) = (read(spec)?, wide_spec.as_ref().map(read).transpose()?);
                 Ok((dataset, wide, card_warning(source, &file.metadata, None)))
             })?;
-        let mut found = spec.reword_warnings(dataset.row_account(spec, false).warnings());
+        let mut found = spec.account_warnings(&dataset.row_account(spec, false));
         found.extend(describe_third_answers(spec, &dataset));
         let name_table = |warning: &String| format!("{}: {warning}", path.display());
         warnings.extend(found.iter().chain(&of_cards).map(name_table));

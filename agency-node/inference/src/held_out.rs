@@ -58,7 +58,11 @@ impl<'a> HeldOut<'a> {
         }
         // A job limits the rows of a person only for privacy. Every other setting may change what is held out.
         let row_account = job.data.row_account || has_identity;
-        let data = DataSpec { max_records_per_person: None, row_account, ..job.data.clone() };
+        let data = DataSpec {
+            max_records_per_person: None,
+            row_account,
+            ..job.data.clone().at_agency(agency)
+        };
         Ok(Self { data, share, secret, jobs, warnings })
     }
 

@@ -2,9 +2,10 @@
 //!
 //! This module needs no trainer.
 
-use std::hash::{DefaultHasher, Hasher as _};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
+use tributary_data::sparse::SparseRows;
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, FeatureSpec, ModelSpec};
@@ -14,7 +15,8 @@ use tributary_model_files::release;
 use crate::error::InferenceError;
 use crate::source::{Source, read_dataset};
 
-/// Returns a model's data specification without the limits and columns that only a private job needs.
+/// Returns a model's data specification without the limits and columns that only a private job needs. It reads every target
+/// that the table has.
 pub(crate) fn local_spec(data: &DataSpec) -> DataSpec {
     DataSpec {
         max_records_per_person: None,
@@ -23,6 +25,7 @@ pub(crate) fn local_spec(data: &DataSpec) -> DataSpec {
         text_marks: data.text_marks.or(data.is_language_model().then_some(true)),
         key_column: None,
         groups: Vec::new(),
+        unoffered_targets: Vec::new(),
         ..data.clone()
     }
 }
@@ -45,11 +48,17 @@ pub(crate) fn has_federated_base(model: &ModelSpec, assets: &Assets) -> bool {
     release::has_federated_base(model, |sha256| assets.find("base model", sha256).ok())
 }
 
-/// Returns a hash of the inputs and labels of some rows.
+/// Returns a hash of the inputs and labels of some rows, in a time that does not follow the buckets of their words. It only
+/// finds copies, and is never stored.
 pub(crate) fn hash_content(dataset: &Dataset, rows: &[u32]) -> u64 {
-    let (mut values, mut hasher) = (dataset.labels(rows), DefaultHasher::new());
-    dataset.add_features(rows, &Normalisation::identity(dataset.numeric_count()), &mut values);
-    values.iter().for_each(|value| hasher.write_u32(value.to_bits()));
+    let (mut inputs, mut hasher) = (SparseRows::default(), DefaultHasher::new());
+    let identity = Normalisation::identity(dataset.numeric_count());
+    dataset.add_sparse_features(rows, &identity, &mut inputs);
+    for (columns, values) in (0..rows.len()).map(|at| inputs.row(at)) {
+        columns.hash(&mut hasher);
+        values.iter().for_each(|value| hasher.write_u32(value.to_bits()));
+    }
+    dataset.task_labels(rows).iter().for_each(|label| hasher.write_u32(label.to_bits()));
     hasher.finish()
 }
 

@@ -161,6 +161,7 @@ pub async fn preview(
     if let Some(parent) = &parent {
         // The model still derives from the earlier job's tensors, so it keeps their origin.
         written.model.set_tensor_file(parent.spec().model.tensor_file().cloned());
+        written.data.unoffered_targets.clone_from(&parent.spec().data.unoffered_targets);
     }
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut written).await?;
@@ -189,6 +190,7 @@ pub async fn preview(
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     notes.extend(catalogue::periods::apply_default(&mut written, &entries));
     let key_note = catalogue::job_cards::apply_cards(&mut written, &entries);
+    notes.extend(catalogue::job_cards::apply_offers(&mut written, &entries).map_err(invalid)?);
     let offered = if written.has_omissions() { view.offered_datasets().await? } else { Vec::new() };
     let offered = offered.into_iter().map(|offer| (offer.agency, offer.dataset, offer.records));
     let (mut resolved_spec, chosen) = omitted_settings::choose_defaults(&written, offered);
@@ -203,7 +205,6 @@ pub async fn preview(
     let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
-    catalogue::job_cards::check_targets(spec, &entries).map_err(OperationError::Invalid)?;
     if spec.has_name_of_another_query() {
         return Err(OperationError::Invalid(format!(
             "name: {} has the form that is reserved for the generated names of queries: choose another name",

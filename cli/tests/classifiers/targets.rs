@@ -18,7 +18,8 @@ data.label.targets = [
     { column = "fire", positive = "yes", negative = "no" },
     { column = "place", classes = ["home", "road"], titles = ["At home", "On a road"] },
     { column = "harm", codes = ["01", "02"] },
-    { column = "unknown", positive = "yes" },
+    { column = "unknown", positive = "yes", negative = "no" },
+    { column = "blank", positive = "yes" },
 ]
 data.row_account = true
 model = { family = "mlp", hidden = [] }
@@ -28,7 +29,7 @@ evaluation.holdout = 0.5
 "#;
 
 fn call(folder: &Path, arguments: &str) -> Result<String, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
     let output = command.args(arguments.split(' ')).current_dir(folder).output().unwrap();
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.success() { Ok(printed) } else { Err(printed) }
@@ -42,6 +43,8 @@ fn write_table(path: &Path, targets: &[&str], rows: usize) {
         let cells = targets.iter().map(|target| match *target {
             "fire" => ["no", "yes"][fire],
             "place" => ["home", "road"][place],
+            "unknown" => ["indoors", "outdoors"][place],
+            "blank" => "",
             _ => ["01", "02"][harm],
         });
         format!("{} {at},{}\n", text.join(" "), Vec::from_iter(cells).join(","))
@@ -52,7 +55,7 @@ fn write_table(path: &Path, targets: &[&str], rows: usize) {
 }
 
 fn write_scenario(folder: &Path, job: &str) {
-    write_table(&folder.join("data/a/train.csv"), &["fire", "place"], 800);
+    write_table(&folder.join("data/a/train.csv"), &["fire", "place", "blank"], 800);
     write_table(&folder.join("data/b/train.csv"), &["fire", "harm"], 800);
     write_table(&folder.join("data/c/train.csv"), &["place", "harm"], 800);
     write_table(&folder.join("data/test.csv"), &["fire", "place", "harm"], 200);
@@ -67,7 +70,7 @@ fn summary_card_and_predictions_report_each_task() {
     let folder = folder.path();
     write_scenario(folder, JOB);
     let printed = call(folder, "run scenario.toml --out out").unwrap();
-    assert!(printed.contains("the mean over 3 of 5 tasks"), "{printed}");
+    assert!(printed.contains("the mean over 3 of 6 tasks"), "{printed}");
     let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
     let [summary, card] = ["out/summary.json", "out/model-card.json"]
         .map(|name| serde_json::from_str::<Value>(&read(name)).unwrap());
@@ -82,20 +85,45 @@ fn summary_card_and_predictions_report_each_task() {
     }
     assert_eq!(summary["targets"][4]["labels"], 0);
     assert!(card["tasks"]["tasks"][4]["interval"].is_null());
-    assert!(card["row_warnings"].to_string().contains("few or no labels for unknown"), "{card}");
+    assert_eq!(card["tasks"]["tasks"][4]["unoffered"], true);
+    let warns = |text: &str| {
+        assert!(text.contains("No agency of the job offers unknown,"), "{text}");
+        assert!(text.contains("few or no labels for blank ("), "{text}");
+    };
+    warns(&printed);
+    warns(&card["row_warnings"].to_string());
     // Each agency learns its own tasks perfectly, and the tasks that it lacks are no gain.
     let gains = summary["gains"].as_object().unwrap();
     assert!(gains.len() == 3 && gains.values().all(|gain| gain["verdict"] != "better"));
-    assert!(call(folder, "verify out").unwrap().contains("task        harm=02: about"));
+    assert!(call(folder, "model verify out").unwrap().contains("task        harm=02: about"));
 
     fs::write(folder.join("new.csv"), "id,text\n1,flame street wound\n2,\n3,a b c d e\n").unwrap();
     let warnings = call(folder, "predict new.csv --model out --out predicted.csv").unwrap();
     assert!(warnings.contains("no words in 1 of") && warnings.contains("4 distinct words in 1 of"));
     let predicted = read("predicted.csv");
     let lines = Vec::from_iter(predicted.lines());
-    assert_eq!((lines[0], lines.len()), ("fire,place=home,place=road,harm=01,harm=02,unknown", 4));
+    assert_eq!(
+        (lines[0], lines.len()),
+        ("fire,place=home,place=road,harm=01,harm=02,unknown,blank", 4)
+    );
     let answers = lines[1].split(',').take(5).map(|cell| cell.parse::<f64>().unwrap() > 0.5);
     assert!(answers.eq([true, false, true, true, false]), "{predicted}");
+    assert_eq!(lines[1].split(',').nth(5), Some(""), "{predicted}");
+    warns(&warnings);
+
+    // An agency that has labels for the unoffered target learns it, with the kind that its cells have.
+    write_table(&folder.join("own.csv"), &["fire", "unknown"], 80);
+    warns(&call(folder, "model compare out own.csv --test data/test.csv").unwrap());
+    call(folder, "model adapt out own.csv --out adapted").unwrap();
+    let warnings = call(folder, "predict new.csv --model adapted --out predicted.csv").unwrap();
+    assert!(!warnings.contains("No agency"), "{warnings}");
+    let predicted = read("predicted.csv");
+    let column = |line: &str| line.split(',').nth(6).map(str::to_owned);
+    let outdoors = Vec::from_iter(predicted.lines().filter_map(column));
+    assert!(
+        outdoors[0] == "unknown=outdoors" && outdoors[1].parse::<f64>().unwrap() > 0.7,
+        "{predicted}"
+    );
 }
 
 #[test]
@@ -114,6 +142,8 @@ fn rows_are_held_out_from_tables_with_different_targets() {
         let [training, test] = ["labels", "test_labels"].map(|key| task[key].as_u64().unwrap());
         assert!(training + test == 1600 && test > 200, "{task}");
     }
+    let scores = call(folder, "evaluate --data data reports --model out --epsilon none").unwrap();
+    assert!(scores.contains("AUC of harm=02") && !scores.contains("AUC of unknown"), "{scores}");
 }
 
 #[test]

@@ -19,6 +19,8 @@ pub struct JobOptions {
     pub target: Option<String>,
     /// The further targets of a job with several.
     pub more_targets: Vec<String>,
+    /// The targets that no card describes, which [`Self::resolve`] sets apart from the others.
+    pub unoffered: Vec<String>,
     /// The targets whose cells list any number of codes.
     pub multilabel: Vec<String>,
     /// The public list of the targets' codes and titles.
@@ -130,11 +132,16 @@ impl JobOptions {
         };
         // Cards need not describe the columns that only identify a person or an agency.
         let spelled = |name: &str| find_name(names, name).unwrap_or(name).to_owned();
-        let mut targets = all("--target", &self.split_targets(names))?.into_iter();
+        let (offered, unoffered) = self.separate_unoffered(names)?;
+        let mut targets = all("--target", &offered)?.into_iter();
+        let list = |name: &String| {
+            if lists(&unoffered, name) { Ok(name.clone()) } else { known("--multilabel", name) }
+        };
         let mut resolved = Self {
             target: targets.next(),
             more_targets: targets.collect(),
-            multilabel: all("--multilabel", &self.multilabel)?,
+            multilabel: self.multilabel.iter().map(list).collect::<Result<_, _>>()?,
+            unoffered,
             text: all("--text", &self.text)?,
             duration: one("--duration", &self.duration)?,
             exposure: one("--exposure", &self.exposure)?,
@@ -153,6 +160,30 @@ impl JobOptions {
         Ok(resolved)
     }
 
+    /// Returns the targets that must be among the columns `names`, and those that a job keeps although no agency offers them.
+    ///
+    /// # Errors
+    /// If such a target resembles another column.
+    pub fn separate_unoffered(&self, names: &[&str]) -> Result<(Vec<String>, Vec<String>), String> {
+        let targets = self.split_targets(names);
+        let (offered, unoffered): (Vec<String>, Vec<String>) =
+            targets.iter().cloned().partition(|name| find_name(names, name).is_some());
+        if offered.is_empty() || self.network.is_some() || self.earlier.is_some() {
+            return Ok((targets, Vec::new()));
+        }
+        let keys: Vec<String> = offered.iter().map(|name| fold(name)).collect();
+        for name in &unoffered {
+            let others = names.iter().copied().filter(|other| !keys.contains(&fold(other)));
+            if let Some(similar) = nearest(name, others) {
+                return Err(format!(
+                    "no agency offers the target {name:?} (did you mean {similar:?}?): correct the name, or add the target to \
+                     the job file and confirm it in data.unoffered_targets"
+                ));
+            }
+        }
+        Ok((offered, unoffered))
+    }
+
     /// Returns the options with these targets.
     #[must_use]
     pub fn with_targets(self, targets: Vec<String>) -> Self {
@@ -163,10 +194,11 @@ impl JobOptions {
     /// Returns the options of a job that has only one of the targets, and no positive class.
     #[must_use]
     pub fn for_target(&self, column: &str) -> Self {
-        Self { positive: None, ..self.clone().with_targets(vec![column.to_owned()]) }
+        let alone = self.clone().with_targets(vec![column.to_owned()]);
+        Self { positive: None, unoffered: Vec::new(), ..alone }
     }
 
-    /// Returns all targets.
+    /// Returns all targets, except the [unoffered](Self::unoffered) ones.
     pub fn targets(&self) -> impl Iterator<Item = &String> {
         self.target.iter().chain(&self.more_targets)
     }
@@ -205,7 +237,7 @@ impl JobOptions {
     /// Whether the job has several tasks: several targets, or a list of codes. Any of their labels may be missing.
     #[must_use]
     pub fn has_tasks(&self) -> bool {
-        !self.more_targets.is_empty() || !self.multilabel.is_empty()
+        !self.more_targets.is_empty() || !self.multilabel.is_empty() || !self.unoffered.is_empty()
     }
 
     /// Returns the first option that asks for texts, codes or several tasks, if there is one.
@@ -215,7 +247,7 @@ impl JobOptions {
             ("--text", !self.text.is_empty()),
             ("--codes", !self.codes.is_empty()),
             ("--multilabel", !self.multilabel.is_empty()),
-            ("a second --target", !self.more_targets.is_empty()),
+            ("a second --target", self.has_tasks()),
         ];
         options.into_iter().find_map(|(option, is_given)| is_given.then_some(option))
     }
@@ -325,14 +357,14 @@ impl JobOptions {
 
     /// Checks the options that name several targets or texts.
     fn check_lists(&self) -> Result<(), String> {
-        let targets: Vec<&String> = self.targets().collect();
+        let targets: Vec<&String> = self.targets().chain(&self.unoffered).collect();
         for (flag, names) in [("--target", &targets), ("--text", &self.text.iter().collect())] {
             let is_repeated = |at: &usize| names.iter().take(*at).any(|own| *own == names[*at]);
             if let Some(at) = (0..names.len()).find(is_repeated) {
                 return Err(format!("{flag} names column {:?} twice: name it once", names[at]));
             }
         }
-        if let Some(name) = self.multilabel.iter().find(|name| !self.is_target(name)) {
+        if let Some(name) = self.multilabel.iter().find(|name| !targets.contains(name)) {
             return Err(format!(
                 "--multilabel names column {name:?}, which is no target: add it with --target, or read it with --text"
             ));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tributary_job::json;
 use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_job::{Job, Normalisation, ParameterLayout, Personal, canonical_json};
+use tributary_job::{Job, ModelState, Normalisation, ParameterLayout, Personal, canonical_json};
 
 /// The version of the metadata format.
 pub const FORMAT: &str = "tributary-model/1";
@@ -21,6 +21,9 @@ pub const KEY_ADAPTED: &str = "tributary.adapted";
 
 /// Key that marks an [adapted classifier](crate::adapted_classifier), whose tensors are not those of its family.
 pub const KEY_REGRESSION: &str = "tributary.regression";
+
+/// Key of the warning about the targets whose noisy count of labels is near zero; absent if there are none.
+pub const KEY_FEW_LABELS: &str = "tributary.few_labels";
 
 /// Key of the warning in the model of a simulation; absent from the model of a real job.
 pub const KEY_SIMULATION: &str = "tributary.simulation";
@@ -88,21 +91,27 @@ impl ModelDescription {
         }
     }
 
-    /// Returns [`Self::to_metadata`], with the job that `job` continues and the mark of a simulation.
+    /// Returns [`Self::to_metadata`], with the job that `job` continues, the mark of a simulation and the warning about few labels.
     ///
     /// # Errors
     /// As [`Self::to_metadata`].
-    pub fn to_metadata_of(&self, job: &Job) -> Result<BTreeMap<String, String>, DescriptionError> {
+    pub fn to_metadata_of(
+        &self,
+        job: &Job,
+        state: &ModelState,
+    ) -> Result<BTreeMap<String, String>, DescriptionError> {
         let mut metadata = self.to_metadata()?;
         let start = job.manifest().start.as_ref();
         metadata.extend(start.map(|start| (KEY_FROM_JOB.to_owned(), start.job.clone())));
         metadata.extend(simulation_mark(job));
+        let few_labels = job.plan().unlabelled_targets_warning(job.spec(), state);
+        metadata.extend(few_labels.map(|warning| (KEY_FEW_LABELS.to_owned(), warning)));
         Ok(metadata)
     }
 
     /// Returns the layout of the tensors in the file. Personalised tensors are included only in an agency's own file.
     pub fn layout(&self) -> ParameterLayout {
-        let (inputs, outputs) = (self.data.input_width(), self.data.output_width());
+        let (inputs, outputs) = (self.data.feature_width(), self.data.output_width());
         let full_layout = ParameterLayout::from_model(&self.model, inputs, outputs);
         let personal_split =
             Personal::new(&full_layout, &self.personal).filter(|_| self.agency.is_none());

@@ -56,7 +56,7 @@ pub(crate) fn render(description: &ModelDescription, card: &str, is_merged: bool
     let lines = Vec::from_iter(lines).concat();
     // Cards before manifest version 16 and those of adapted models lack these facts.
     let details = Details::from_model(model, data);
-    let trained = model.parameters(data.input_width(), data.output_width()).unwrap_or_default();
+    let trained = model.parameters(data.feature_width(), data.output_width()).unwrap_or_default();
     let size = match details.base_parameters.filter(|_| is_merged) {
         Some(base) => format!("{base} parameters, with the adapters merged"),
         None => details.describe_size(trained),
@@ -83,19 +83,23 @@ fn usage(data: &DataSpec) -> Option<Section> {
     });
     let targets = data.label.targets();
     let outputs = targets.iter().filter(|_| data.label.has_targets()).flat_map(|target| {
-        let function =
-            if target.classes.is_empty() { "sigmoid" } else { "softmax over the target" };
+        let function = match target.classes[..] {
+            _ if data.is_unoffered(&target.column) => "none: no agency offered this target",
+            [] => "sigmoid",
+            _ => "softmax over the target",
+        };
         let titles = target.titles.iter().cloned().chain(std::iter::repeat(String::new()));
         let names = target.output_columns().into_iter().zip(titles);
         names.map(move |(name, title)| [name, title, function.to_owned()])
     });
     let table = Table::new_text("Outputs, in order", ["output", "title", "probability"]);
+    let script = if data.text.is_some() { "training/classify.py" } else { "words.py" };
     (data.has_words() || data.label.has_targets()).then(|| {
         Section::new("Inputs and outputs")
-            .paragraph(Text::from_markdown(
+            .paragraph(Text::from_markdown(format!(
                 "The file's metadata `tributary.data` lists the features and the outputs in order. Tributary's \
-                 `docs/reference/words.py` has the rules for words, and predicts without Tributary.",
-            ))
+                 `docs/reference/{script}` has the rules for words, and predicts without Tributary.",
+            )))
             .paragraphs(inputs)
             .table(table.rows(outputs))
     })

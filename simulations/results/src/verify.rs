@@ -12,7 +12,7 @@ use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_job::query::Answer;
 use tributary_model_files::card::{Fairness, Stages, Tasks};
-use tributary_model_files::description::{KEY_FROM_JOB, KEY_SIMULATION};
+use tributary_model_files::description::{KEY_FEW_LABELS, KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_model_files::export::{ModelFile, read_with_metadata};
 use tributary_model_files::reading::ReadingRules;
 use tributary_sql::show;
@@ -179,6 +179,10 @@ fn mismatched_metadata_key(
         ("tributary.training_rounds", Some(training.rounds.to_string())),
         ("tributary.choice", Some(training.choice)),
         ("tributary.certificate", certificate),
+        (
+            KEY_FEW_LABELS,
+            replay.job.plan().unlabelled_targets_warning(replay.job.spec(), &replay.state),
+        ),
     ];
     for (key, expected) in provenance {
         let stated = metadata.get(key);

@@ -24,8 +24,8 @@ pub struct Options {
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network", "describe"])]
     pub target: Vec<String>,
     /// Read a column of texts as hashed words, beside the other columns. The model is then a regression, whose weights start
-    /// from the classes' titles or names. Repeatable; name the most telling text first. With an encoder as --base, the one
-    /// column that it reads.
+    /// from the classes' titles or names. Repeatable; name the most telling text first. An encoder as --base adds the
+    /// texts' embedding.
     #[arg(long, value_name = "COLUMN")]
     pub text: Vec<String>,
     /// A public list of the target's codes: a table with the columns `code` and `title`, and `target` if the job has
@@ -153,6 +153,7 @@ impl Options {
         JobOptions {
             target: self.target.first().cloned(),
             more_targets: self.target.iter().skip(1).cloned().collect(),
+            unoffered: Vec::new(),
             multilabel: self.multilabel.clone(),
             codes: CodeList::default(),
             text: self.text.clone(),

@@ -93,7 +93,10 @@ impl<'a> Source<'a> {
                  \";\", and write \"none\" for an empty list"
             )));
         }
-        for name in single.chain(repeated).map(String::as_str).chain(person) {
+        let (_, unoffered) =
+            job.separate_unoffered(&spellings).map_err(SimulationError::Settings)?;
+        let named = single.chain(repeated).filter(|name| !unoffered.contains(name));
+        for name in named.map(String::as_str).chain(person) {
             // The reader's error names the file and suggests a similar column.
             table.column_index(name)?;
         }

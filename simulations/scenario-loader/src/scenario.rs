@@ -22,8 +22,9 @@ use tributary_federation::tables::partition::{Partition, PartitionSection};
 use tributary_federation::tables::synthetic::Synthetic;
 use tributary_federation::tables::synthetic_income::SyntheticIncome;
 use tributary_federation::tables::synthetic_text::SyntheticText;
-use tributary_federation::tables::user_tables::{TableFormat, UserTables};
-use tributary_job::spec::DataSpec;
+use tributary_federation::tables::text_table::TextTable;
+use tributary_federation::tables::user_tables::{NumberColumns, TableFormat, UserTables};
+use tributary_job::spec::{DataSpec, SpecError};
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::{note, warning};
 use tributary_process::shell::quoted;
@@ -91,6 +92,37 @@ impl DataSource {
         };
         let identifiers: BTreeMap<_, _> = job.agencies.iter().cloned().zip(identifiers).collect();
         job.choose_simulated_key(|agency| identifiers.get(agency)?.as_deref());
+    }
+
+    /// Marks those of several targets that no agency's table has. A simulated agency offers the columns of its table.
+    ///
+    /// # Errors
+    /// As [`WrittenJob::apply_offers`].
+    pub fn apply_offers(&self, job: &mut WrittenJob) -> Result<(), SpecError> {
+        let (agencies, numbers) = (job.agencies.clone(), NumberColumns::from_spec(&job.data));
+        let tables = match self {
+            _ if !job.data.label.has_targets() => Vec::new(),
+            Self::Folder(tables) => tables
+                .paths(&agencies)
+                .into_iter()
+                .zip(tables.training_formats(&agencies))
+                .collect(),
+            Self::Partition(partition) => vec![(partition.table.clone(), partition.format.clone())],
+            _ => Vec::new(),
+        };
+        // An unreadable table is reported when its rows are read.
+        let read_names = |(path, format): &(PathBuf, TableFormat)| {
+            let file = format.detect_file_format(path, &numbers).ok()?;
+            Some(TextTable::open(&file).ok()?.names().to_vec())
+        };
+        let columns: Vec<_> = tables.iter().map(read_names).collect();
+        job.apply_offers(|agency| {
+            let at = agencies.iter().position(|own| own == agency)?;
+            columns.get(at).or(columns.first())?.clone()
+        })?;
+        // No approval depends on them here, and a sweep may change the agencies.
+        job.data.absent_targets.clear();
+        Ok(())
     }
 }
 
@@ -229,6 +261,7 @@ impl Scenario {
             return Err(refuse(text.into()));
         };
         source.choose_key(&mut job);
+        source.apply_offers(&mut job).map_err(|error| refuse(error.to_string()))?;
         // Partitions go to a new folder, so look for assets beside the source table.
         let assets_beside_table = match &source {
             DataSource::Partition(partition) => {

@@ -14,6 +14,7 @@ use crate::source::{Row, Table};
 use crate::table;
 use crate::table::bad_rows::{ReadMode, Skipped};
 use crate::table::omissions::Omissions;
+use crate::table::targets::OptionalColumnsTable;
 
 impl Dataset {
     /// Like [`Dataset::read_table_tolerant`], for a tabular job. Also calls `on_record` for each record, in order, with
@@ -29,7 +30,7 @@ impl Dataset {
     ) -> Result<(Self, Skipped), DataError> {
         let extra_cells = RefCell::new(Row::default());
         let mut split_table = SplitTable {
-            table,
+            table: &mut OptionalColumnsTable::new(table, spec),
             columns,
             job_column_count: 0,
             full_row: Row::default(),

@@ -8,9 +8,13 @@ use tributary_value::matching::{ValueIndex, is_missing};
 
 use crate::error::DataError;
 use crate::source::names::{Names, push_column};
-use crate::source::{Cell, Row, Table};
+use crate::source::{Cell, Row, Table, column_key, list_of_field};
 use crate::table::cells::TypedRow;
 use crate::table::classes::{Classes, index_titles};
+
+/// What a target's column is if it holds Parquet's lists of texts, with the remedy.
+const TEXT_LISTS: &str = "a Parquet list of texts, which cannot be read: join each list into one text with \";\", and write \"none\" \
+    for an empty list";
 
 /// The columns of a label with several targets. There are none for any other label.
 pub(crate) struct TargetColumns {
@@ -157,11 +161,12 @@ fn split_quoted(list: &str, target: &TargetSpec) -> Vec<String> {
     parts
 }
 
-/// A table in which the [optional columns](DataSpec::optional_columns) that it lacks have missing cells.
+/// A table in which the [optional columns](DataSpec::optional_columns) that it lacks have missing cells. So have the
+/// [unoffered](DataSpec::is_unoffered) ones, which are never read.
 pub(crate) struct OptionalColumnsTable<'a> {
     table: &'a mut dyn Table,
     spec: &'a DataSpec,
-    /// The positions of the selected columns that the table lacks.
+    /// The positions of the selected columns that are not read.
     absent: Vec<usize>,
 }
 
@@ -181,13 +186,29 @@ impl Table for OptionalColumnsTable<'_> {
         let is_optional = |column: &str| self.spec.optional_columns().any(|name| name == column);
         // A format without fixed columns gives missing cells by itself.
         let has_optional = self.spec.optional_columns().next().is_some();
-        let Some(header) = has_optional.then(|| self.table.names()).flatten() else {
-            return self.table.select(columns);
+        let header = has_optional.then(|| self.table.names()).flatten();
+        // Such a list has another name in the header, and would pass for an absent target.
+        let mut lists = header.iter().flatten().filter_map(|name| list_of_field(name));
+        let is_read = |list: &&str| {
+            let is_list = |column: &&String| column_key(column) == column_key(list);
+            columns
+                .iter()
+                .filter(is_list)
+                .any(|column| is_optional(column) && !self.spec.is_unoffered(column))
         };
-        let header = Names::new(header.iter().map(String::as_bytes));
+        if let Some(list) = lists.find(is_read) {
+            return Err(DataError::ColumnType {
+                column: list.to_owned(),
+                found: TEXT_LISTS.to_owned(),
+            });
+        }
+        let header = header.as_ref().map(|names| Names::new(names.iter().map(String::as_bytes)));
         let is_absent = |column: &str| {
-            is_optional(column)
-                && matches!(header.find(column), Err(DataError::MissingColumn { .. }))
+            let lacks = |header: &Names<'_>| {
+                matches!(header.find(column), Err(DataError::MissingColumn { .. }))
+            };
+            self.spec.is_unoffered(column)
+                || (is_optional(column) && header.as_ref().is_some_and(lacks))
         };
         self.absent = (0..columns.len()).filter(|at| is_absent(&columns[*at])).collect();
         // Another selected column keeps the place of each absent one, and `next` empties its cells.
@@ -236,7 +257,8 @@ mod tests {
             [None, Some(0), Some(0), Some(0)],
         ];
         assert_eq!(labels(&data), expected);
-        assert_eq!(data.count_labels(&[0, 1, 2, 3], false).into_values(), [2.0, 2.0, 3.0]);
+        let counts = data.count_labels(&[0, 1, 2, 3], false).into_values();
+        assert_eq!(counts, [1.0, 1.0, 0.0, 2.0, 1.5, 1.5]);
         let account = data.row_account(&spec(), false);
         let changed: Vec<_> =
             account.changed.iter().map(|entry| (entry.reason, entry.column.as_deref())).collect();
@@ -269,6 +291,30 @@ mod tests {
         assert_eq!(labels(&data), [[None, Some(1), None, None]]);
         let error = Dataset::read_csv("a,b,c\nyes,y,01\n".as_bytes(), &spec()).unwrap_err();
         assert!(error.to_string().contains("text"), "{error}");
+        let error = Dataset::read_csv("text,c.list.element\nu,\n".as_bytes(), &spec()).unwrap_err();
+        assert!(error.to_string().contains("join each list"), "{error}");
+    }
+
+    #[test]
+    fn a_target_that_the_card_did_not_list_is_not_read_once_the_table_has_it() {
+        let spec = DataSpec { absent_targets: [("va".into(), vec!["a".into()])].into(), ..spec() };
+        let read = |agency| {
+            let spec = spec.clone().at_agency(agency);
+            labels(&Dataset::read_csv("text,a,b\nu,yes,y\n".as_bytes(), &spec).unwrap())
+        };
+        assert_eq!(read("va"), [[None, Some(1), None, None]]);
+        assert_eq!(read("nih"), [[Some(1), Some(1), None, None]]);
+    }
+
+    #[test]
+    fn a_table_of_texts_without_some_targets_has_a_preview() {
+        let text =
+            toml::from_str("column = 'text'\ncontext = 8\ntokenizer.kind = 'bytes'").unwrap();
+        let spec = DataSpec { features: Vec::new(), text: Some(text), ..spec() };
+        let mut table =
+            crate::source::JsonLines::new(r#"{"text": "hello", "a": "yes"}"#.as_bytes());
+        let preview = crate::language::preview::preview(&mut table, &spec, &crate::Assets::none());
+        assert_eq!(preview.unwrap().unwrap().rows, 1);
     }
 
     #[test]

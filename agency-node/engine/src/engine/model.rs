@@ -77,7 +77,7 @@ impl AgencyModel {
         let (plan, state) = (self.job.plan(), &self.state);
         let mut description = ModelDescription::from_job(&self.job, &state.normalisation);
         description.agency = (!description.personal.is_empty()).then(|| agency.to_owned());
-        let mut metadata = description.to_metadata_of(&self.job)?;
+        let mut metadata = description.to_metadata_of(&self.job, state)?;
         for (key, value) in [
             ("tributary.rounds", state.completed.to_string()),
             ("tributary.training_rounds", plan.model_selection(state).trained.to_string()),

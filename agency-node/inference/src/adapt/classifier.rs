@@ -10,10 +10,11 @@ use tributary_model_files::adapted_classifier::{
 use tributary_training::alone::own::{
     Examples, FIXED_WEIGHT, MIN_UNSEEN_RECORDS, OwnModel, Shared,
 };
+use tributary_training::scoring::tasks::count_labels;
 
 use super::request::Request;
 use super::targets::find_own_spec;
-use crate::classifier::{Adapted, SharedModel, Table, regression_spec};
+use crate::classifier::{Adapted, SharedModel, Table, label_warnings, regression_spec};
 use crate::compare::models::{Part, score_adapted, score_alone, score_shared};
 use crate::compare::rows::find_copied;
 use crate::compare::tasks::Models;
@@ -33,7 +34,7 @@ pub(super) fn run(
     let SharedModel { host, model, file, assets, .. } = shared;
     on_status("reading the records");
     let learned: Vec<&Path> = [path].into_iter().chain(options.validation.as_deref()).collect();
-    let data = find_own_spec(shared, &options.target, &learned)?;
+    let mut data = find_own_spec(shared, &options.target, &learned)?;
     let (spec, mut warnings) = (local_spec(&data).for_scoring(), Vec::new());
     let own = shared.read(path, &spec, &mut warnings)?;
     let mut read = |path: &Option<_>| {
@@ -86,7 +87,7 @@ pub(super) fn run(
         return Err(InferenceError::file(path, problem));
     }
     on_status("fitting the regression");
-    let base = Shared { label: &model.data.label, weight: options.strength };
+    let base = Shared { data: &model.data, weight: options.strength };
     let fitted = OwnModel::fit(&wide, &examples, Some(base));
     let (regression, losses) = fitted.map_err(|error| InferenceError::file(path, error))?;
     let strength = describe_strength(regression.weight(), &losses, options);
@@ -94,7 +95,13 @@ pub(super) fn run(
         let reason = held_out.err().filter(|_| validation.is_none());
         warnings.push(describe_fixed_weight(reason));
     }
+    // The model now predicts the unoffered targets for which this agency has labels.
+    let counts = count_labels(data.label.tasks().len(), examples.labels());
+    for (column, task) in data.label.columns().zip(data.label.first_tasks()) {
+        data.unoffered_targets.retain(|name| name != column || counts[task] == 0);
+    }
     let adapted = Adapted { data, records: examples.records.len(), regression };
+    warnings.extend(label_warnings(model, file, Some(&adapted)));
 
     let (mut models, data) = (Models::default(), &adapted.data);
     if let Some(test) = &test {
@@ -115,7 +122,7 @@ pub(super) fn run(
         validation: unseen_part.1.len(),
         test: test.as_ref().map_or(0, |test| test.dataset.len()),
     };
-    let scores = models.table(data, &model.data.label, examples.labels());
+    let scores = models.table(data, &model.data, examples.labels());
     // Another command may have written into the folder during the training.
     create_folder(&options.out).map_err(InferenceError::Settings)?;
     host.record_assets(&options.out, assets)?;

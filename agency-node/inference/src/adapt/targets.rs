@@ -42,7 +42,12 @@ pub(super) fn find_own_spec(
     let provisional =
         targets[..known].iter().cloned().chain(targets[known..].iter().map(as_binary));
     let spec = DataSpec { label: LabelSpec::several(provisional.collect()), ..input_spec(model) };
-    let is_read = |at: &usize| *at >= known || !targets[*at].classes.is_empty();
+    let is_open = |target: &TargetSpec| {
+        model.data.is_unoffered(&target.column)
+            && *target == TargetSpec::of_unknown_kind(&target.column)
+    };
+    let is_read =
+        |at: &usize| *at >= known || !targets[*at].classes.is_empty() || is_open(&targets[*at]);
     let read: Vec<usize> = (0..targets.len()).filter(is_read).collect();
     let columns: Vec<String> = read.iter().map(|at| targets[*at].column.clone()).collect();
     let mut cells: Vec<Cells> = vec![None; read.len()];
@@ -56,10 +61,14 @@ pub(super) fn find_own_spec(
     }
     for (at, cells) in read.into_iter().zip(cells) {
         let cells: Vec<String> = cells.into_iter().flatten().collect();
-        if at < known {
-            add_classes(&mut targets[at], &cells);
-        } else {
-            complete_target(&mut targets[at], &cells)?;
+        let target = &mut targets[at];
+        if at >= known {
+            complete_target(target, &cells)?;
+        } else if !is_open(target) {
+            add_classes(target, &cells);
+        } else if cells.iter().any(|cell| !is_missing(cell.as_bytes())) {
+            (target.positive, target.negative) = (None, None);
+            complete_target(target, &cells)?;
         }
     }
     let single =

@@ -15,7 +15,7 @@ use tributary_training::local::Source;
 use self::models::{score_adapted, score_alone, score_shared};
 pub use self::report::Comparison;
 use self::tasks::Models;
-use crate::classifier::{SharedModel, Table, read_model};
+use crate::classifier::{SharedModel, Table, label_warnings, read_model};
 use crate::error::InferenceError;
 use crate::held_out::HeldOut;
 use crate::host::Host;
@@ -57,7 +57,7 @@ pub fn run(
             return Err(InferenceError::file(path, problem));
         }
     };
-    let mut warnings = Vec::new();
+    let mut warnings = label_warnings(&model, &file, adapted.as_ref());
     let own = shared.read(table, &spec, &mut warnings)?;
     let (own, is_tested, separate) = match test {
         Test::HeldOut(rule) => {
@@ -99,8 +99,9 @@ pub fn run(
         score_alone((shared, trainer), data, (&[training], test), on_status, &mut warnings)?;
     models.alone = Some(alone);
     let tasks = (data.label.has_targets() || adapted.is_some())
-        .then(|| models.table(data, &model.data.label, &own.dataset.task_labels(&training_rows)));
-    let has_all_tasks = data.label.tasks().len() == model.data.label.tasks().len();
+        .then(|| models.table(data, &model.data, &own.dataset.task_labels(&training_rows)));
+    let has_all_tasks = data.predicted_tasks() == model.data.predicted_tasks();
+    let models = models.on_predicted_tasks(data);
     Ok(Comparison {
         shared: models.shared.filter(|_| has_all_tasks),
         adapted: models.adapted,

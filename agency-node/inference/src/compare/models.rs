@@ -40,7 +40,7 @@ pub(crate) fn score_shared(
     if model.data.label.targets().is_empty() {
         return Ok(None);
     }
-    let (tasks, outputs) = (data.label.tasks(), shared_outputs(&data.label, &model.data.label));
+    let (tasks, outputs) = (data.label.tasks(), shared_outputs(&data.label, &model.data));
     let (known, mut padded) =
         (predict(trainer, &file.parameters, test.dataset, rows, norm)?, Vec::new());
     for row in known.chunks_exact(model.data.output_width()) {

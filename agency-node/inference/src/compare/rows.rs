@@ -3,13 +3,12 @@
 //! This module reads no files and needs no trainer.
 
 use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use tributary_data::Dataset;
-use tributary_data::sparse::SparseRows;
-use tributary_job::Normalisation;
 use tributary_job::spec::DataSpec;
 use tributary_training::local::Source;
+
+use crate::learning::hash_content;
 
 /// Equal records are taken for copies if their number exceeds that of coincidences by this many standard deviations.
 const COINCIDENCE_DEVIATIONS: f64 = 4.0;
@@ -21,14 +20,14 @@ const COINCIDENCE_DEVIATIONS: f64 = 4.0;
 pub(crate) fn find_copied(own: &Dataset, test: &Dataset, warnings: &mut Vec<String>) -> Vec<bool> {
     let mut rows_by_content: HashMap<u64, Vec<u32>> = HashMap::new();
     for row in 0..own.len() as u32 {
-        rows_by_content.entry(hash_record(own, row)).or_default().push(row);
+        rows_by_content.entry(hash_content(own, &[row])).or_default().push(row);
     }
     let unique =
         rows_by_content.values().filter(|rows| rows.len() == 1).count() as f64 / own.len() as f64;
     let expected = (1.0 - unique) * test.len() as f64;
     // The share of unique rows is an estimate too.
     let variance = expected * unique * (1.0 + test.len() as f64 / own.len() as f64);
-    let find_copy = |row| rows_by_content.get_mut(&hash_record(test, row))?.pop();
+    let find_copy = |row| rows_by_content.get_mut(&hash_content(test, &[row]))?.pop();
     let copies: Vec<u32> = (0..test.len() as u32).filter_map(find_copy).collect();
     let (mut is_copied, count) = (vec![false; own.len()], copies.len());
     let is_same_table = count == own.len() && count == test.len();
@@ -40,23 +39,6 @@ pub(crate) fn find_copied(own: &Dataset, test: &Dataset, warnings: &mut Vec<Stri
         ));
     }
     is_copied
-}
-
-/// Returns a hash of a record's labels and inputs, in a time that does not follow the buckets of its words.
-fn hash_record(dataset: &Dataset, row: u32) -> u64 {
-    let (mut inputs, mut hasher) = (SparseRows::default(), DefaultHasher::new());
-    dataset.add_sparse_features(
-        &[row],
-        &Normalisation::identity(dataset.numeric_count()),
-        &mut inputs,
-    );
-    let (columns, values) = inputs.row(0);
-    columns.hash(&mut hasher);
-    values
-        .iter()
-        .chain(&dataset.task_labels(&[row]))
-        .for_each(|value| hasher.write_u32(value.to_bits()));
-    hasher.finish()
 }
 
 /// Returns a warning if an adapted model has learned from more records than "alone" gets.

@@ -25,7 +25,7 @@ use tributary_training::scoring::numeric_targets::to_label_units;
 pub use self::output::STANDARD_OUTPUT;
 use self::output::{Identifiers, is_npy_path};
 use self::rows::{Rows, load};
-use crate::classifier::{SharedModel, Table, read_model};
+use crate::classifier::{SharedModel, Table, label_warnings, read_model};
 use crate::error::InferenceError;
 use crate::host::{Host, card_warning, read_table};
 use crate::learning::input_spec;
@@ -163,13 +163,22 @@ pub fn run(
     };
     // Insert NaN for the rows that the model cannot read, so that the output stays aligned with the table.
     let unscored: Vec<usize> = observed.unscored.iter().map(|row| row.index).collect();
-    let values = insert_nan_rows(values, names.len(), &unscored);
+    let mut values = insert_nan_rows(values, names.len(), &unscored);
+    let mut is_empty = vec![false; names.len()];
+    if !inputs && xgboost.is_none() {
+        warnings.extend(label_warnings(&model, &file, adapted.as_ref()));
+        let tasks = labelled.label.tasks().into_iter().zip(labelled.predicted_tasks());
+        for (task, _) in tasks.filter(|(_, is_predicted)| !is_predicted) {
+            values.chunks_mut(names.len()).for_each(|row| row[task.outputs.clone()].fill(f32::NAN));
+            is_empty[task.outputs].fill(true);
+        }
+    }
     let ids = Identifiers { names: &id_names, cells: &observed.ids };
     warnings.extend(ids.escape_warning(out));
     let shape = network::shape(&model)
         .filter(|_| !inputs && adapted.is_none())
         .unwrap_or_else(|| vec![names.len()]);
-    output::write((out.as_path(), are_records), ids, (&names, &shape), &values)
+    output::write((out.as_path(), are_records), ids, (&names, &is_empty, &shape), &values)
         .map_err(InferenceError::io(out))?;
     Ok(warnings)
 }

@@ -46,11 +46,12 @@ pub(super) fn create(path: &Path, is_private: bool) -> io::Result<Box<dyn Write>
     Ok(Box::new(options.write(true).create(true).truncate(true).open(path)?))
 }
 
-/// Writes rows of `names.len()` values as NumPy, where each has `shape`, or as CSV. In CSV, each row starts with its identifiers.
+/// Writes rows of `names.len()` values as NumPy, where each has `shape`, or as CSV. In CSV, each row starts with its identifiers,
+/// and a column that `is_empty` has empty cells.
 pub(super) fn write(
     (path, is_private): (&Path, bool),
     ids: Identifiers<'_>,
-    (names, shape): (&[String], &[usize]),
+    (names, is_empty, shape): (&[String], &[bool], &[usize]),
     values: &[f32],
 ) -> io::Result<()> {
     let mut file = BufWriter::new(create(path, is_private)?);
@@ -62,13 +63,13 @@ pub(super) fn write(
         }
         return file.flush();
     }
-    write_csv(file, ids, names, values)
+    write_csv(file, ids, (names, is_empty), values)
 }
 
 fn write_csv(
     file: impl Write,
     ids: Identifiers<'_>,
-    names: &[String],
+    (names, is_empty): (&[String], &[bool]),
     values: &[f32],
 ) -> io::Result<()> {
     let mut csv = csv::Writer::from_writer(file);
@@ -78,7 +79,10 @@ fn write_csv(
     for row in values.chunks(names.len().max(1)) {
         let ids = id_rows.next().unwrap_or_default().iter();
         let ids = ids.map(|cell| escape_cell(cell).unwrap_or_else(|| cell.clone()));
-        csv.write_record(ids.chain(row.iter().map(|value| value.to_string().into_bytes())))?;
+        let to_cell = |(value, is_empty): (&f32, &bool)| {
+            if *is_empty { Vec::new() } else { value.to_string().into_bytes() }
+        };
+        csv.write_record(ids.chain(row.iter().zip(is_empty).map(to_cell)))?;
     }
     csv.flush()
 }
@@ -112,7 +116,7 @@ mod tests {
         let cells = [b"=1+1.png".to_vec(), b"@\xe9".to_vec(), b"a=b".to_vec(), b"-5".to_vec()];
         let ids = Identifiers { names: &["file".to_owned(), "label".to_owned()], cells: &cells };
         let mut csv = Vec::new();
-        write_csv(&mut csv, ids, &["+p".to_owned()], &[0.5, -1.0]).unwrap();
+        write_csv(&mut csv, ids, (&["+p".to_owned()], &[false]), &[0.5, -1.0]).unwrap();
         assert_eq!(csv, b"file,label,'+p\n'=1+1.png,'@\xe9,0.5\na=b,-5,-1\n");
         assert!(ids.escape_warning(Path::new("out.csv")).unwrap().contains("before 2 of"));
         assert_eq!(ids.escape_warning(Path::new("out.npy")), None);

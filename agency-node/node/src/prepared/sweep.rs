@@ -114,8 +114,13 @@ fn rewrite(
     description: Description,
     source: &impl SweptSource,
 ) -> Result<(), DatasetProblem> {
+    let job = Job::from_canonical(&description.manifest).map_err(|error| error.to_string())?;
+    let mut data = job.data_spec();
+    // Only the texts matter here, and the job may not be approved to read every target.
+    data.unoffered_targets = data.optional_columns().map(str::to_owned).collect();
     let data = source.read(&Preparation {
-        job: Job::from_canonical(&description.manifest).map_err(|error| error.to_string())?,
+        job,
+        data,
         periods: description.periods.clone(),
         placement: Placement::Disk,
         reservations: Vec::new(),

@@ -54,6 +54,12 @@ pub fn propose_for_prediction(
         } else {
             outcomes.push(proposer.propose_target(target, ask)?);
         }
+        if options.has_tasks() {
+            proposer
+                .plan
+                .decisions
+                .extend(targets::report_markers(target, options.is_multilabel(name)));
+        }
     }
     for (role, name) in
         [(FollowUp::Duration, &options.duration), (FollowUp::Exposure, &options.exposure)]

@@ -1,6 +1,7 @@
 //! Proposes the targets whose rows no filter removes: those of a job with several tasks, where a record may lack any label,
 //! and those whose codes a public list gives.
 
+use tributary_data::missing_markers::is_doubtful_as_missing;
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, Topic};
 use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_value::matching::ValueIndex;
@@ -38,6 +39,32 @@ pub(super) fn report_unlisted(column: &Column, listed: &ValueIndex) -> Option<De
         count_of_rows(unlisted.iter().map(|value| value.rows).sum())
     );
     (!unlisted.is_empty()).then(|| Decision::new(Topic::Classes, &column.name, text).warn_if(true))
+}
+
+/// Returns a warning about the cells of one of several targets that are read as missing labels, although a word such as `None`
+/// may be a class. In a list of codes, `None` means that no code applies, although Python writes it for a missing value.
+pub(super) fn report_markers(column: &Column, is_list: bool) -> Option<Decision> {
+    let is_doubtful = |value: &&Value| {
+        if is_list {
+            return value.text == "None";
+        }
+        let words = column.words().map(|word| word.text.as_str());
+        is_doubtful_as_missing(&value.text, words, false)
+    };
+    let listed = column.words().filter(|_| is_list);
+    let markers: Vec<&Value> = column.missing_markers().chain(listed).filter(is_doubtful).collect();
+    let reading = if is_list {
+        "which means that no code applies. If the label is unknown there, leave the cell empty"
+    } else {
+        "which is read as a missing label. If it is a class, list it under category.values on a card beside the table"
+    };
+    let text = format!(
+        "The target {:?} has {} in {}, {reading}.",
+        column.name,
+        quote_values(markers.iter().copied()),
+        count_of_rows(markers.iter().map(|value| value.rows).sum())
+    );
+    (!markers.is_empty()).then(|| Decision::new(Topic::Classes, &column.name, text).warn_if(true))
 }
 
 /// Proposes the classes of one of several targets, and returns the decisions about them. `plan` must be empty.

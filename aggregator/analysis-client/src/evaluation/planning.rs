@@ -30,12 +30,6 @@ impl Evaluation {
         let mut seen = BTreeSet::new();
         for candidate in candidates {
             ensure!(seen.insert(&candidate.base), "{} is listed twice: remove one", candidate.name);
-            ensure!(
-                !candidate.trained.as_ref().is_some_and(|model| model.data.label.has_targets()),
-                "{} has several targets, which `evaluate` does not support: its card has each task's metric if its job had \
-                 [evaluation], and `tributary model compare` scores it on an agency's own records",
-                candidate.name
-            );
         }
         let is_base = |model: &Candidate| candidates.iter().any(|other| model.is_base_of(other));
         let models: Vec<&Candidate> = candidates.iter().filter(|model| !is_base(model)).collect();
@@ -76,7 +70,7 @@ impl Evaluation {
             let what = if job.data.is_language_model() {
                 format!("reads the texts in {:?}", text_columns(&job.data))
             } else {
-                format!("predicts {:?}", job.data.label.column)
+                format!("predicts {:?}", job.data.label.name())
             };
             format!("{} {what}", job.candidate.name)
         };

@@ -202,7 +202,7 @@ fn has_target(args: &EvaluateArgs, text: &TextSpec) -> bool {
 /// Refuses options that ask a model to read records differently, if it has no pretrained base that could.
 fn check_fixed_inputs(args: &EvaluateArgs, data: &DataSpec) -> Result<()> {
     if let Some(target) = args.target.as_ref().filter(|_| data.has_label()) {
-        let label = &data.label.column;
+        let label = data.label.name();
         ensure!(label.eq_ignore_ascii_case(target), "it predicts {label:?}: leave out --target");
     }
     let Some(text) = &data.text else { return Ok(()) };

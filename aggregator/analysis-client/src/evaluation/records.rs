@@ -218,7 +218,7 @@ impl Selection {
         }
         let DataSpec { label, features, dates, text, groups, secret_split, .. } = data.clone();
         if secret_split && text.is_some() {
-            let others = groups.iter().map(|group| &group.column).chain([&label.column]);
+            let others = groups.iter().map(|group| &group.column).chain(label.columns());
             let others = others.map(|column| column.to_lowercase());
             return Self::Cells(text_column_keys(data).into_iter().chain(others).collect());
         }

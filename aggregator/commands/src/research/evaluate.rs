@@ -106,6 +106,10 @@ impl Evaluate {
             let column = text.map_or(&data.label.column, |text| &text.column);
             let target = last.and_then(|feature| feature.columns().last());
             request.options.target = Some(target.map_or_else(|| column.clone(), String::from));
+            if data.label.has_targets() {
+                let offered = data.label.columns().filter(|name| !data.is_unoffered(name));
+                request.options = request.options.with_targets(offered.cloned().collect());
+            }
             request.options.person =
                 Some(data.person_column.as_deref().unwrap_or("none").to_owned());
         }

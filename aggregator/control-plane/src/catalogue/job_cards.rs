@@ -1,11 +1,10 @@
 //! Finds the cards of a job's agencies, its defaults from them, and the points on which they differ about a training job's columns.
 
 use tributary_drafting::columns::{Columns, Subject};
-use tributary_drafting::find_name;
 use tributary_job::catalogue::DatasetCard;
+use tributary_job::spec::SpecError;
 use tributary_job::{JobSpec, WrittenJob};
-use tributary_messages::{Diagnostic, Level};
-use tributary_settings::nearest::nearest;
+use tributary_messages::{Diagnostic, Level, note, warning};
 
 use super::Entry;
 
@@ -43,26 +42,26 @@ pub fn apply_cards(spec: &mut WrittenJob, catalogue: &[Entry]) -> Option<Diagnos
     (!lacking.is_empty()).then(|| Diagnostic::new(level, "key_unconfirmed", text))
 }
 
-/// Refuses a job with a target that no card lists, because an agency may lack any of several targets and the model would
-/// learn nothing about it. An agency without a card may have any column.
-pub(crate) fn check_targets(spec: &JobSpec, catalogue: &[Entry]) -> Result<(), String> {
-    let cards = cards_of_job(spec, catalogue);
-    if cards.len() < spec.agencies.len() || !spec.data.label.has_targets() || spec.only_evaluates()
-    {
-        return Ok(());
-    }
-    let listed: Vec<&str> =
-        cards.iter().flat_map(|(_, card)| card.columns.keys()).map(String::as_str).collect();
-    let Some(target) = spec.data.label.columns().find(|name| find_name(&listed, name).is_none())
-    else {
-        return Ok(());
-    };
-    let similar = nearest(target, listed.iter().copied());
-    Err(format!(
-        "no card of the job's agencies lists the target {target:?}{}: remove it from data.label.targets, or ask the \
-         agencies that have it to list it",
-        similar.map(|name| format!(" (did you mean {name:?}?)")).unwrap_or_default()
-    ))
+/// Records in the job which of its targets the agencies' cards do not list, and returns the notes on them.
+pub(crate) fn apply_offers(
+    spec: &mut WrittenJob,
+    catalogue: &[Entry],
+) -> Result<Vec<Diagnostic>, SpecError> {
+    let cards = cards_of_job(&spec.outline(), catalogue);
+    spec.apply_offers(|agency| {
+        let (_, card) = cards.iter().find(|(entry, _)| entry.agency() == agency)?;
+        Some(card.columns.keys().cloned().collect())
+    })?;
+    let (lacking, all) = (spec.data.absent_targets.len(), spec.agencies.len());
+    let absent = (lacking > 0).then(|| {
+        note!(
+            "absent_targets",
+            "the cards of {lacking} of {all} agencies do not list every target, and the job reads only the listed ones"
+        )
+    });
+    let unoffered =
+        spec.data.unoffered_warning().map(|text| warning!("unoffered_targets", "{text}"));
+    Ok(absent.into_iter().chain(unoffered).collect())
 }
 
 /// Returns the entry and the card of each of the job's agencies that has a card for its dataset.

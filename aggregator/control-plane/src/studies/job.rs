@@ -181,8 +181,11 @@ async fn uncovered_column_notes(
         if !spec.agencies.iter().any(|named| named == agency) {
             continue;
         }
-        let UnpublishedColumns { mut hidden, not_on_card } =
-            UnpublishedColumns::from_job(spec, entry.card.as_ref(), person_column);
+        let UnpublishedColumns { mut hidden, not_on_card } = UnpublishedColumns::from_job(
+            &spec.at_agency(agency),
+            entry.card.as_ref(),
+            person_column,
+        );
         // A study that lists no columns covers only those that the dataset card shows.
         if study.columns.is_empty() {
             hidden.extend(not_on_card);
@@ -193,15 +196,10 @@ async fn uncovered_column_notes(
     }
     let note = |(columns, agencies): (String, Vec<String>)| {
         let agencies = agencies.join(", ");
-        let remedy = if study.columns.is_empty() && spec.data.optional_columns().next().is_some() {
-            ". That holds also for a target that an agency lacks, unless the study lists it in `columns`"
-        } else {
-            ""
-        };
         note!(
             "column_unpublished",
             "no dataset card of {agencies} shows {columns}: the job waits for a data steward at those agencies, \
-             even if they have approved the study{remedy}"
+             even if they have approved the study"
         )
     };
     Ok(by_columns.into_iter().map(note).collect())

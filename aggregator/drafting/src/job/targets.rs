@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tributary_decisions::{Ask, Code, Decision, JobOptions, Kind, TableHints, Topic};
 use tributary_job::catalogue::{CategoryCard, ColumnCard};
-use tributary_job::spec::{MAX_CODES, TargetSpec};
+use tributary_job::spec::{MAX_CODES, TargetSpec, describe_unoffered};
 use tributary_value::matching::ValueIndex;
 
 use super::label::{self, Label};
@@ -75,6 +75,10 @@ fn derive_several(
         ));
     }
     let mut decisions = describe_targets(&specs);
+    specs.extend(options.unoffered.iter().map(|name| derive_unoffered(name, options)));
+    let unoffered = describe_unoffered(&options.unoffered);
+    decisions
+        .extend(unoffered.map(|text| Decision::about_job(Topic::Suppliers, &text).warn_if(true)));
     decisions.extend(warnings);
     decisions.extend(describe_suppliers(options.targets(), columns));
     Ok(Label { target: Target::Several(specs), decisions })
@@ -92,6 +96,20 @@ pub(super) fn describe_suppliers<'a>(
         (name.as_str(), agencies.collect())
     });
     Decision::about_suppliers(suppliers, all)
+}
+
+/// Derives a target that no card describes. Only a public list can give its values.
+fn derive_unoffered(name: &str, options: &JobOptions) -> TargetSpec {
+    let listed = options.codes.of_target(name);
+    let values: Vec<String> = listed.iter().map(|code| code.code.clone()).collect();
+    let named = TargetSpec { column: name.to_owned(), ..TargetSpec::default() };
+    let spec = match &values[..] {
+        [] => return TargetSpec::of_unknown_kind(name),
+        _ if options.is_multilabel(name) => TargetSpec { codes: values, ..named },
+        [positive] => TargetSpec { positive: Some(positive.clone()), ..named },
+        _ => TargetSpec { classes: values, ..named },
+    };
+    with_titles(spec, &ColumnCard::default(), &listed)
 }
 
 /// Derives one of several targets.

@@ -20,6 +20,19 @@ pub enum MissingValues {
     ByColumn,
 }
 
+/// How a training job reads a column, as far as that decides a warning's remedy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ColumnRole {
+    /// As hashed words.
+    Words,
+    /// As one of several targets.
+    Target,
+    /// In a job with this `data.max_windows_per_text`.
+    Windows(u32),
+    /// In any other way.
+    Other,
+}
+
 /// Returns the warning for a result without an account that samples at most `limit` rows of each person.
 pub fn unchecked_sampling(limit: u32) -> Option<String> {
     (limit < u32::MAX).then(|| {
@@ -93,18 +106,13 @@ impl RowAccount {
 
     /// Returns a warning, with its remedy, for each entry that may have changed the result.
     pub fn warnings(&self) -> Vec<String> {
-        self.warnings_above(|_| 0.0, None)
+        self.warnings_by_role(|_| ColumnRole::Other)
     }
 
-    /// Like [`Self::warnings`], but omits a change that affects less than `min_share` of the used rows.
-    /// `max_windows_per_text` is a training job's setting of that name.
-    pub fn warnings_above(
-        &self,
-        min_share: impl Fn(&Entry<Change>) -> f64,
-        max_windows_per_text: Option<u32>,
-    ) -> Vec<String> {
+    /// Like [`Self::warnings`], for a training job that gives each column a `role`.
+    pub fn warnings_by_role(&self, role: impl Fn(&str) -> ColumnRole) -> Vec<String> {
         let mut warnings = self.omission_warnings(MissingValues::Total);
-        warnings.extend(self.change_warnings(min_share, max_windows_per_text));
+        warnings.extend(self.change_warnings(|_| 0.0, role));
         warnings
     }
 
@@ -127,15 +135,16 @@ impl RowAccount {
         left_out.collect()
     }
 
-    /// Returns the warnings about changed rows. The arguments are those of [`Self::warnings_above`].
+    /// Returns the warnings about changed rows. It omits a change that affects less than `min_share` of the used rows.
     pub fn change_warnings(
         &self,
         min_share: impl Fn(&Entry<Change>) -> f64,
-        max_windows_per_text: Option<u32>,
+        role: impl Fn(&str) -> ColumnRole,
     ) -> Vec<String> {
         let changed = self.detected(&self.changed).filter_map(|entry| {
             let is_minor = entry.rows.count < min_share(entry) * self.used.count;
-            let cause = entry.reason.cause(&entry.column_name(), max_windows_per_text);
+            let role = role(entry.column.as_deref().unwrap_or_default());
+            let cause = entry.reason.cause(&entry.column_name(), role);
             let cause = cause.filter(|_| !is_minor)?;
             let fate = match entry.reason {
                 Change::OutOfBounds | Change::Placeholder => "used, although",
@@ -298,11 +307,15 @@ impl Change {
     }
 
     /// Returns the cause and the remedy, or `None` for a normal part of SQL or of differential privacy.
-    fn cause(self, column: &str, max_windows_per_text: Option<u32>) -> Option<String> {
+    fn cause(self, column: &str, role: ColumnRole) -> Option<String> {
         Some(match self {
             Self::Clamped => format!(
                 "{column} is outside its bounds and was clamped. Widen the bounds, or, if the value is a code for \
                  \"unknown\", declare it as missing in the dataset card."
+            ),
+            Self::Unlisted if role == ColumnRole::Target => format!(
+                "{column} has a value that is not listed and was treated as a missing label or, in a list of codes, \
+                 ignored. Add the value to the dataset card, or declare it there as missing."
             ),
             Self::Unlisted => format!(
                 "{column} has a value that is not listed and was treated as \"other\". Add the value to the \
@@ -316,11 +329,14 @@ impl Change {
                 "{column} has missing cells, which were read as its lower bound. Fill them in the table, or read \
                  them as an array with your own network, which can tell them apart."
             ),
+            Self::Cut if role == ColumnRole::Words => format!(
+                "{column} is too long and was cut. Raise its max_words in data.features to keep more."
+            ),
             Self::Cut => {
                 format!("{column} is too long and was cut. Raise data.text.context to keep more.")
             }
-            Self::Sampled => match max_windows_per_text {
-                Some(limit @ ..256) => format!(
+            Self::Sampled => match role {
+                ColumnRole::Windows(limit @ ..256) => format!(
                     "{column} has more windows than data.max_windows_per_text = {limit}, so each round trains on a new \
                      random part of it. Raise that setting to read more in each round, which takes longer."
                 ),

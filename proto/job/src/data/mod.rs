@@ -38,7 +38,7 @@ pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{
     DEFAULT_SEPARATORS, LabelSpec, LabelValues, MAX_CLASSES, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS,
-    TargetSpec, Task,
+    TargetSpec, Task, describe_unoffered,
 };
 pub use prompt::PromptPart;
 pub use row_outcomes::{RowCause, RowOutcome};
@@ -75,7 +75,8 @@ pub struct DataSpec {
     /// The label. Omit it for language models, which predict tokens, and if `model.target` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub label: LabelSpec,
-    /// Features in order; none where rows are text.
+    /// Features in order. Beside `text`, only a head with `model.text_features` reads them, and only numbers, categories and
+    /// words. Its encoder then reads the texts of all those words too. That needs manifest version 17.
     #[serde(default)]
     pub features: Vec<FeatureSpec>,
     /// The date columns whose parts are features. For a listed column `admitted`, a feature's `column` may be
@@ -151,6 +152,14 @@ pub struct DataSpec {
     /// missing labels. Needs manifest version 17.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub optional_targets: Vec<String>,
+    /// For each agency, those of several targets that its card does not list. The job never reads them there, so they need no
+    /// approval. A submission sets this from the cards.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub absent_targets: BTreeMap<String, Vec<String>>,
+    /// Those of several targets that no agency offers. They are not read, and their predictions are empty. A submission sets this
+    /// from the cards, and a simulation from the tables' columns. State a name only to confirm that it is no typing error.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unoffered_targets: Vec<String>,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
     /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
     /// Needs manifest version 14.
@@ -211,6 +220,7 @@ impl DataSpec {
             row_account: false,
             score_unlisted: false,
             balance_exposures: None,
+            absent_targets: BTreeMap::new(),
             ..self.clone()
         }
     }
@@ -256,14 +266,25 @@ impl DataSpec {
         self.balance_exposures == Some(true) && self.label.exposure.is_some()
     }
 
-    /// Returns the number of model inputs. For text, this is the context length. Unlabelled text has one more input,
-    /// which holds the next token or the mask token.
+    /// Returns the number of model inputs: those of the features, and then the tokens.
     pub fn input_width(&self) -> usize {
-        if let Some(text) = &self.text {
-            // A classifier needs no next token.
-            return text.context as usize + usize::from(self.is_language_model());
-        }
+        self.feature_width().saturating_add(self.token_width())
+    }
+
+    /// Returns the number of inputs that the features give. A model's size depends only on these.
+    pub fn feature_width(&self) -> usize {
         self.features.iter().map(FeatureSpec::width).fold(0, usize::saturating_add)
+    }
+
+    /// Returns the context length. Unlabelled text has one more input, which holds the next token or the mask token.
+    pub fn token_width(&self) -> usize {
+        let extra = usize::from(self.is_language_model());
+        self.text.as_ref().map_or(0, |text| text.context as usize + extra)
+    }
+
+    /// Whether a record has both tokens and features. It is then read as a row of a table, and its text may be empty.
+    pub fn has_text_and_features(&self) -> bool {
+        self.text.is_some() && !self.features.is_empty()
     }
 
     /// Number of logits: 1 for a binary label, a number or a count, otherwise the number of classes or of tokens, or the
@@ -327,6 +348,26 @@ impl DataSpec {
     pub fn optional_columns(&self) -> impl Iterator<Item = &str> {
         let targets = self.label.columns().filter(|_| self.label.has_targets());
         targets.chain(&self.optional_targets).map(String::as_str)
+    }
+
+    /// Whether a column is an optional target that is not read, whatever the table has.
+    pub fn is_unoffered(&self, column: &str) -> bool {
+        self.unoffered_targets.iter().any(|name| name == column)
+            && self.optional_columns().any(|name| name == column)
+    }
+
+    /// Returns the targets that an agency does not read.
+    pub(crate) fn unread_targets(&self, agency: &str) -> BTreeSet<&String> {
+        let absent = self.absent_targets.get(agency).into_iter().flatten();
+        absent.chain(&self.unoffered_targets).collect()
+    }
+
+    /// Returns the specification with which an agency reads its table.
+    #[must_use]
+    pub fn at_agency(mut self, agency: &str) -> Self {
+        let mut absent = std::mem::take(&mut self.absent_targets);
+        self.unoffered_targets.extend(absent.remove(agency).unwrap_or_default());
+        self
     }
 
     /// Whether a feature is a column of arrays.
@@ -489,8 +530,10 @@ impl DataSpec {
             let problem =
                 "does not apply to text data: a time-to-event label needs tabular features";
             errors.require(self.label.duration.is_none(), "data.label.duration", problem);
-            errors.check(self.validate_persons(&BTreeSet::new()));
-            return errors.into_result();
+            if self.features.is_empty() {
+                errors.check(self.validate_persons(&BTreeSet::new()));
+                return errors.into_result();
+            }
         }
         // Whether a table without a label is acceptable depends on the model, and is checked separately.
         let has_target = self.has_label() || self.targets_are_features();

@@ -2,7 +2,7 @@
 //! training job says about its rows.
 
 use tributary_analysis_rounds::account::{
-    AccountLayout, Change, Counted, Entry, MissingValues, RowAccount,
+    AccountLayout, Change, ColumnRole, Counted, Entry, MissingValues, RowAccount,
 };
 use tributary_dp::Unit;
 
@@ -85,20 +85,18 @@ impl Plan {
 
     /// Returns the counts of the statistics round in rows, and the standard deviation of their noise.
     pub(super) fn decode_row_counts(&self, state: &ModelState) -> Option<(Vec<f64>, f64)> {
-        self.decode_counts(state, self.row_count_plan()?.1.account_weight)
+        let (counts, noise) = self.decode_counts(state, self.row_count_plan()?.1.account_weight)?;
+        Some((counts.into_iter().map(|rows| round_if_exact(rows, noise)).collect(), noise))
     }
 
-    /// As [`Self::decode_row_counts`], for the counts that were multiplied by `weight`.
+    /// As [`Self::decode_row_counts`], for the counts that were multiplied by `weight`, and without rounding.
     pub(super) fn decode_counts(&self, state: &ModelState, weight: f64) -> Option<(Vec<f64>, f64)> {
         let (operation, _) = self.row_count_plan()?;
         let divisor = weight * operation.sampling_rate();
         // The state does not say who dropped out, so assume the attempt with the most noise.
         let agencies = usize::from(self.thresholds.n);
         let noise = operation.for_attempt(AttemptKind::Tolerant, agencies).noise_in_units(agencies);
-        let value = |count: &i64| {
-            let rows = *count as f64 / operation.scale() / divisor;
-            if noise > 0.0 { rows } else { rows.round() }
-        };
+        let value = |count: &i64| *count as f64 / operation.scale() / divisor;
         Some((state.row_counts.as_ref()?.iter().map(value).collect(), noise / divisor))
     }
 
@@ -131,10 +129,10 @@ impl Plan {
         let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
         if let Some(account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing));
-            let changes = account.change_warnings(min_share, spec.data.max_windows_per_text);
-            warnings.extend(spec.data.reword_warnings(changes));
+            warnings.extend(account.change_warnings(min_share, |name| spec.data.column_role(name)));
         }
         warnings.extend(self.cut_answers_warning(spec, state));
+        warnings.extend(spec.data.unoffered_warning());
         warnings.extend(self.unlabelled_targets_warning(spec, state));
         warnings.extend(self.person_weight_warning(spec, state, declared));
         warnings
@@ -238,19 +236,22 @@ impl Plan {
 }
 
 impl DataSpec {
-    /// Adjusts a row account's warnings to this job: words have another limit than tokens, and a target has no value "other".
+    /// Returns how the job reads a column, which decides the remedies in a row account's warnings.
     #[must_use]
-    pub fn reword_warnings(&self, mut warnings: Vec<String>) -> Vec<String> {
-        for text in &mut warnings {
-            if self.has_words() {
-                *text = text.replace("data.text.context", "its max_words in data.features");
-            }
-            if self.label.has_targets() {
-                *text = text
-                    .replace("as \"other\"", "as \"other\" or, in a target, as a missing label");
-            }
+    pub fn column_role(&self, column: &str) -> ColumnRole {
+        if self.features.iter().any(|one| one.words().is_some() && one.name() == column) {
+            ColumnRole::Words
+        } else if self.label.has_targets() && self.label.reads(column) {
+            ColumnRole::Target
+        } else {
+            self.max_windows_per_text.map_or(ColumnRole::Other, ColumnRole::Windows)
         }
-        warnings
+    }
+
+    /// Returns all warnings of the account of a table that was read with this specification.
+    #[must_use]
+    pub fn account_warnings(&self, account: &RowAccount) -> Vec<String> {
+        account.warnings_by_role(|column| self.column_role(column))
     }
 
     /// Returns the share of a column's cells from which a change causes a warning.
@@ -302,4 +303,9 @@ impl JobSpec {
              which needs release 0.5.0 at all parties."
         ))
     }
+}
+
+/// Removes the error of the fixed-point encoding from a count without noise.
+pub(super) fn round_if_exact(count: f64, noise: f64) -> f64 {
+    if noise > 0.0 { count } else { count.round() }
 }

@@ -48,7 +48,9 @@ pub use crate::data::{
 };
 pub use crate::data::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, Words};
 pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
-pub use crate::data::{DEFAULT_SEPARATORS, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task};
+pub use crate::data::{
+    DEFAULT_SEPARATORS, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task, describe_unoffered,
+};
 pub use crate::data::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,

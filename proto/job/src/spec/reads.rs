@@ -90,6 +90,16 @@ impl fmt::Display for ColumnRead<'_> {
 }
 
 impl JobSpec {
+    /// Returns the job as far as an agency's columns are concerned: the targets that are absent there are not read.
+    #[must_use]
+    pub fn at_agency(&self, agency: &str) -> Cow<'_, Self> {
+        if !self.data.absent_targets.contains_key(agency) {
+            return Cow::Borrowed(self);
+        }
+        let job = self.clone();
+        Cow::Owned(Self { data: job.data.at_agency(agency), ..job })
+    }
+
     /// Returns every column that the job reads in any role (such as feature, label, group or person identifier),
     /// possibly with duplicates.
     #[must_use]
@@ -150,6 +160,8 @@ impl DataSpec {
             arrays_as_pixels: _,
             class_names: _,
             optional_targets: _,
+            absent_targets: _,
+            unoffered_targets: _,
             balance_exposures: _,
             groups,
             bounds_from: _,
@@ -157,7 +169,8 @@ impl DataSpec {
         // `LabelSpec::columns` covers `column`, and the targets in `values`.
         let LabelSpec { column: _, values: _, duration, exposure, class_weights: _, titles: _ } =
             label;
-        let label = label.columns().chain(duration).chain(exposure);
+        let label = label.columns().filter(|name| !self.is_unoffered(name));
+        let label = label.chain(duration).chain(exposure);
         let prompts = text.iter().flat_map(TextSpec::prompt_columns).map(ColumnRead::one);
         let text = text.iter().flat_map(|text| {
             let TextSpec {
@@ -180,7 +193,9 @@ impl DataSpec {
         let groups = groups.iter().map(|GroupSpec { column, values: _, edges: _ }| column);
         let single = label.chain(text).chain(groups).map(|column| ColumnRead::one(column));
         let person = person_column.iter().map(|column| ColumnRead::person(column));
-        let all = features.iter().map(|feature| feature.column_read(self)).chain(single);
+        let features =
+            features.iter().filter(|one| !(one.is_array() && self.is_unoffered(one.name())));
+        let all = features.map(|feature| feature.column_read(self)).chain(single);
         let key = key_column.iter().filter(|_| key_column != person_column);
         let key = key.map(|column| ColumnRead { is_key: true, ..ColumnRead::one(column) });
         all.chain(prompts).chain(person).chain(key).collect()

@@ -1,9 +1,10 @@
 //! Classifies a job's features as model inputs or as regression targets, which a custom network can predict instead of
 //! a label.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::{DataSpec, FeatureSpec, JobSpec, ModelSpec, SpecError};
+use super::{DataSpec, FeatureSpec, JobSpec, ModelSpec, SpecError, require};
 use crate::data::NO_LABEL;
 use crate::family::Graph;
 
@@ -77,6 +78,17 @@ impl JobSpec {
     /// Checks that only targets of a network's own loss may be absent. They must be arrays, because the missing cells of
     /// other features are imputed.
     pub(super) fn check_optional_targets(&self) -> Result<(), SpecError> {
+        let data = &self.data;
+        let optional: BTreeSet<&str> = data.optional_columns().collect();
+        let are_absent = |names: &Vec<String>| {
+            !names.is_empty() && names.iter().all(|name| optional.contains(name.as_str()))
+        };
+        let problem =
+            "must name some of several targets: remove this setting, which a submission sets";
+        require(data.absent_targets.values().all(are_absent), "data.absent_targets", problem)?;
+        let is_valid = data.unoffered_targets.is_empty()
+            || (data.label.has_targets() && are_absent(&data.unoffered_targets));
+        require(is_valid, "data.unoffered_targets", "must name columns of data.label.targets")?;
         let inputs = self.model.family().custom_network().map_or(&[][..], |graph| &graph.inputs);
         let is_target = |name: &String| {
             inputs.iter().any(|input| input.target && input.column.as_ref() == Some(name))

@@ -75,10 +75,10 @@ impl Comparison {
         let mut compared = Vec::new();
         for (at, model) in models.iter().enumerate() {
             let first = models.first().filter(|_| at > 0);
-            let metric = |(name, interval): (&str, Interval)| ComparedMetric {
-                name: name.to_owned(),
+            let metric = |(name, interval): (String, Interval)| ComparedMetric {
+                difference: first.and_then(|first| model.difference_from(first, &name)),
+                name,
                 interval,
-                difference: first.and_then(|first| model.difference_from(first, name)),
             };
             compared.push(ComparedModel {
                 model: model.name.to_owned(),
@@ -144,16 +144,19 @@ impl Evaluated<'_> {
         )
     }
 
-    fn figures(&self) -> Vec<(&str, Interval)> {
+    fn figures(&self) -> Vec<(String, Interval)> {
         let Some(quality) = self.quality() else { return Vec::new() };
         if self.is_base {
-            return quality.base.iter().map(|figure| (figure.name.as_str(), figure.base)).collect();
+            return quality.base.iter().map(|figure| (figure.name.clone(), figure.base)).collect();
         }
         let is_shown = |name: &str| {
             !(OMITTED.contains(&name) || (self.card.model.tokens && name == "accuracy"))
         };
-        let figures = quality.figures.iter().map(|figure| (figure.name.as_str(), figure.interval));
-        figures.filter(|(name, _)| is_shown(name)).collect()
+        let figures = quality.figures.iter().map(|figure| (figure.name.clone(), figure.interval));
+        let tasks = self.card.tasks.iter().flat_map(|all| &all.tasks);
+        let tasks = tasks
+            .filter_map(|task| Some((format!("{} of {}", task.metric, task.name), task.interval?)));
+        figures.filter(|(name, _)| is_shown(name)).chain(tasks).collect()
     }
 
     fn figure(&self, name: &str) -> Option<Interval> {

@@ -34,6 +34,9 @@ pub struct TaskFigures {
     pub metric: String,
     /// The metric on held-out records with its 95 % interval; absent without an evaluation, or if noise hides its labels.
     pub interval: Option<Interval>,
+    /// Whether no agency offered the target, so that the model does not predict it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unoffered: bool,
 }
 
 impl Tasks {
@@ -49,11 +52,18 @@ impl Tasks {
         let chosen = plan.model_selection(state).evaluation.and_then(|at| sums.get(at as usize));
         let results = chosen.or(sums.last()).and_then(|(_, sum)| job.task_results(sum, z_score(1)));
         let (counts, labels_noise) = plan.label_counts(state).unzip();
-        let figures = |(index, task): (usize, Task)| TaskFigures {
-            labels: counts.as_ref().and_then(|all| Some(all.get(task.target)?.max(0.0).round())),
-            metric: if task.is_yes_or_no() { "AUC" } else { "accuracy" }.to_owned(),
-            interval: results.as_ref().and_then(|results| *results.metrics.get(index)?),
-            name: task.name,
+        let is_predicted = job.spec().data.predicted_tasks();
+        let figures = |(index, task): (usize, Task)| {
+            let labels =
+                counts.as_ref().and_then(|all| Some(all.get(task.target)?.max(0.0).round()));
+            let interval = results.as_ref().and_then(|results| *results.metrics.get(index)?);
+            TaskFigures {
+                labels: labels.filter(|_| is_predicted[index]),
+                metric: if task.is_yes_or_no() { "AUC" } else { "accuracy" }.to_owned(),
+                interval: interval.filter(|_| is_predicted[index]),
+                unoffered: !is_predicted[index],
+                name: task.name,
+            }
         };
         Some(Self {
             tasks: label.tasks().into_iter().enumerate().map(figures).collect(),
@@ -111,6 +121,7 @@ impl TaskFigures {
     fn describe_value(&self) -> String {
         match self.interval {
             Some(Interval { value, low, high }) => format!("{value:.3} ({low:.3} to {high:.3})"),
+            None if self.unoffered => "not measured: no agency offers this target".to_owned(),
             None => "not measured".to_owned(),
         }
     }

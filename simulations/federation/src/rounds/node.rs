@@ -205,7 +205,7 @@ impl VirtualNode {
             split_origin: Arc::new(String::new),
             declared_records: node_setup.declared_records,
             load: Arc::new(move |preparation| {
-                let spec = &preparation.job.data_spec();
+                let spec = &preparation.data;
                 Dataset::load_csv(&table, spec, &files).map_err(Into::into)
             }),
             compute_sums: query_sum_computer(node_setup.table.clone()),

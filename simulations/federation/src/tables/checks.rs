@@ -47,7 +47,8 @@ impl Tables {
         warnings.extend(self.out_of_bounds_warnings(spec, is_reported));
         warnings.extend(self.missing_target_warnings(job));
         let (names, target_labels) = self.count_labels(job);
-        warnings.extend(unlabelled_targets_warning(&names, &target_labels));
+        warnings.extend(spec.unoffered_warning());
+        warnings.extend(unlabelled_targets_warning(spec, &names, &target_labels));
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
@@ -60,13 +61,13 @@ impl Tables {
             let column = entry.column.as_deref().unwrap_or_default();
             match entry.reason {
                 Change::Unlisted => spec.optional_columns().any(|target| target == column),
-                Change::Cut => spec.has_words() && spec.text.is_none(),
+                Change::Cut => {
+                    spec.has_words() && spec.text.as_ref().is_none_or(|text| text.column != column)
+                }
                 reason => reason == Change::Sampled,
             }
         });
-        warnings.extend(
-            spec.reword_warnings(others.warnings_above(|_| 0.0, spec.max_windows_per_text)),
-        );
+        warnings.extend(spec.account_warnings(&others));
         warnings.extend(self.test_table_warnings(job, &account)?);
         Ok(Findings { account, warnings, target_labels })
     }
@@ -131,7 +132,7 @@ impl Tables {
                 let (rows, column) = (entry.rows.count, entry.column.unwrap_or_default());
                 format!("{name}: {column} is beyond the bounds of training in {rows} of {} rows, and is scored with its real values", table.len())
             }));
-            let found = job.data.reword_warnings(account.warnings());
+            let found = job.data.account_warnings(&account);
             warnings.extend(found.iter().map(|warning| format!("{name}: {warning}")));
         }
         Ok(warnings)
@@ -444,10 +445,16 @@ impl Tables {
     }
 }
 
-/// Returns a warning that names the targets without any label.
-fn unlabelled_targets_warning(targets: &[String], labels: &[u64]) -> Option<String> {
-    let unlabelled = targets.iter().zip(labels).filter(|(_, labels)| **labels == 0);
-    let names = Vec::from_iter(unlabelled.map(|(target, _)| target.as_str()));
+/// Returns a warning that names the offered targets without any label.
+fn unlabelled_targets_warning(
+    spec: &DataSpec,
+    targets: &[String],
+    labels: &[u64],
+) -> Option<String> {
+    let is_predicted = spec.predicted_tasks();
+    let unlabelled =
+        (0..targets.len()).filter(|at| labels[*at] == 0 && is_predicted.get(*at) != Some(&false));
+    let names = Vec::from_iter(unlabelled.map(|at| targets[at].as_str()));
     let subject = match names[..] {
         [] => return None,
         [name] => format!("the target {name} has"),

@@ -262,6 +262,7 @@ fn compute_results(
             target.labels = Some(labels);
         }
         (summary.row_account, summary.table_warnings) = (Some(account), warnings);
+        summary.warnings.extend(plan.unlabelled_targets_warning(task.job, state));
         summary.warnings.extend(plan.person_weight_warning(
             task.job,
             state,
@@ -373,7 +374,7 @@ fn write_released_model(task: &FinishTask<'_>, replayed: &Replay) -> Result<(), 
     let refuse = |e: &dyn std::fmt::Display| SimulationError::results(path, e);
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let description = ModelDescription::from_job(job, &replayed.state.normalisation);
-    let mut metadata = description.to_metadata_of(job).map_err(|e| refuse(&e))?;
+    let mut metadata = description.to_metadata_of(job, &replayed.state).map_err(|e| refuse(&e))?;
     if let Some(scenario) = task.scenario {
         let rules = TableFormat::to_reading_rules(&scenario.training_formats(), &description.data);
         metadata.extend([rules.to_entry()]);

@@ -46,7 +46,7 @@ fn texts_become_hashed_words_of_a_regression_in_the_order_of_the_options() {
     let words = drafted.job.data.features.iter().filter_map(|feature| {
         feature.words().map(|words| (feature.name(), words.buckets, words.max_words, words.norm))
     });
-    assert_eq!(Vec::from_iter(words), [("title", 4096, 256, 4.0), ("story", 1024, 256, 1.5)]);
+    assert_eq!(Vec::from_iter(words), [("title", 8192, 256, 4.0), ("story", 2048, 256, 1.5)]);
     assert!(matches!(&drafted.job.model, ModelSpec::Mlp(model) if model.hidden.is_empty()));
     assert!(drafted.feature("age").is_some() && !drafted.printed.contains("The card gives"));
 
@@ -96,7 +96,7 @@ fn a_public_list_keeps_its_rare_codes_and_reports_the_unlisted_ones() {
 
 #[test]
 fn more_outputs_get_fewer_buckets() {
-    for (codes, buckets) in [(256, 4096), (257, 2048), (1500, 2048), (1501, 1024)] {
+    for (codes, buckets) in [(64, 8192), (65, 4096), (257, 2048), (1500, 2048), (1501, 1024)] {
         let list =
             (1..=codes).fold("code\n".to_owned(), |text, code| text + &format!("{code:02}\n"));
         let drafted = with_codes(&list, "--text story", run_new);
@@ -149,6 +149,32 @@ fn lists_in_json_lines_are_a_target() {
 }
 
 #[test]
+fn a_target_that_the_table_lacks_is_kept_with_a_warning() {
+    let list = "target,code,title\nweather,01,rain\nweather,02,snow\n";
+    let drafted =
+        with_codes(list, "--target weather --target injured --multilabel weather", run_new);
+    assert!(drafted.printed.contains("No agency of the job offers weather, injured"));
+    assert_eq!(target(&drafted, "weather").titles, ["rain", "snow"]);
+    assert_eq!(target(&drafted, "injured"), TargetSpec::of_unknown_kind("injured"));
+}
+
+#[test]
+fn none_among_the_labels_of_several_targets_is_reported() {
+    let rows = table("age,y,grade,codes", 300, |row, random| {
+        let (grade, codes) =
+            (["1", "2", "3", "None"][row % 4], ["11", "12", "11;12", "None"][row % 4]);
+        format!("{},{},{grade},{codes}", random.between(18, 60), ["no", "yes"][random.flip(0.5)])
+    });
+    let printed = run_new(&rows, "--target grade,codes --category grade").printed;
+    for expected in [
+        "\"grade\" has \"None\" in 75 rows, which is read as a missing",
+        "75 rows, which means that no code",
+    ] {
+        assert!(printed.contains(expected), "{printed}");
+    }
+}
+
+#[test]
 fn what_cannot_be_combined_is_refused_by_name() {
     for (arguments, expected) in [
         ("--text story --family trees", "\"trees\" cannot read texts"),
@@ -156,7 +182,7 @@ fn what_cannot_be_combined_is_refused_by_name() {
         ("--target cost", "\"cost\" holds numbers"),
         ("--target fatal --duration age", "--duration"),
         ("--target fatal --positive maybe", "no yes-or-no target has"),
-        ("--target fatal,prats", "prats"),
+        ("--target fatal,prats", "did you mean \"parts\""),
         ("--target Y", "twice"),
         ("--text y", "--target and --text"),
         ("--multilabel parts", "no target"),

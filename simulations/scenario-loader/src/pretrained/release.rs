@@ -24,8 +24,16 @@ const RESUBMIT: &str =
 const FREE_SETTINGS: [&str; 1] = ["microbatch"];
 
 /// The settings of `[data]` that give the parameters their meaning, apart from `text`. The job's defaults inherit the split.
-const DATA_SETTINGS: [&str; 6] =
-    ["label", "features", "arrays_as_pixels", "class_names", "dates", "bounds_from"];
+const DATA_SETTINGS: [&str; 8] = [
+    "label",
+    "optional_targets",
+    "unoffered_targets",
+    "features",
+    "arrays_as_pixels",
+    "class_names",
+    "dates",
+    "bounds_from",
+];
 
 /// If `folder` holds a release, rewrites the job to continue it, and returns the release.
 pub(super) fn resolve(job: &mut Table, folder: &Path) -> Result<Option<BaseRelease>, String> {

@@ -145,6 +145,7 @@ impl Sweep {
             job.secure_aggregation = parsed.job.secure_aggregation;
         }
         parsed.source.choose_key(&mut job);
+        parsed.source.apply_offers(&mut job).map_err(|e| scenario_error(e.to_string()))?;
         job.validate_simulated().map_err(|e| scenario_error(e.to_string()))?;
         // The keys of cached results have the defaults for the job file's own agencies.
         let JobSpec { agencies, secure_aggregation, data, .. } = job.outline();

@@ -21,6 +21,7 @@ use crate::source::Table;
 use crate::table::bad_rows::{ReadMode, Skipped};
 use crate::table::cells::TypedRow;
 use crate::table::omissions::Omissions;
+use crate::table::targets::OptionalColumnsTable;
 
 /// Maximum number of spans that are displayed.
 const MAX_SHOWN_SPANS: usize = 12;
@@ -76,6 +77,7 @@ pub fn preview(
     assets: &Assets,
 ) -> Result<Option<Preview>, DataError> {
     let Some(text) = &spec.text else { return Ok(None) };
+    let table = &mut OptionalColumnsTable::new(table, spec);
     let (mut sample, _tokenizers) = (Sample::new(table), TokenizerCache::enable());
     let Tokenized { first, units, skipped } = tokenize(&mut sample, spec, text, assets)?;
     let limit = spec.max_windows_per_text.map_or(usize::MAX, |windows| windows as usize);

@@ -93,6 +93,7 @@ fn describe_query_columns(query: &QuerySpec) -> Vec<String> {
 }
 
 fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
+    const UNREAD_NOTE: &str = "(a target that is not read here, because your card did not list it)";
     let data = &spec.data;
     let feature = |feature_use: FeatureUse<'_>| {
         let (name, target_note) =
@@ -102,6 +103,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
             None => name.clone(),
         };
         match feature_use.feature {
+            feature if data.is_unoffered(feature.name()) => format!("{name} {UNREAD_NOTE}"),
             FeatureSpec::Numeric { min, max, .. } => {
                 format!("{name} (a number, clamped to {min} to {max}{target_note})")
             }
@@ -148,6 +150,7 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
         LabelValues::Count { max } => {
             format!("{column} (the target: a count, clamped to at most {max})")
         }
+        _ if data.is_unoffered(column) => format!("{column} {UNREAD_NOTE}"),
         LabelValues::Targets(_) => format!("{column} (a target, if your table has it)"),
         _ => format!("{column} (the target)"),
     });

@@ -281,7 +281,8 @@ impl JobBrief {
     /// Builds the brief of a job.
     pub fn new(job: &Job, inputs: &BriefInputs<'_>) -> Self {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
-        let declared_records = job.declared_by(inputs.agency);
+        let (declared_records, own_job) =
+            (job.declared_by(inputs.agency), spec.at_agency(inputs.agency));
         let member = |entry: &tributary_job::RosterEntry| RosterMember {
             agency: entry.agency.clone(),
             fingerprint: fingerprint_of(entry),
@@ -312,8 +313,8 @@ impl JobBrief {
                 version: inputs.version.clone(),
                 rows: inputs.rows,
                 declared_records,
-                columns: description::describe_columns(spec),
-                unshown: unshown_columns(inputs.policy, spec, card),
+                columns: description::describe_columns(&own_job),
+                unshown: unshown_columns(inputs.policy, &own_job, card),
                 has_card: card.is_some(),
             },
             privacy: summarise_privacy(job),

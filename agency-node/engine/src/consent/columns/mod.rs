@@ -18,6 +18,7 @@ pub type CardLookup = Result<Option<DatasetCard>, UnreadableCard>;
 #[derive(Clone, Copy)]
 pub(super) struct ColumnCheck<'a> {
     pub(super) policy: &'a Policy,
+    /// The job [at this agency](JobSpec::at_agency).
     pub(super) spec: &'a JobSpec,
     pub(super) card: &'a CardLookup,
 }
@@ -99,15 +100,6 @@ impl ColumnCheck<'_> {
             None => format!("but the dataset {dataset} has no card"),
         };
         let unlisted = unshown_columns(self.policy, self.spec, card).not_on_card;
-        // A card cannot show that a table lacks a column, so a target that the table may lack needs the review too.
-        let is_optional =
-            |name: &String| self.spec.data.optional_columns().any(|optional| optional == name);
-        if !unlisted.is_empty() && unlisted.iter().all(is_optional) {
-            let names = unlisted.join(", ");
-            return Some(format!(
-                "the job has the targets {names}, {reason}; it reads those that the table has, and needs none of them"
-            ));
-        }
         describe_reads(&unlisted, &reason)
     }
 

@@ -198,7 +198,7 @@ impl JobCase<'_> {
     /// Columns that the job reads and that the dataset's card hides.
     pub fn hidden_columns(&self, policy: &Policy, consent: &Consent) -> Vec<String> {
         let card = self.effective_card(consent);
-        ColumnCheck { policy, spec: self.spec, card: &card }.hidden_names()
+        ColumnCheck { policy, spec: &self.spec.at_agency(self.agency), card: &card }.hidden_names()
     }
 }
 
@@ -265,7 +265,8 @@ fn find_basis(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict
         return verdict;
     }
     let (card, is_query) = (case.effective_card(consent), case.spec.query.is_some());
-    let columns = ColumnCheck { policy, spec: case.spec, card: &card };
+    let own_job = case.spec.at_agency(case.agency);
+    let columns = ColumnCheck { policy, spec: &own_job, card: &card };
     // No approval lets a query read a hidden column, because the answer directly reveals the column's contents.
     if let Some(hidden) = columns.describe_hidden().filter(|_| is_query && card.is_ok()) {
         return Verdict::HiddenColumn(hidden);

@@ -538,6 +538,22 @@ fn column_derived_from_a_hidden_column_is_hidden() {
     assert_eq!(fixture.verdict(), Verdict::Granted(ApprovalBasis::Policy));
 }
 
+#[test]
+fn a_target_that_is_not_on_the_card_needs_a_review_only_if_the_job_reads_it_here() {
+    use tributary_job::spec::{LabelSpec, TargetSpec};
+
+    let mut fixture = new_fixture();
+    fixture.rules.auto = Some(automatic_bounds());
+    fixture.card = Some(Ok(Some(card_for(&fixture.spec))));
+    fixture.spec.data.label =
+        LabelSpec::several(["y", "rash"].map(TargetSpec::of_unknown_kind).into());
+    let absent_at = |agency: &str| [(agency.to_owned(), vec!["rash".to_owned()])].into();
+    fixture.spec.data.absent_targets = absent_at("b");
+    assert!(fixture.pending_reason().contains("the job reads rash"));
+    fixture.spec.data.absent_targets = absent_at("a");
+    assert_eq!(fixture.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
+}
+
 /// The agencies' names would appear in the documents of a model that may be distributed to anyone.
 #[test]
 fn model_card_that_names_agencies_is_never_auto_approved() {

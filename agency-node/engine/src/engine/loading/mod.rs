@@ -134,6 +134,7 @@ impl Engine {
             preparation: Preparation {
                 reservations: self.list_reservations(&job, placement),
                 fits_memory: self.fits_memory_with_features(&job),
+                data: job.data_spec().at_agency(&setup.agency),
                 job,
                 periods,
                 placement,

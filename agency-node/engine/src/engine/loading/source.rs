@@ -9,6 +9,7 @@ use tributary_data::periods::PeriodFilter;
 use tributary_data::{DataError, Dataset};
 use tributary_dp::SecretRng;
 use tributary_job::query::{Grid, QuerySpec};
+use tributary_job::spec::DataSpec;
 use tributary_job::{Job, JobHash, Placement};
 use tributary_training::trainer::FrozenEncoder;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
@@ -95,6 +96,8 @@ pub type FeaturePreparer = Arc<
 pub struct Preparation {
     /// The job.
     pub job: Job,
+    /// How this agency reads its table for the job.
+    pub data: DataSpec,
     /// The periods of its reservation.
     pub periods: Option<PeriodFilter>,
     /// The place with which the job was admitted.

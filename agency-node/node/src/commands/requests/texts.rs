@@ -74,7 +74,7 @@ impl TextReader {
         let own =
             job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency)?;
         Some(Self {
-            spec: job.data_spec(),
+            spec: job.data_spec().at_agency(&context.config.agency),
             assets: Assets::new(assets_folder(context)),
             declared: own.declared_records,
             job: job.hash().to_string().chars().take(12).collect(),

@@ -75,7 +75,7 @@ impl Reader {
     }
 
     pub(super) fn is_loading(&self) -> bool {
-        !self.running_loads().is_empty()
+        self.running_loads().iter().any(|load| !load.is_suspended.load(Ordering::Relaxed))
     }
 
     pub(super) fn compute_sums(
@@ -119,17 +119,12 @@ impl Reader {
         &self,
         preparation: &Preparation,
     ) -> Result<(Dataset, Skipped), DatasetProblem> {
-        let Preparation { job, periods, flags, .. } = preparation;
+        let Preparation { data, periods, flags, .. } = preparation;
         prepared::place(self.settings.store.as_ref(), preparation, |store| {
             let create = store.map(|store| || store.create_rows());
             let stores = create.as_ref().map(|create| create as StoreFactory<'_>);
             self.read_for_job(periods.as_ref(), |records| {
-                records.load_into(
-                    &job.data_spec(),
-                    &self.settings.assets,
-                    stores,
-                    &flags.is_cancelled,
-                )
+                records.load_into(data, &self.settings.assets, stores, &flags.is_cancelled)
             })
         })
     }

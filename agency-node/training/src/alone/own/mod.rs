@@ -44,7 +44,7 @@ const PREDICTED_ROWS: usize = 1024;
 /// The regressions would not fit into the memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "has too many records, words and classes for a regression in memory: use a sample of the table"
+    "has too many records, inputs and classes for a regression in memory: use a sample of the table"
 )]
 pub struct TooLarge;
 
@@ -67,8 +67,8 @@ pub struct OwnModel {
 /// The shared model that a regression adapts.
 #[derive(Debug, Clone, Copy)]
 pub struct Shared<'a> {
-    /// Its label. The regression's own label begins with the same targets, and each of these with the same outputs.
-    pub label: &'a LabelSpec,
+    /// Its data. The regression's own label begins with the same targets, and each of those that it predicts with the same outputs.
+    pub data: &'a DataSpec,
     /// Its weight, unless the unseen records are to choose it. A given 0 also removes it from the tasks without labels.
     pub weight: Option<f32>,
 }
@@ -99,7 +99,7 @@ impl OwnModel {
         if values > MAX_VALUES {
             return Err(TooLarge);
         }
-        let mut tasks = list_tasks(data, shared.map(|shared| shared.label));
+        let mut tasks = list_tasks(data, shared.map(|shared| shared.data));
         let labelled: Vec<Vec<(usize, u32)>> = (0..tasks.len())
             .map(|task| find_labelled(&examples.labels, task, tasks.len()))
             .collect();
@@ -145,7 +145,12 @@ impl OwnModel {
         data: &DataSpec,
         sources: &[Source<'_>],
     ) -> Result<Option<Self>, TrainerError> {
+        let rows: usize = sources.iter().map(|source| source.rows.len()).sum();
+        if rows.saturating_mul(data.array_elements()) > MAX_VALUES {
+            return Ok(None);
+        }
         let mut examples = Examples::default();
+        examples.records.has_large_arrays = true;
         for source in sources {
             examples.append((&mut *trainer, uses_encoder), data, *source, false)?;
         }
@@ -159,7 +164,7 @@ impl OwnModel {
         data: &DataSpec,
         test: Source<'_>,
     ) -> Result<Scores, TrainerError> {
-        let mut records = Records::default();
+        let mut records = Records { has_large_arrays: true, ..Records::default() };
         records.append((trainer, self.uses_encoder(data)), data, test)?;
         let (expected, found) = (self.features.factors.len(), records.width);
         self.score(data, &records, test).map_err(|_| TrainerError::FeatureWidth { expected, found })
@@ -269,21 +274,24 @@ impl OwnModel {
     }
 }
 
-/// Returns, for each task of `own`, its outputs among those of a shared model. A task that this model lacks has none.
+/// Returns, for each task of `own`, its outputs among those of a shared model. A task that this model does not predict has none.
 #[must_use]
-pub fn shared_outputs(own: &LabelSpec, shared: &LabelSpec) -> Vec<Range<usize>> {
+pub fn shared_outputs(own: &LabelSpec, shared: &DataSpec) -> Vec<Range<usize>> {
+    let (is_predicted, shared) = (shared.predicted_tasks(), &shared.label);
     let (known, first_tasks) = (shared.tasks(), (own.first_tasks(), shared.first_tasks()));
     let find = |(index, task): (usize, &tributary_job::spec::Task)| {
         let position = first_tasks.1.get(task.target)? + index - first_tasks.0[task.target];
-        let found = known.get(position).filter(|found| found.target == task.target)?;
+        let found = known
+            .get(position)
+            .filter(|found| found.target == task.target && is_predicted[position])?;
         Some(found.outputs.clone()).filter(|outputs| outputs.len() <= task.outputs.len())
     };
     own.tasks().iter().enumerate().map(|task| find(task).unwrap_or(0..0)).collect()
 }
 
 /// Returns the tasks without their regressions.
-fn list_tasks(data: &DataSpec, shared: Option<&LabelSpec>) -> Vec<TaskModel> {
-    let outputs = shared_outputs(&data.label, shared.unwrap_or(&LabelSpec::default()));
+fn list_tasks(data: &DataSpec, shared: Option<&DataSpec>) -> Vec<TaskModel> {
+    let outputs = shared_outputs(&data.label, shared.unwrap_or(&DataSpec::default()));
     let unfitted = |(task, shared)| TaskModel {
         task,
         shared,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::spec::{DataSpec, LabelSpec};
+use tributary_job::spec::DataSpec;
 
 use super::features::{Features, min_width};
 use super::{OwnModel, list_tasks};
@@ -37,7 +37,7 @@ impl OwnModel {
 
     /// Restores a model from [`Self::to_tensors`] and the arguments of [`Self::fit`]. Returns `None` if they do not agree.
     #[must_use]
-    pub fn from_tensors(data: &DataSpec, shared: &LabelSpec, mut tensors: Tensors) -> Option<Self> {
+    pub fn from_tensors(data: &DataSpec, shared: &DataSpec, mut tensors: Tensors) -> Option<Self> {
         if data.label.targets().is_empty() || tensors.values().flatten().any(|v| !v.is_finite()) {
             return None;
         }

@@ -103,7 +103,7 @@ fn a_task_with_few_labels_learns_from_a_well_labelled_one() {
 fn unseen_records_choose_the_weight_and_may_choose_zero() {
     let own = Sample::new(TWO_TASKS, (60, 1), parity(60));
     let fit = |is_unseen, shared: &dyn Fn(u32) -> Vec<f32>| {
-        let base = Shared { label: &own.data.label, weight: None };
+        let base = Shared { data: &own.data, weight: None };
         let (model, losses) =
             OwnModel::fit(&own.data, &own.examples(is_unseen, shared), Some(base)).unwrap();
         (model.weight(), losses.len())
@@ -120,7 +120,7 @@ fn a_task_without_labels_keeps_the_shared_scores_unless_the_user_drops_them() {
     let (own, test) =
         (Sample::new(TWO_TASKS, (60, 1), parity(0)), Sample::new(TWO_TASKS, (50, 2), parity(50)));
     let predict = |weight| {
-        let base = Shared { label: &own.data.label, weight: Some(weight) };
+        let base = Shared { data: &own.data, weight: Some(weight) };
         let (model, _) =
             OwnModel::fit(&own.data, &own.examples(false, knows_parity), Some(base)).unwrap();
         model.predict(&test.examples(false, knows_parity).records).unwrap()
@@ -136,14 +136,14 @@ fn a_new_task_reads_the_shared_scores_and_survives_storage() {
         Sample::new(TWO_TASKS, (60, 1), parity(25)),
         Sample::new(TWO_TASKS, (500, 2), parity(500)),
     );
-    let label = &LabelSpec::one_versus_rest("a", "1");
+    let data = &DataSpec::new(LabelSpec::one_versus_rest("a", "1"), Vec::new());
     let shared = |number| knows_parity(number)[..1].to_vec();
-    let base = Shared { label, weight: Some(1.0) };
+    let base = Shared { data, weight: Some(1.0) };
     let (model, _) = OwnModel::fit(&own.data, &own.examples(false, shared), Some(base)).unwrap();
     let scores = test.score(&model, shared);
     assert!(auc(&scores, 1) > 0.99);
     let tensors = model.to_tensors();
-    let restored = OwnModel::from_tensors(&own.data, label, tensors.clone()).unwrap();
+    let restored = OwnModel::from_tensors(&own.data, data, tensors.clone()).unwrap();
     assert_eq!(test.score(&restored, shared), scores);
     let without_shared = test.examples(false, |_| Vec::new());
     assert_eq!(restored.predict(&without_shared.records), Err(Mismatch));
@@ -152,7 +152,7 @@ fn a_new_task_reads_the_shared_scores_and_survives_storage() {
     {
         let mut damaged = tensors.clone();
         damaged.get_mut(name).unwrap().pop();
-        assert!(OwnModel::from_tensors(&own.data, label, damaged).is_none(), "{name}");
+        assert!(OwnModel::from_tensors(&own.data, data, damaged).is_none(), "{name}");
     }
 }
 
@@ -181,7 +181,21 @@ fn the_shared_outputs_are_found_behind_added_classes_and_codes() {
         );
         serde_json::from_str(&format!(r#"{{"targets": [{targets}]}}"#)).unwrap()
     };
-    let shared = label(r#""x", "y""#, r#""p""#, "");
+    let mut shared = DataSpec::new(label(r#""x", "y""#, r#""p""#, ""), Vec::new());
     let own = label(r#""x", "y", "z""#, r#""p", "q""#, r#", {"column": "c", "positive": "1"}"#);
     assert_eq!(shared_outputs(&own, &shared), [0..1, 0..0, 1..3, 0..0]);
+    shared.unoffered_targets = vec!["a".into()];
+    assert_eq!(shared_outputs(&own, &shared), [0..0, 0..0, 1..3, 0..0]);
+}
+
+#[test]
+fn alone_reads_a_large_array_which_an_adapted_model_sees_through_the_shared_one() {
+    let spec = r#"{"features": [{"kind": "array", "column": "scan", "shape": [300], "min": 0, "max": 1}],
+        "label": {"targets": [{"column": "y", "positive": "1"}]}}"#;
+    let data: DataSpec = serde_json::from_str(spec).unwrap();
+    let lines = (0..20).map(|row| format!("\"{:?}\",{}\n", [row % 2; 300], row % 2));
+    let table = format!("scan,y\n{}", lines.collect::<String>());
+    let dataset = Dataset::read_csv(table.as_bytes(), &data).unwrap();
+    let sample = Sample { data, dataset, rows: (0..20).collect(), numbers: Vec::new() };
+    assert_eq!(sample.score_alone(&sample).tasks[0].whole.auc, Some(1.0));
 }

@@ -172,7 +172,7 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     drop(bytes);
     (state.momentum, state.second_moment, state.control) = (Vec::new(), None, None);
     let description = ModelDescription::from_job(&planned_job, &state.normalisation);
-    let mut metadata = description.to_metadata_of(&planned_job)?;
+    let mut metadata = description.to_metadata_of(&planned_job, &state)?;
     let sources = lineage::sources::load_statements(store, &job.id).await?;
     let rules = ReadingRules::from_sources(&planned_job, state.completed, &sources);
     metadata.extend(rules.as_ref().map(ReadingRules::to_entry));

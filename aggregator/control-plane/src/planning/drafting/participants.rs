@@ -75,7 +75,10 @@ pub(super) fn participants<'a>(
         (None, None) => Vec::new(),
     };
     needed.retain(|column| !optional.contains(column));
-    check_offered(&members, &optional)?;
+    check_offered(&members, &optional, request.options.network.is_some())?;
+    // A mistyped target is reported before the agencies that have only the intended one are left out.
+    let listed = members.iter().flat_map(|(_, card)| card.columns.keys());
+    request.options.separate_unoffered(&Vec::from_iter(listed.map(String::as_str)))?;
     let mut exclude =
         |members: &mut Vec<Member<'a>>, reason: &dyn Fn(&Entry, &DatasetCard) -> Option<String>| {
             members.retain(|(entry, card)| {
@@ -119,7 +122,7 @@ pub(super) fn participants<'a>(
             describe_shortage(&request.dataset, &available, &omitted)
         ));
     }
-    check_offered(&members, &optional)?;
+    check_offered(&members, &optional, request.options.network.is_some())?;
     let mut notes: Vec<String> = omitted.iter().map(|one| format!("without {one}")).collect();
     if let Some(first) = untrusted.first().filter(|_| !has_trusting_group) {
         notes.push(format!(
@@ -145,19 +148,25 @@ pub(super) fn merge_cards(members: &[Member<'_>]) -> Columns {
     Columns::merge(codebooks.iter().map(|(agency, codebook)| (*agency, codebook)))
 }
 
-/// Refuses one of several targets that none of these agencies offers.
-fn check_offered(members: &[Member<'_>], targets: &[String]) -> Result<(), String> {
-    for target in targets {
+/// Refuses several targets of which these agencies offer none or, if the job `needs_all`, not all.
+fn check_offered(
+    members: &[Member<'_>],
+    targets: &[String],
+    needs_all: bool,
+) -> Result<(), String> {
+    let refuse = |target: &String| {
         let reasons: Option<Vec<String>> =
             members.iter().map(|(_, card)| missing_target(card, target)).collect();
-        if let Some(((entry, _), why)) = members.first().zip(reasons.iter().flatten().next()) {
-            return Err(format!(
-                "no agency of the job offers the target {target:?}, so remove it. At {}, for example, {why}",
-                entry.agency()
-            ));
-        }
-    }
-    Ok(())
+        let ((entry, _), why) = members.first().zip(reasons?.into_iter().next())?;
+        let others = if needs_all { "so remove it" } else { "nor any other" };
+        Some(format!(
+            "no agency of the job offers the target {target:?}, {others}. At {}, for example, {why}",
+            entry.agency()
+        ))
+    };
+    let refusals: Vec<String> = targets.iter().filter_map(refuse).collect();
+    let is_refused = needs_all || refusals.len() == targets.len();
+    refusals.into_iter().next().filter(|_| is_refused).map_or(Ok(()), Err)
 }
 
 /// Returns the reason, if any, why an agency takes no part in a job with these targets: it hides one, or has none.

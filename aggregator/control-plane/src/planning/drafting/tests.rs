@@ -104,7 +104,7 @@ fn an_agency_may_lack_some_of_several_targets() {
         ..request_with(targets, JobOptions { text: vec!["story".into()], ..JobOptions::default() })
     };
     let (text, notes) = draft_job(&request("late,cause"), &entries).unwrap();
-    let mut job = JobSpec::from_toml(&text).unwrap();
+    let job = JobSpec::from_toml(&text).unwrap();
     assert_eq!(job.agencies, ["ua", "dl", "aa"]);
     assert_eq!(job.data.label.targets()[1].classes, ["ice", "crew", "fog"]);
     assert_eq!(job.data.words().next().map(|(_, words)| words.max_words), Some(80));
@@ -116,19 +116,24 @@ fn an_agency_may_lack_some_of_several_targets() {
         assert!(notes.iter().any(|note| note.contains(line)), "{line}: {notes:?}");
     }
     for (targets, expected) in
-        [("late,cuase", "offers the target \"cuase\""), ("late,distance", "a job of its own")]
+        [("late,cuase", "did you mean \"cause\""), ("late,distance", "a job of its own")]
     {
         let error = draft_job(&request(targets), &entries).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+    let mut unknown = request("weather");
+    unknown.options.more_targets = vec!["wind".into()];
+    assert!(draft_job(&unknown, &entries).unwrap_err().contains("nor any other"));
     let (_, notes) = draft_job(&draft_request("late"), &entries[..3]).unwrap();
     assert!(notes.iter().any(|note| note.ends_with("[--text story]")), "{notes:?}");
 
-    // A job file that someone has written is checked too.
-    let check_targets = crate::catalogue::job_cards::check_targets;
-    assert_eq!(check_targets(&job, &entries), Ok(()));
-    job.agencies = vec!["aa".into(), "b6".into()];
-    assert!(check_targets(&job, &entries).unwrap_err().contains("the target \"cause\""));
+    // A target that no card offers stays in the draft, and the submission marks it.
+    let (text, notes) = draft_job(&request("late,weather,cause"), &entries).unwrap();
+    assert!(notes.concat().contains("No agency of the job offers weather"), "{notes:?}");
+    let mut job = WrittenJob::from_toml(&text).unwrap();
+    crate::catalogue::job_cards::apply_offers(&mut job, &entries).unwrap();
+    assert_eq!(job.data.unoffered_targets, ["weather"]);
+    assert_eq!(job.data.absent_targets["aa"], ["cause", "weather"]);
 }
 
 #[test]

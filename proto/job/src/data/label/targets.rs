@@ -10,8 +10,10 @@ use std::ops::Range;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_value::matching::fold;
+use tributary_value::terminal::printable;
 
 use super::{LabelSpec, LabelValues, MAX_CODES};
+use crate::data::DataSpec;
 use crate::validation::{SpecError, require};
 
 /// Maximum number of targets.
@@ -43,7 +45,8 @@ pub struct TargetSpec {
     /// and `[]` mean that no code applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<String>,
-    /// The character between the codes of a cell; by default both `;` and `|`. A cell may also be a JSON list.
+    /// The character between the codes of a cell. By default, `;` and `|` separate codes, and so does a comma unless one of
+    /// `codes` contains one. A cell may also be a JSON list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separator: Option<String>,
     /// A title for each class or code, or one that describes a yes-or-no target.
@@ -71,6 +74,13 @@ impl Task {
 }
 
 impl TargetSpec {
+    /// Describes a target that no card describes. It is yes or no until an agency adapts the model to its own labels.
+    #[must_use]
+    pub fn of_unknown_kind(column: &str) -> Self {
+        let [positive, negative] = ["yes", "no"].map(|answer| Some(answer.to_owned()));
+        Self { column: column.to_owned(), positive, negative, ..Self::default() }
+    }
+
     /// Converts a binary or multiclass label.
     #[must_use]
     pub fn from_label(label: &LabelSpec) -> Option<Self> {
@@ -261,6 +271,35 @@ impl LabelSpec {
             _ => columns.join(", "),
         }
     }
+}
+
+impl DataSpec {
+    /// Returns for each task whether the model predicts it, which it does unless no agency offered its target.
+    #[must_use]
+    pub fn predicted_tasks(&self) -> Vec<bool> {
+        let of_target = |target: &TargetSpec| {
+            std::iter::repeat_n(!self.is_unoffered(&target.column), target.task_count())
+        };
+        self.label.targets().iter().flat_map(of_target).collect()
+    }
+
+    /// Returns a warning that names the targets that the model does not predict.
+    #[must_use]
+    pub fn unoffered_warning(&self) -> Option<String> {
+        describe_unoffered(&self.unoffered_targets)
+    }
+}
+
+/// Returns the warning about targets that no agency offers, if there are any.
+#[must_use]
+pub fn describe_unoffered(names: &[String]) -> Option<String> {
+    (!names.is_empty()).then(|| {
+        format!(
+            "No agency of the job offers {}, so those predictions are empty. An agency that has such labels can learn from \
+             them with `tributary model adapt`.",
+            printable(&names.join(", "))
+        )
+    })
 }
 
 /// Checks a list of targets.

@@ -8,6 +8,7 @@ mod file;
 mod fixed_defaults;
 mod inheritance;
 mod key;
+mod offers;
 mod passes;
 mod stated;
 

@@ -133,7 +133,10 @@ impl<'a> Tables<'a> {
             };
             let settings = FileSettings { tables: format.clone(), ..self.settings.clone() };
             let table = out.join(POOLED_TABLE);
-            let pooled = catalogue::pool(folder, &self.name, &settings, &numbers, &table)?;
+            let optional = Vec::from_iter(job.data.optional_columns().map(str::to_owned));
+            let roles = catalogue::PooledRoles { optional: &optional, texts: &[] };
+            let pooled =
+                catalogue::pool_for_job(folder, &self.name, &settings, &numbers, roles, &table)?;
             scenario_text(&table, out, Some(&pooled.site), &TableFormat::default(), true)
         })
     }

@@ -123,7 +123,7 @@ fn restart_on_database(federation: &mut Federation, rows: Option<&'static str>) 
     let source = setup.datasets.get_mut("d").unwrap();
     source.is_database = true;
     source.load = Arc::new(move |preparation| {
-        let spec = &preparation.job.data_spec();
+        let spec = &preparation.data;
         let rows = read.rows.lock().unwrap().ok_or(DatasetProblem::Unreadable("down".into()))?;
         Ok(Dataset::read_tolerant(rows.as_bytes(), spec)?.0)
     });

@@ -177,7 +177,8 @@ fn check_terms(
     if let Some(study) = study {
         findings.check_terms(study);
         let person_column = context.policy.person_columns.get(&spec.dataset);
-        let outside = study.asks.uncovered_columns(spec, person_column.map(String::as_str));
+        let own_job = spec.at_agency(&context.config.agency);
+        let outside = study.asks.uncovered_columns(&own_job, person_column.map(String::as_str));
         findings.point_out((!outside.is_empty()).then(|| {
             format!("the job reads {}, which its study does not name", outside.join(", "))
         }));
