@@ -150,7 +150,7 @@ impl LeftOut {
             }
             Reason::NotEncoded { is_text: false } => Remedy::None,
             Reason::NotEncoded { is_text: true } => {
-                Remedy::Step("To use it too, join the texts in one column.")
+                Remedy::Step("To use it too, name each text with --text.")
             }
             Reason::Messages => Remedy::Step("To tune a model on it, make it the target."),
             Reason::FreeText | Reason::Untyped(_) => Remedy::Option("--text", &self.column),

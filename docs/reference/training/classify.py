@@ -1,8 +1,15 @@
-"""Runs an exported text classifier with torch and transformers alone: python classify.py model.safetensors ENCODER < texts.txt"""
+"""Runs an exported text classifier with torch and transformers alone: python classify.py model.safetensors ENCODER < texts.txt
 
+A model that reads several columns takes a CSV table instead, and needs words.py in this folder or in its parent.
+"""
+
+import csv
 import json
+import runpy
 import sys
+from collections.abc import Iterable
 from itertools import zip_longest
+from pathlib import Path
 from typing import Any
 
 import safetensors
@@ -63,13 +70,33 @@ class Features:
         return torch.cat([(1 - share) ** 0.5 * embedding, share**0.5 * words]).mul(self.model.get("embedding_norm", 4))
 
 
-def classify(path: str, encoder: str, texts: list[str]) -> list[dict[str, float]]:
-    """Each text's probability of every class and code or, with a binary label, of the positive one."""
+def read_table(lines: Iterable[str], data: dict[str, Any], scales: dict[str, list[float]]) -> list[tuple[Any, str]]:
+    """Each row's inputs from ``data.features``, and its joined texts."""
+    if "dates" in data:
+        raise SystemExit("error: this script does not read dates")
+    script = Path(__file__).with_name("words.py")
+    words = runpy.run_path(str(script if script.exists() else script.parents[1] / script.name))
+    columns = dict.fromkeys([data["text"]["column"], *(each["column"] for each in data["features"] if each["kind"] == "words")])
+    records = []
+    for row in csv.DictReader(lines):
+        texts = [text for column in columns if (text := row[column].strip()).lower() not in words["MISSING"]]
+        records.append((words["encode"](row, data["features"], scales), "\n".join(texts)))
+    return records
+
+
+def classify(path: str, encoder: str, lines: Iterable[str]) -> list[dict[str, float]]:
+    """Each record's probability of every class and code or, with a binary label, of the positive one."""
     with safetensors.safe_open(path, "pt") as file:
-        model, data = (json.loads(file.metadata()[f"tributary.{key}"]) for key in ("model", "data"))
+        model, data, scales = (json.loads(file.metadata()[f"tributary.{key}"]) for key in ("model", "data", "normalisation"))
         weight, bias = (file.get_tensor(f"base_model.model.classifier.{part}") for part in ("weight", "bias"))
     features, prefix = Features(encoder, model, data), data["text"].get("prefix", "")
-    logits = torch.stack([features.compute(*features.encode(prefix + text)) for text in texts]) @ weight.T + bias
+    records = read_table(lines, data, scales) if data.get("features") else [([], line.rstrip("\n")) for line in lines]
+    inputs = torch.zeros(len(records), weight.shape[1])
+    for row, (columns, text) in zip(inputs, records):
+        row[: len(columns)] = torch.tensor(columns)
+        if text:
+            row[len(columns) :] = features.compute(*features.encode(prefix + text))
+    logits = inputs @ weight.T + bias
     label, names, parts = data["label"], list[str](), []
     for target in label.get("targets", [label]):
         own = logits[:, len(names) :][:, : len(list_outputs(target))]
@@ -82,5 +109,5 @@ def classify(path: str, encoder: str, texts: list[str]) -> list[dict[str, float]
 
 
 if __name__ == "__main__":
-    for probabilities in classify(sys.argv[1], sys.argv[2], [line.rstrip("\n") for line in sys.stdin]):
+    for probabilities in classify(sys.argv[1], sys.argv[2], sys.stdin):
         print(json.dumps(probabilities))

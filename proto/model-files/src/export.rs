@@ -206,7 +206,7 @@ pub(crate) fn decode_with_metadata(
         return Err(ExportError::AdaptedClassifier);
     }
     let description = ModelDescription::from_metadata(&metadata)?;
-    let (inputs, outputs) = (description.data.input_width(), description.data.output_width());
+    let (inputs, outputs) = (description.data.feature_width(), description.data.output_width());
     // An upper bound on the number of `f32` parameters in the file.
     let capacity = bytes.len() / 4;
     let refuse = |expected| Err(ExportError::Length { expected, found: capacity });

@@ -39,7 +39,7 @@ RELATED_NAMES = {
 }
 #: Advice for other libraries' arguments that have no similar argument here.
 ADVICE = {
-    "base": "to train on a pretrained model, use tributary.tune",
+    "base": "to train on a pretrained model, use tributary.tune, or name the columns of texts with text",
     "n_jobs nthread num_threads thread_count": "leave it out, because a simulation uses all cores",
     "early_stopping early_stopping_rounds n_iter_no_change eval_metric": (
         "set the job's [evaluation] and [evaluation.stopping] with settings={'evaluation.stopping.patience': 4, ...}"

@@ -134,6 +134,7 @@ def fit(
             yes or no, or lists of codes. An empty cell is then a missing label.
         text: A column of texts, or several, to read as hashed words beside the other columns. Name the most telling one
             first. The model is then a regression, whose weights start from the titles or names of the classes.
+            With the further argument ``base``, the name or folder of a text encoder, the model also reads the texts' embedding.
         codes: A public list of the target's codes: a file or a frame with the columns ``code`` and ``title``, and ``target`` if
             there are several, or a dictionary of titles by code. Every listed code is learned, however rare.
         multilabel: The targets whose cells list any number of codes, as in ``"0801;0850"`` or ``["a", "b"]``.
@@ -208,6 +209,7 @@ def fit(
         settings, more = {**held_out, **(settings or {})}, {"no_comparisons": True, **more}
     elif target is None:
         raise TypeError("fit needs a target, unless model is a self-supervised network")
+    encoder = more.pop("base", None) if text is not None else None
     given = Given(table, roles)
     if given.columns and (delimiter or encoding):
         raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
@@ -225,7 +227,7 @@ def fit(
         **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
         "kind": kind, "family": family, "keep_all": keep_all, "missing": missing if isinstance(missing, Mapping) else _texts(missing),
         "timezone": timezone, "hours": hours,
-        "network": network, **formats,
+        "network": network, "base": None if encoder is None else os.path.expanduser(encoder), **formats,
     }
     file = given.file(folder / GIVEN / "table.csv", encoding, skip_rows, pattern)
     decisions = _training.show_decisions(_training.draft(file, folder / GIVEN, epsilon, options, changes))

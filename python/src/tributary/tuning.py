@@ -100,7 +100,7 @@ def tune(
         target: The column to train on: conversations, answers, whole texts or labels. The usual names, such as
             ``messages``, ``completion``, ``text`` and ``label``, are detected automatically. A classifier on an encoder
             of texts may have several targets.
-        text: The column that an encoder reads.
+        text: The column that an encoder reads, or several. The classifier then also reads the other columns, as in ``fit``.
         codes: For a classifier, a public list of codes with their titles, as in ``fit``.
         multilabel: For a classifier, the targets whose cells list any number of codes.
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.

@@ -11,7 +11,7 @@ import torch
 import transformers
 import tributary
 
-from .test_model_verbs import QUICK, Verbs
+from .test_model_verbs import QUICK, Verbs, make_rows
 
 NO_LABEL = {"predict": "is a language model"}
 
@@ -48,6 +48,17 @@ class Networks(Verbs):
 
     def test_encoder(self) -> None:
         self.cross(tributary.tune(self.table, self.write_base("bert", "AutoModel"), target="y", context=12, **QUICK))
+
+    def test_an_encoder_beside_other_columns(self) -> None:
+        self.cross(self.fit(text="text", ignore="days", base=self.write_base("bert", "AutoModel")))
+
+    def test_an_agency_adapts_a_network_to_a_new_target(self) -> None:
+        torch.manual_seed(1)
+        shared = tributary.fit(self.table, "days", model=torch.nn.Linear(2, 1), inputs=["p0", "p2"], **QUICK)
+        own, test = (rows.assign(old=(rows["p2"] > 45).astype(int)) for rows in (make_rows(3, 200), self.rows))
+        adapted = shared.adapt(own, test=test, target="old", progress=False)
+        self.assertGreater(adapted.scores["tasks"][0]["adapted"], 0.95)
+        self.assertGreater((adapted.predict_proba(test)["old"].round() == test["old"]).mean(), 0.85)
 
     def test_pretrained(self) -> None:
         self.cross(self.tune_language_model(), NO_LABEL)

@@ -66,6 +66,17 @@ class Encoders(unittest.TestCase):
     def test_the_script_computes_words_and_names_also_in_windows(self):
         self.compare_with_script(MINI_LM, ["knee", "left_eye", "Rücken", "S72.1"], context=600)
 
+    def test_the_script_reads_several_texts_and_other_columns(self):
+        rows = [{**row, "note": f"seen on day {n % 5}", "age": n % 71, "side": "lr"[n % 3 % 2]} for n, row in enumerate(ROWS * 5)]
+        fitted = tributary.tune(rows, MINI_LM, target="label", text=["text", "note"], epsilon=None, rounds=3, progress=False, no_comparisons=True)
+        self.assertEqual([each["column"] for each in fitted.description["data"]["features"]], ["text", "note", "age", "side"])
+        table = self.folder / "new.csv"
+        table.write_text("text,note,age,side\nA gull hit us.,seen late,31,l\nNA,a truck,,r\n,,60,\n")
+        script = runpy.run_path(str(Path(__file__).resolve().parents[3] / "docs/reference/training/classify.py"))
+        expected = script["classify"](str(fitted.save(self.folder / "export") / "model.safetensors"), MINI_LM, table.read_text().splitlines())
+        for own, found in zip(expected, fitted.predict_proba(table), strict=True):
+            self.assertAlmostEqual(found[1], own[fitted.classes_[1]], delta=1e-4)
+
     def test_the_script_reads_a_prompt_and_a_binary_label(self):
         self.compare_with_script(E5, ["knee", "eye"])
 

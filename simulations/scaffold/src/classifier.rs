@@ -1,6 +1,7 @@
 //! `tributary new --base ENCODER`: drafts a job that trains a classifier on a frozen encoder.
 //!
-//! The label is proposed as that of any prediction job, and the other columns as those of a tuning job.
+//! The label is proposed as that of any prediction job. With `--text` the other columns are too, and otherwise they are proposed
+//! as those of a tuning job.
 
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{Ask, JobOptions, Kind, TableHints, text_column};
@@ -18,6 +19,14 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     let mut proposal = source.sample_texts()?.propose(&source.card);
     let cards = CardColumns::merge([(CARD_OWNER, &proposal.codebook)]);
     let label = text_column(&cards, &source.resolved).map_err(|problem| source.error(&problem))?;
+    let options = JobOptions {
+        target: Some(label.clone()),
+        kind: (!source.resolved.has_tasks()).then_some(Kind::Classes),
+        ..source.resolved.clone()
+    };
+    if !options.text.is_empty() {
+        return prediction::draft(source, &options, ask);
+    }
 
     let mut names = vec![label.clone()];
     for name in source
@@ -34,11 +43,6 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     let selected: Vec<&str> = names.iter().map(String::as_str).collect();
     let open = || TextTable::open_columns(source.file, &selected);
     let mut columns = source.count_with_codes(open, &names)?;
-    let options = JobOptions {
-        target: Some(label.clone()),
-        kind: (!source.resolved.has_tasks()).then_some(Kind::Classes),
-        ..source.resolved.clone()
-    };
     let mut of_label = prediction::propose(source, &options, &mut columns, ask)?;
 
     let TableHints { kind, is_card_from_records, decisions, .. } = of_label.hints;

@@ -179,7 +179,7 @@ fn draft(
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
             (None, Some(_)) => tuning::draft(source),
-            (None, None) => prediction::draft(source, ask),
+            (None, None) => prediction::draft(source, &source.resolved, ask),
         }?;
         source.check_encoding(&contents.job)?;
         Ok(contents)

@@ -17,11 +17,15 @@ use crate::{DraftContents, labels};
 ///
 /// # Errors
 /// If the table cannot be read, has no usable target or feature, or the user does not answer a prompt.
-pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, SimulationError> {
+pub(super) fn draft(
+    source: &Source<'_>,
+    options: &JobOptions,
+    ask: Ask<'_>,
+) -> Result<DraftContents, SimulationError> {
     let mut columns = source.count_with_codes(|| source.open(), &source.names)?;
-    let mut proposal = propose(source, &source.resolved, &mut columns, ask)?;
+    let mut proposal = propose(source, options, &mut columns, ask)?;
     proposal.hints.durations = labels::read_durations(source, &proposal)?;
-    proposal.hints.decisions.extend(describe_ranges(&source.resolved, &proposal, &columns));
+    proposal.hints.decisions.extend(describe_ranges(options, &proposal, &columns));
     complete(source, proposal, &columns, ask)
 }
 

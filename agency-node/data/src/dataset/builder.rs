@@ -85,7 +85,7 @@ impl Builder {
             }
         }
         if spec.text.is_some() {
-            features.push(Feature::Plain(spec.input_width()));
+            features.push(Feature::Plain(spec.token_width()));
         }
         let count = |measure: fn(&Feature) -> usize| features.iter().map(measure).sum();
         let widest =

@@ -23,7 +23,7 @@ impl Dataset {
     /// - A vector, and a text as hashed words, has the L2 norm that its feature states.
     /// - The elements of an array are clamped but not scaled, and NaN if missing.
     /// - Categories are one-hot encoded over the listed values.
-    /// - Text is a window's unscaled token IDs, followed by [`PADDING`](crate::PADDING).
+    /// - Text is a window's unscaled token IDs, followed by [`PADDING`](crate::PADDING). It comes after all features.
     ///
     /// If `norm` has fewer entries than there are standardised features, standardisation is skipped for all of them:
     /// each such input is `u` itself, or NaN if it is missing. Models that read unstandardised cells rely on this.
@@ -41,7 +41,7 @@ impl Dataset {
     /// As [`Dataset::features`].
     pub fn add_features(&self, rows: &[u32], norm: &Normalisation, out: &mut Vec<f32>) {
         out.reserve(rows.len() * self.input_width);
-        rows.iter().for_each(|row| self.write(*row as usize, norm, out));
+        rows.iter().for_each(|row| self.write(*row as usize, norm, None, out));
     }
 
     /// Like [`Dataset::add_features`], but appends sparse rows.
@@ -50,19 +50,57 @@ impl Dataset {
     /// As [`Dataset::features`].
     pub fn add_sparse_features(&self, rows: &[u32], norm: &Normalisation, out: &mut SparseRows) {
         for row in rows {
-            self.write(*row as usize, norm, &mut Sparse { out, offset: 0 });
+            self.write(*row as usize, norm, None, &mut Sparse { out, offset: 0 });
             out.finish_row();
         }
     }
 
-    /// Writes one record's inputs to `out`, in specification order.
-    fn write(&self, row: usize, norm: &Normalisation, out: &mut impl Output) {
-        if let Some(frozen) = &self.frozen {
-            let features = frozen.read(row, self.input_width);
-            return out.push_inputs(Row::Dense(&features), 0..self.input_width);
+    /// Like [`Dataset::add_sparse_features`] for one record of a dataset of texts, with `text` in place of its tokens.
+    ///
+    /// # Panics
+    /// As [`Dataset::features`].
+    pub fn add_with_text(
+        &self,
+        row: u32,
+        norm: &Normalisation,
+        text: &[f32],
+        out: &mut SparseRows,
+    ) {
+        self.write(row as usize, norm, Some(text), &mut Sparse { out, offset: 0 });
+        out.finish_row();
+    }
+
+    /// Returns the number of a record's tokens with their padding, in a dataset of texts.
+    pub fn token_width(&self) -> usize {
+        self.plain.width()
+    }
+
+    /// Returns only the tokens `[rows, token_width]` of the given records, in a dataset of texts.
+    ///
+    /// # Panics
+    /// As [`Dataset::features`].
+    pub fn tokens(&self, rows: &[u32]) -> Vec<f32> {
+        let mut tokens = Vec::with_capacity(rows.len() * self.token_width());
+        for row in rows {
+            self.plain
+                .row(*row as usize, &mut Vec::new())
+                .write(0..self.token_width(), &mut tokens);
         }
+        tokens
+    }
+
+    /// Writes one record's inputs to `out`, in specification order.
+    fn write(&self, row: usize, norm: &Normalisation, text: Option<&[f32]>, out: &mut impl Output) {
         let mut buffer = Vec::new();
-        let (numerics, inputs) = (self.numerics.row(row), self.plain.row(row, &mut buffer));
+        let inputs = match (text, &self.frozen) {
+            (Some(text), _) => Row::Dense(text),
+            (None, Some(frozen)) => {
+                buffer = frozen.read(row);
+                Row::Dense(&buffer)
+            }
+            (None, None) => self.plain.row(row, &mut buffer),
+        };
+        let numerics = self.numerics.row(row);
         let skips_standardisation = norm.mean.len() < self.numeric_count;
         // The next index to read in `numerics`, `inputs` and `self.categories`.
         let (mut numeric, mut plain, mut category) = (0, 0, row * self.category_count);
@@ -90,6 +128,7 @@ impl Dataset {
                     numeric += 1;
                 }
                 Feature::Plain(width) => {
+                    let width = text.map_or(*width, <[f32]>::len);
                     out.push_inputs(inputs, plain..plain + width);
                     plain += width;
                 }

@@ -1,6 +1,5 @@
 //! Measures a table for estimates of time and memory. The result is exact, so it must stay at the agency.
 
-use tributary_job::Normalisation;
 use tributary_job::plan::TableSize;
 use tributary_job::spec::DataSpec;
 
@@ -27,9 +26,8 @@ impl Dataset {
     /// Returns the mean number of tokens in evenly spaced rows of a table of texts.
     fn mean_tokens(&self) -> f64 {
         let step = self.len().div_ceil(MEASURED_ROWS).max(1);
-        let (rows, mut tokens) =
-            ((0..self.len() as u32).step_by(step).collect::<Vec<_>>(), Vec::new());
-        self.features(&rows, &Normalisation::identity(0), &mut tokens);
+        let rows = Vec::from_iter((0..self.len() as u32).step_by(step));
+        let tokens = self.tokens(&rows);
         tokens.iter().filter(|token| **token != PADDING).count() as f64 / rows.len().max(1) as f64
     }
 }

@@ -12,6 +12,8 @@ pub(crate) struct TypedRow {
     pub task_labels: Vec<Option<u32>>,
     /// The hashed words of each text feature.
     pub words: Vec<HashedText>,
+    /// For a row with both features and a text: the encoder's text, which may be empty.
+    pub text: String,
     /// A numeric label as it was read, if it is beyond its bounds.
     pub unclamped_label: Option<f32>,
     /// The follow-up time, or 0 if the job has no duration column.

@@ -2,6 +2,7 @@
 //!
 //! This module is independent of the file format. The caller decides how to handle an invalid row.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use tributary_job::account::Change;
@@ -11,7 +12,7 @@ use tributary_job::spec::{
 
 use crate::error::DataError;
 use crate::holdout::ContentHash;
-use crate::source::names::push_column;
+use crate::source::names::{push_column, push_unique_column};
 use crate::source::{ArrayProblem, Number, Row, Table};
 use crate::table::bad_rows::RowProblem;
 use crate::table::cells::{BadNumbers, TypedRow};
@@ -31,6 +32,8 @@ pub(crate) struct Columns<'a> {
     targets: TargetColumns,
     /// The position, the feature index and the settings of each column of words.
     words: Vec<(usize, u32, Words)>,
+    /// The position of `data.text.column`, if the job has one beside its features.
+    text: Option<usize>,
     /// Set if the label is a number or count.
     numeric_label: Option<NumericLabel>,
     person: Option<usize>,
@@ -46,6 +49,12 @@ pub(crate) struct Columns<'a> {
     /// The position and the listed values of each categorical column.
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
+}
+
+/// Returns a cell as a text, which is empty if the cell is missing.
+fn read_text<'a>(row: &'a Row, at: usize, scratch: &'a mut Vec<u8>) -> Cow<'a, str> {
+    let text = row.list(at).unwrap_or_else(|| row.cell(at).text(scratch));
+    String::from_utf8_lossy(if is_missing(text) { &[] } else { text })
 }
 
 /// Maximum valid follow-up time, equal to the largest allowed end point of a survival model's intervals.
@@ -228,6 +237,7 @@ impl<'a> Columns<'a> {
         let groups = GroupColumns::new(&spec.groups, &mut selected);
         let key = spec.record_key().map(|column| push_column(&mut selected, column));
         let targets = TargetColumns::new(spec, &mut selected);
+        let text = spec.text.as_ref().map(|text| push_unique_column(&mut selected, &text.column));
         table.select(&selected)?;
         Ok(Self {
             spec,
@@ -235,6 +245,7 @@ impl<'a> Columns<'a> {
             classes,
             targets,
             words,
+            text,
             numeric_label,
             person,
             key,
@@ -359,15 +370,14 @@ impl<'a> Columns<'a> {
         }
         out.words.clear();
         for (at, feature, words) in &self.words {
-            let text = row.list(*at).unwrap_or_else(|| row.cell(*at).text(&mut scratch));
-            let text = if is_missing(text) { &[] } else { text };
-            let hashed = words.encode(&String::from_utf8_lossy(text));
+            let hashed = words.encode(&read_text(row, *at, &mut scratch));
             if hashed.is_cut {
                 out.changes.push(RowOutcome::changed(Change::Cut, RowCause::Feature(*feature)));
             }
             out.missing.extend(hashed.buckets.is_empty().then_some(*feature));
             out.words.push(hashed);
         }
+        self.fill_text(row, out);
         self.targets.fill(row, out);
         out.unclamped_label = numeric_label.and_then(|label| label.unclamped);
         if out.unclamped_label.is_some() {
@@ -376,6 +386,20 @@ impl<'a> Columns<'a> {
         }
         self.groups.fill(row, &mut out.groups);
         Ok(bad_numbers)
+    }
+
+    /// Joins the text that an encoder reads: its own column and then the other columns of words, one line for each that
+    /// is not empty.
+    fn fill_text(&self, row: &Row, out: &mut TypedRow) {
+        let Some(first) = self.text else { return };
+        if self.spec.secret_split && self.spec.key_column.is_none() {
+            out.cell_hash = ContentHash::digest_row(row);
+        }
+        let others = self.words.iter().map(|(at, ..)| *at).filter(|at| *at != first);
+        let read = |at| read_text(row, at, &mut Vec::new()).into_owned();
+        let mut texts = Vec::from_iter(std::iter::once(first).chain(others).map(read));
+        texts.retain(|text| !text.is_empty());
+        out.text = texts.join("\n");
     }
 
     /// Returns the error that strict mode reports for a row, if any.

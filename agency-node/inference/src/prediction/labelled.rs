@@ -121,7 +121,7 @@ impl<'a> LabelledTable<'a> {
         exposure: Option<&'a str>,
         extras: RetainedColumns<'a>,
     ) -> Self {
-        let (reads_text, row) = (spec.text.is_some(), Row::default());
+        let (reads_text, row) = (spec.text.is_some() && spec.features.is_empty(), Row::default());
         let categories = spec.features.iter().filter_map(|feature| match feature {
             FeatureSpec::Category { column, .. } => Some((column.clone(), TextCounts::new())),
             _ => None,

@@ -1,5 +1,6 @@
 //! Gives a job the frozen features of all its texts, and encodes only those that no earlier preparation has.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
@@ -10,26 +11,45 @@ use tributary_training::Rows;
 
 use super::feature_set::{Description, FeatureSet};
 use super::{PreparedStore, create_folder, extend_name, place};
-use crate::engine::{DatasetProblem, FeatureRequest, Preparation};
+use crate::engine::{DatasetProblem, FeatureRequest, LoadFlags, Preparation};
 
 /// The time between two lines of progress in the log.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Returns the features on disk or in memory, or `None` if the job may use neither.
+/// Runs before each batch of texts. It may wait, or end the preparation.
+type BeforeStep<'a> = &'a dyn Fn() -> Result<(), DatasetProblem>;
+
+/// Returns the features on disk or in memory, or `None` if the job may use neither. `is_outdated` says whether the dataset has
+/// changed since it was read.
 pub(crate) fn prepare_features(
     store: Option<&PreparedStore>,
     preparation: &Preparation,
     mut request: FeatureRequest<'_>,
+    is_outdated: &dyn Fn() -> bool,
 ) -> Result<Option<Arc<dyn RowStore>>, DatasetProblem> {
     place(store, preparation, |target| match target {
-        Some(store) => store.write_set(preparation, &mut request).map(Some),
+        // Outside the policy's hours, the set is left to the sweeps, and outdated tokens do not stay on disk.
+        Some(store) => loop {
+            wait_for_hours(&preparation.flags, is_outdated)?;
+            let is_interrupted = Cell::new(false);
+            let check = || {
+                is_interrupted.set(preparation.flags.is_suspended.load(Ordering::Relaxed));
+                let problem = DatasetProblem::Unreadable("the hours have ended".to_owned());
+                if is_interrupted.get() { Err(problem) } else { Ok(()) }
+            };
+            let result = store.write_set(preparation, &mut request, &check);
+            if !is_interrupted.get() {
+                return result.map(Some);
+            }
+        },
         None if preparation.fits_memory => {
             let mut earlier = Vec::from_iter(request.earlier.clone());
             if let Some(store) = store {
                 earlier.extend(store.open_related(&store.encoder_prefix(preparation, &request)));
             }
             let mut rows = MemoryRows::default();
-            write(preparation, &mut request, &earlier, &mut rows)?;
+            let wait = || wait_for_hours(&preparation.flags, &|| false);
+            write(preparation, &mut request, &earlier, &mut rows, &wait)?;
             if let Some(store) = store {
                 // An incomplete set may have filled the disk.
                 let prefix = store.encoder_prefix(preparation, &request);
@@ -55,6 +75,7 @@ impl PreparedStore {
         &self,
         preparation: &Preparation,
         request: &mut FeatureRequest<'_>,
+        before_step: BeforeStep<'_>,
     ) -> Result<Arc<dyn RowStore>, DatasetProblem> {
         let Preparation { job, periods, reservations, .. } = preparation;
         let prefix = self.encoder_prefix(preparation, request);
@@ -74,7 +95,11 @@ impl PreparedStore {
             version: Some(request.version.to_owned()),
             checked_at: SystemTime::now(),
         };
-        Ok(Arc::new(set.replace(description, |out| write(preparation, request, &earlier, out))?))
+        Ok(Arc::new(
+            set.replace(description, |out| {
+                write(preparation, request, &earlier, out, before_step)
+            })?,
+        ))
     }
 
     /// Returns the start of the names of all sets with the job's dataset and encoder.
@@ -89,27 +114,43 @@ impl PreparedStore {
     }
 }
 
+/// Returns once texts may be encoded, or fails if the preparation has become useless.
+fn wait_for_hours(flags: &LoadFlags, is_outdated: &dyn Fn() -> bool) -> Result<(), DatasetProblem> {
+    while flags.is_suspended.load(Ordering::Relaxed) {
+        check_cancellation(flags)?;
+        if is_outdated() {
+            let problem = "the dataset was changed while it was prepared";
+            return Err(DatasetProblem::Unreadable(problem.to_owned()));
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    Ok(())
+}
+
+fn check_cancellation(flags: &LoadFlags) -> Result<(), DatasetProblem> {
+    if flags.is_cancelled.load(Ordering::Relaxed) {
+        return Err(DatasetProblem::Unreadable("the preparation was cancelled".to_owned()));
+    }
+    Ok(())
+}
+
 fn write(
     preparation: &Preparation,
     FeatureRequest { data, encoder, .. }: &mut FeatureRequest<'_>,
     earlier: &[Arc<dyn RowStore>],
     out: &mut dyn RowStore,
+    before_step: BeforeStep<'_>,
 ) -> Result<(), DatasetProblem> {
     let (texts, mut done, mut logged_at) = (data.len(), 0, Instant::now());
     let mut encode = |tokens: &[f32]| {
-        let is_cancelled = || preparation.flags.is_cancelled.load(Ordering::Relaxed);
-        while preparation.flags.is_suspended.load(Ordering::Relaxed) && !is_cancelled() {
-            std::thread::sleep(Duration::from_secs(1));
-        }
-        if is_cancelled() {
-            return Err(DatasetProblem::Unreadable("the preparation was cancelled".to_owned()));
-        }
+        before_step()?;
+        check_cancellation(&preparation.flags)?;
         if logged_at.elapsed() >= PROGRESS_INTERVAL {
             logged_at = Instant::now();
             tracing::info!("{done} of at most {texts} texts have been encoded");
         }
-        done += tokens.len() / data.input_width();
-        Rows::new(tokens, data.input_width()).and_then(|rows| encoder.encode(rows)).map_err(
+        done += tokens.len() / data.token_width();
+        Rows::new(tokens, data.token_width()).and_then(|rows| encoder.encode(rows)).map_err(
             |error| DatasetProblem::Unreadable(format!("the texts cannot be encoded: {error}")),
         )
     };

@@ -32,7 +32,13 @@ pub(super) fn make_rows(spec: &JobSpec, count: usize, lengths: Option<(usize, us
     let mut values: Vec<f32> = (0..count * width).map(quasi_random).collect();
     for row in values.chunks_exact_mut(width.max(1)) {
         match &spec.data.text {
-            Some(text) => convert_to_tokens(row, (&spec.model, text), lengths),
+            Some(text) => {
+                convert_to_tokens(
+                    &mut row[spec.data.feature_width()..],
+                    (&spec.model, text),
+                    lengths,
+                );
+            }
             None => round_indices(row, &spec.model),
         }
     }

@@ -22,7 +22,7 @@ pub(super) enum Inputs {
     Features,
     /// The job's features if some are arrays, whose missing elements become 0.
     Arrays,
-    /// The hashed n-grams of a text's tokens, up to this length.
+    /// The job's features, if any, followed by the hashed n-grams of a text's tokens, up to this length.
     Tokens(usize),
     /// The inputs of a network's last layer.
     Head(Head),
@@ -43,7 +43,7 @@ impl Inputs {
     pub fn width(&self, data: &DataSpec) -> usize {
         match self {
             Self::Features | Self::Arrays => data.input_width(),
-            Self::Tokens(_) => BUCKETS,
+            Self::Tokens(_) => data.feature_width() + BUCKETS,
             Self::Head(head) => head.width(),
         }
     }
@@ -57,7 +57,7 @@ impl Inputs {
         out: &mut SparseRows,
     ) -> Result<(), TrainerError> {
         let (mut features, width) = (Vec::new(), dataset.input_width());
-        if !matches!(self, Self::Features) {
+        if matches!(self, Self::Arrays | Self::Head(_)) {
             dataset.features(rows, norm, &mut features);
         }
         match self {
@@ -67,7 +67,10 @@ impl Inputs {
                 features.chunks(width).for_each(|row| out.push(row));
             }
             Self::Tokens(longest) => {
-                features.chunks(width).for_each(|row| out.push(&hash_ngrams(row, *longest)));
+                for row in rows {
+                    let ngrams = hash_ngrams(&dataset.tokens(&[*row]), *longest);
+                    dataset.add_with_text(*row, norm, &ngrams, out);
+                }
             }
             Self::Head(head) => head.add_inputs(trainer, Rows::new(&features, width)?, out)?,
         }

@@ -253,7 +253,7 @@ impl Task<'_> {
         if let Some(start) = self.start.filter(|_| !self.drops_base) {
             return start.to_vec();
         }
-        let (inputs, outputs) = (self.data.input_width(), self.data.output_width());
+        let (inputs, outputs) = (self.data.feature_width(), self.data.output_width());
         ParameterLayout::from_model(&self.network(), inputs, outputs).initial_parameters(self.seed)
     }
 

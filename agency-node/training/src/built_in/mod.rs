@@ -30,6 +30,7 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 
 use tributary_data::Dataset;
+use tributary_data::sparse::SparseRows;
 use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, ModelSpec};
 
@@ -87,14 +88,14 @@ impl fmt::Debug for DescentBuffers {
 impl BuiltInTrainer {
     /// Creates a single-threaded trainer with the dimensions and objective of `data`.
     pub fn from_spec(model: &ModelSpec, data: &DataSpec) -> Self {
-        Self::with_inputs(model, data.input_width(), data)
+        Self::with_text_inputs(model, data.token_width(), data)
     }
 
-    /// As [`Self::from_spec`], for `inputs` features that an encoder has computed from the texts of `data`.
-    pub(crate) fn with_inputs(model: &ModelSpec, inputs: usize, data: &DataSpec) -> Self {
-        let classifier = Self::new(model, inputs, data.output_width());
+    /// As [`Self::from_spec`], for the features of `data` followed by `text_inputs` values that stand for its text.
+    pub(crate) fn with_text_inputs(model: &ModelSpec, text_inputs: usize, data: &DataSpec) -> Self {
+        let classifier = Self::new(model, data.feature_width() + text_inputs, data.output_width());
         Self {
-            sparse_entries: data.has_words().then(|| data.max_nonzero_inputs()),
+            sparse_entries: data.has_words().then(|| data.max_nonzero_inputs() + text_inputs),
             target: Target::from_spec(data).unwrap_or_else(|| classifier.target.clone()),
             ..classifier
         }
@@ -130,6 +131,26 @@ impl BuiltInTrainer {
         let entries =
             self.sparse_entries.map(|entries| if self.is_packed { 0 } else { entries })?;
         Some(SparseNetwork::new(&self.shape, &self.target, parameters, entries))
+    }
+
+    /// As [`Trainer::table_sum`], where `read` appends the inputs of some of the table's rows. The parameters must have been
+    /// checked.
+    pub(crate) fn sum_sparse_rows(
+        &self,
+        parameters: &[f32],
+        (table, norm): (&Dataset, &Normalisation),
+        units: &SelectedUnits,
+        clip_norm: f64,
+        read: &dyn Fn(&[u32], &mut SparseRows),
+    ) -> Result<Option<ClippedSum>, TrainerError> {
+        let Some(mut network) = self.sparse_network(parameters) else { return Ok(None) };
+        let (rows, lengths) = (units.all_rows(), units.lengths());
+        let labels = table.training_targets(rows, norm);
+        // The batch supplies only labels and units, so its labels also stand in for its rows.
+        let batch =
+            Batch::with_units(Rows::new(&labels, self.target.label_width())?, &labels, &lengths)?;
+        let read = |records: Range<usize>, out: &mut _| read(&rows[records], out);
+        Ok(Some(network.sum(&batch, &read, Weighting::Clip(ClipNorm::new(clip_norm)?))))
     }
 
     /// Returns the sum of the batch's gradients, each scaled according to `weighting`.
@@ -280,16 +301,8 @@ impl Trainer for BuiltInTrainer {
             parameters,
             Rows::new(&[], table.input_width())?,
         )?;
-        let Some(mut network) = self.sparse_network(parameters) else { return Ok(None) };
-        let (rows, lengths) = (units.all_rows(), units.lengths());
-        let labels = table.training_targets(rows, norm);
-        // The batch supplies only labels and units, so its labels also stand in for its rows.
-        let batch =
-            Batch::with_units(Rows::new(&labels, self.target.label_width())?, &labels, &lengths)?;
-        let read = |records: Range<usize>, out: &mut _| {
-            table.add_sparse_features(&rows[records], norm, out)
-        };
-        Ok(Some(network.sum(&batch, &read, Weighting::Clip(ClipNorm::new(clip_norm)?))))
+        let read = |rows: &[u32], out: &mut _| table.add_sparse_features(rows, norm, out);
+        self.sum_sparse_rows(parameters, (table, norm), units, clip_norm, &read)
     }
 
     fn gradient_sum(

@@ -42,8 +42,8 @@ pub struct JobOptions {
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
     pub target: Vec<String>,
     /// Read a column of texts as hashed words, beside the other columns. The model is then a regression, whose weights start
-    /// from the classes' titles or names. May be repeated; name the most telling text first. With an encoder as --base, the
-    /// one column that it reads.
+    /// from the classes' titles or names. May be repeated; name the most telling text first. An encoder as --base adds the
+    /// texts' embedding.
     #[arg(long, value_name = "COLUMN")]
     pub text: Vec<String>,
     /// A public list of the target's codes: a table with the columns `code` and `title`, and `target` if the job has

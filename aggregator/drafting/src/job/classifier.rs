@@ -8,13 +8,14 @@ use tributary_job::catalogue::purpose::PLAIN;
 use tributary_job::spec::text_length::TextKind;
 use tributary_job::spec::{BoundsFrom, FeatureSpec, ImageShape};
 
+use super::features::{self, Features, Input};
 use super::layout::{exclusion, may_be_text, text_column};
 use super::prediction::{
-    AS_PIXELS, TABLE_BOUNDS_COMMENT, feature_to_toml, left_out_comment, list_to_toml,
-    privacy_section, quoted,
+    AS_PIXELS, TABLE_BOUNDS_COMMENT, feature_to_toml, inputs_to_toml, left_out_comment,
+    list_to_toml, privacy_section, quoted,
 };
 use super::target::Target;
-use super::{JobSettings, RecordLength, label, shared_card, targets, words};
+use super::{JobSettings, RecordLength, check_sources, label, shared_card, targets, words};
 use crate::columns::{Columns, MergedColumn};
 
 /// What the encoder reads.
@@ -40,6 +41,10 @@ pub struct ClassifierDraft {
     pub base: String,
     /// What the encoder reads.
     pub input: EncoderInput,
+    /// Whether `--text` has named the texts, so that the head reads the other columns too.
+    pub reads_table: bool,
+    /// The inputs of the head beside the encoder's.
+    pub inputs: Vec<Input>,
     /// The label's column.
     pub column: String,
     /// The classes.
@@ -90,7 +95,13 @@ pub(super) fn derive(
         }
         (EncoderInput::Pictures { feature, shape }, chosen.card().describe_range())
     } else {
-        (EncoderInput::Texts(name.to_owned()), format!("the texts in column {name:?}"))
+        let read = match &options.text[..] {
+            several @ [_, _, ..] => {
+                format!("the texts in the columns {several:?}, joined in this order")
+            }
+            _ => format!("the texts in column {name:?}"),
+        };
+        (EncoderInput::Texts(name.to_owned()), read)
     };
     let as_classes = JobOptions { kind: Some(Kind::Classes), ..options.clone() };
     // Without a named kind, the event of a card remains the positive class.
@@ -108,14 +119,23 @@ pub(super) fn derive(
     let flag = if matches!(input, EncoderInput::Texts(_)) { "--text" } else { "--keep" };
     decisions.push(Decision::new(Topic::Kind, name, text).with_option(flag, "COLUMN"));
 
-    let unused = others.iter().filter(|other| other.name() != name).map(|other| {
-        let not_encoded = Reason::NotEncoded { is_text: may_be_text(other, hints) };
-        let reason = exclusion(other, options, hints).filter(|reason| *reason != Reason::Site);
-        LeftOut::new(other.name(), reason.unwrap_or(not_encoded))
-    });
-    let mut left_out: Vec<LeftOut> = unused.collect();
+    let Features { inputs, mut left_out } = if options.text.is_empty() {
+        let unused = others.iter().filter(|other| other.name() != name).map(|other| {
+            let not_encoded = Reason::NotEncoded { is_text: may_be_text(other, hints) };
+            let reason = exclusion(other, options, hints).filter(|reason| *reason != Reason::Site);
+            LeftOut::new(other.name(), reason.unwrap_or(not_encoded))
+        });
+        Features { inputs: Vec::new(), left_out: unused.collect() }
+    } else {
+        derive_inputs(columns, options, hints, (&column, &target), &mut decisions)?
+    };
     left_out.sort_by_cached_key(|left_out| left_out.column.to_lowercase());
-    let is_from_table = hints.is_card_from_records
+    let bounded = inputs.iter().filter(|input| !input.is_text()).map(|input| input.column.as_str());
+    let has_proposed_bounds =
+        check_sources(bounded, columns, hints, &mut decisions) == BoundsFrom::Table;
+    let mut texts = Vec::from_iter(options.text.iter().map(String::as_str));
+    texts.extend(texts.is_empty().then_some(name));
+    let is_from_table = has_proposed_bounds
         || options
             .targets()
             .chain([&column])
@@ -125,12 +145,14 @@ pub(super) fn derive(
         settings,
         base: options.tuning.base.clone().unwrap_or_default(),
         input,
+        reads_table: !options.text.is_empty(),
+        inputs,
         column,
         target,
         bounds_from: if is_from_table { BoundsFrom::Table } else { BoundsFrom::Public },
         length: RecordLength::new(
             TextKind::Labelled,
-            ("", &[name]),
+            ("", &texts),
             options.tuning.context,
             columns,
             hints,
@@ -141,7 +163,38 @@ pub(super) fn derive(
     Ok((draft, decisions))
 }
 
-/// Chooses the one column that the encoder reads: the one that the user names, or else the pictures, the column with a
+/// Derives what the head reads beside the embedding of `--text`: the inputs of the same job without a base. A single text needs
+/// no words of its own, because `model.text_features` hashes the encoder's tokens.
+fn derive_inputs(
+    columns: &Columns,
+    options: &JobOptions,
+    hints: &TableHints,
+    (column, target): (&str, &Target),
+    decisions: &mut Vec<Decision>,
+) -> Result<Features, String> {
+    let options = &JobOptions { target: Some(column.to_owned()), ..options.clone() };
+    let (texts, notes) = words::derive(columns, options, hints, target.outputs())?;
+    let Features { mut inputs, mut left_out } = features::derive(columns, options, hints, texts)?;
+    if options.text.len() > 1 {
+        decisions.extend(notes);
+    } else {
+        inputs.retain(|input| !input.is_text());
+    }
+    let is_wide = |input: &mut Input| !input.features.iter().all(FeatureSpec::fits_beside_text);
+    let reason = || Reason::NotEncoded { is_text: false };
+    left_out
+        .extend(inputs.extract_if(.., is_wide).map(|wide| LeftOut::new(&wide.column, reason())));
+    let others = inputs.iter().filter(|input| !input.is_text()).count();
+    if others > 0 {
+        let text = format!(
+            "The head also reads the numbers and categories of {others} of the other columns."
+        );
+        decisions.push(Decision::about_job(Topic::Kind, &text).with_option("--ignore", "COLUMN"));
+    }
+    Ok(Features { inputs, left_out })
+}
+
+/// Chooses the first column that the encoder reads: the one that the user names, or else the pictures, the column with a
 /// conventional name, the only one that may hold text, or the only one at all.
 fn choose_input<'a>(
     others: &[&'a MergedColumn],
@@ -154,20 +207,17 @@ fn choose_input<'a>(
                 .into(),
         );
     }
-    let is_named =
-        |column: &MergedColumn| options.keeps(column.name()) || options.is_text(column.name());
+    if let Some(first) = options.text.first() {
+        let found = others.iter().copied().find(|other| other.name() == first);
+        return found.ok_or_else(|| format!("column {first:?} is a target: remove it from --text"));
+    }
+    let is_named = |column: &MergedColumn| options.keeps(column.name());
     let named: Vec<&str> =
         others.iter().filter(|other| is_named(other)).map(|other| other.name()).collect();
-    if named.len() > 1 && !options.text.is_empty() {
-        return Err(format!(
-            "an encoder reads one column, but --text and --keep name {named:?}: join the texts in one column, or remove \
-             --base to read them all as hashed words"
-        ));
-    }
     if let Some(site) = options.site.as_ref().filter(|site| named == [site.as_str()]) {
         return Err(format!(
-            "an encoder reads one column, so the agency's name in {site:?} would replace the texts: remove that option. \
-             Without --base, a model reads --text beside other columns"
+            "an encoder reads one column, so the agency's name in {site:?} would replace the texts: remove that option, \
+             or name the texts with --text, beside which the head reads other columns"
         ));
     }
     let mut usable = others.to_vec();
@@ -196,7 +246,8 @@ fn choose_input<'a>(
         Some([only]) => Ok(only),
         Some(several) => {
             let names: Vec<&str> = several.iter().map(|column| column.name()).collect();
-            Err(format!("the encoder reads one column, which could be any of {names:?}: name one with --keep"))
+            Err(format!("the encoder reads one column, which could be any of {names:?}: name one with --keep, or \
+                several texts with --text"))
         }
         None => Err("no usable column holds texts or pictures for the encoder: name one with --keep. A column of \
             vectors needs no encoder, so remove --base".into()),
@@ -214,8 +265,11 @@ impl ClassifierDraft {
             data.push(format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\""));
         }
         let mut model = String::new();
-        if matches!(self.target, Target::Several(_)) {
-            model += "text_features = {}     # hashed words beside the embedding, which several targets need\n";
+        if matches!(self.target, Target::Several(_)) || !self.inputs.is_empty() {
+            model += "text_features = {}     # hashed words beside the embedding, which several targets and other columns need\n";
+        }
+        if !self.inputs.is_empty() {
+            data.extend(inputs_to_toml(&self.inputs));
         }
         match &self.input {
             EncoderInput::Texts(column) => {

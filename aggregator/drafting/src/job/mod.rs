@@ -135,20 +135,8 @@ pub fn draft_job(
         decisions.extend(draft.adapt_to_wide_input());
         let is_listed =
             |name: &str| options.is_target(name) && !options.codes.of_target(name).is_empty();
-        let (proposed, described): (Vec<&str>, Vec<&str>) = draft
-            .columns()
-            .filter(|name| !is_listed(name))
-            .partition(|name| hints.is_proposed(name));
-        if !described.is_empty() && !hints.is_card_from_records {
-            decisions.extend(undescribed_note(&proposed));
-        }
-        for disagreement in columns.disagreements(described) {
-            let warning = Decision::new(Topic::Cards, &disagreement.column, &disagreement.text);
-            decisions.push(warning.warn_if(true));
-        }
-        if hints.is_card_from_records || !proposed.is_empty() {
-            draft.bounds_from = BoundsFrom::Table;
-        }
+        let bounded = draft.columns().filter(|name| !is_listed(name));
+        draft.bounds_from = check_sources(bounded, columns, hints, &mut decisions);
         (Task::Prediction(draft), decisions)
     };
     notes.extend(hints.decisions.iter().cloned());
@@ -174,8 +162,8 @@ impl Task {
     /// Whether the option that brings a column back would add it to this job's inputs.
     fn can_add_input(&self, column: &LeftOut) -> bool {
         match self {
-            // An encoder reads one column, so naming another one would replace it.
-            Self::Classifier(_) => false,
+            // Without `--text`, an encoder reads one column, so naming another one would replace it.
+            Self::Classifier(draft) => draft.reads_table,
             Self::Prediction(Draft { target: Target::Event { .. }, .. }) => {
                 !matches!(column.reason, Reason::FreeText | Reason::Untyped(_))
             }
@@ -250,6 +238,30 @@ impl DraftedJob {
 fn shared_card<'a>(column: &'a MergedColumn, hints: &TableHints) -> Result<&'a ColumnCard, String> {
     let proposed = column.only_card().filter(|_| hints.is_proposed(column.name()));
     proposed.map_or_else(|| column.shared_card(), Ok)
+}
+
+/// Returns the source of the bounds and values of the columns `names`, and reports those that no card describes, or on which
+/// the cards disagree.
+fn check_sources<'a>(
+    names: impl Iterator<Item = &'a str>,
+    columns: &Columns,
+    hints: &TableHints,
+    decisions: &mut Vec<Decision>,
+) -> BoundsFrom {
+    let (proposed, described): (Vec<&str>, Vec<&str>) =
+        names.partition(|name| hints.is_proposed(name));
+    if !described.is_empty() && !hints.is_card_from_records {
+        decisions.extend(undescribed_note(&proposed));
+    }
+    for disagreement in columns.disagreements(described) {
+        let warning = Decision::new(Topic::Cards, &disagreement.column, &disagreement.text);
+        decisions.push(warning.warn_if(true));
+    }
+    if hints.is_card_from_records || !proposed.is_empty() {
+        BoundsFrom::Table
+    } else {
+        BoundsFrom::Public
+    }
 }
 
 /// Returns a note on the columns that a job uses although the card beside its table does not describe them.

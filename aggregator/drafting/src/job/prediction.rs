@@ -222,18 +222,7 @@ impl Draft {
             }
             BoundsFrom::Table => format!("{TABLE_BOUNDS_COMMENT}\nbounds_from = \"table\""),
         });
-        let dates = self.inputs.iter().filter(|input| input.is_date);
-        let dates: Vec<String> = dates.map(|input| input.column.clone()).collect();
-        if !dates.is_empty() {
-            line(format!("dates = {}", list_to_toml(&dates)));
-        }
-        let features = self.inputs.iter().flat_map(|input| &input.features);
-        if features.clone().any(FeatureSpec::is_array) {
-            line(AS_PIXELS.into());
-        }
-        line("features = [".into());
-        features.for_each(|feature| line(format!("  {},", feature_to_toml(feature))));
-        line("]".into());
+        inputs_to_toml(&self.inputs).into_iter().for_each(line);
         out + &left_out_comment(&self.left_out)
     }
 
@@ -288,6 +277,24 @@ pub(super) fn privacy_section(settings: &JobSettings, has_persons: bool) -> Stri
         "[privacy]\nmode = \"{mode}\"      # hides whether any one {mode} took part\nepsilon = {epsilon:?}\ndelta = {:e}\n",
         settings.delta
     )
+}
+
+/// Returns the lines of `[data]` that list the inputs.
+pub(super) fn inputs_to_toml(inputs: &[Input]) -> Vec<String> {
+    let mut lines = Vec::new();
+    let dates = inputs.iter().filter(|input| input.is_date);
+    let dates: Vec<String> = dates.map(|input| input.column.clone()).collect();
+    if !dates.is_empty() {
+        lines.push(format!("dates = {}", list_to_toml(&dates)));
+    }
+    let features = inputs.iter().flat_map(|input| &input.features);
+    if features.clone().any(FeatureSpec::is_array) {
+        lines.push(AS_PIXELS.into());
+    }
+    lines.push("features = [".into());
+    lines.extend(features.map(|feature| format!("  {},", feature_to_toml(feature))));
+    lines.push("]".into());
+    lines
 }
 
 /// Formats a feature as an inline TOML table.

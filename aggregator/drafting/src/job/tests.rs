@@ -263,10 +263,28 @@ fn no_hint_replaces_the_text_that_an_encoder_reads() {
     assert_eq!(job["data"]["text"]["column"].as_str(), Some("story"));
     assert_eq!(job["data"]["label"]["targets"].as_array().map(Vec::len), Some(2));
     assert!(job["model"].get("text_features").is_some());
-    options.text.push("site".into());
-    assert!(draft_with(&options).unwrap_err().contains("an encoder reads one column"));
     options.tuning.is_encoder = false;
     assert!(draft_with(&options).unwrap_err().contains("--text is for classifiers"));
+}
+
+#[test]
+fn a_head_reads_other_columns_only_if_its_texts_are_named() {
+    let card = format!(
+        "{LABEL}text = {{}}\nnote = {{}}\nage = {{ number = {{ min = 0, max = 99 }} }}\nv = {{ vector = {{ length = 8 }} }}"
+    );
+    let features = |texts: &[&str]| {
+        let mut options = tuning(Some("label"));
+        options.tuning.is_encoder = true;
+        options.text = texts.iter().map(|name| (*name).to_owned()).collect();
+        let job = draft([card.as_str(); 3], &options).unwrap().to_toml().unwrap();
+        let job = job.parse::<toml::Table>().unwrap();
+        let listed =
+            job["data"].get("features").and_then(toml::Value::as_array).into_iter().flatten();
+        Vec::from_iter(listed.map(|feature| feature["column"].as_str().unwrap().to_owned()))
+    };
+    assert_eq!(features(&[]), [""; 0]);
+    assert_eq!(features(&["text"]), ["age"]);
+    assert_eq!(features(&["note", "text"]), ["note", "text", "age"]);
 }
 
 #[test]

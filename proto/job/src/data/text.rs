@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ChatFormat, DataSpec, LabelValues};
+use super::{ChatFormat, DataSpec, FeatureSpec, LabelValues};
 use crate::validation::{SpecError, check_sha256, require};
 
 /// Maximum vocabulary size. All token IDs are exact in f32.
@@ -128,11 +128,20 @@ pub enum TokenizerSpec {
     },
 }
 
+impl FeatureSpec {
+    /// Whether a model can read this feature beside `data.text`. The others are stored where a record's tokens are.
+    #[must_use]
+    pub fn fits_beside_text(&self) -> bool {
+        self.is_standardised() || matches!(self, Self::Category { .. } | Self::Words { .. })
+    }
+}
+
 impl TextSpec {
     pub(super) fn validate(&self, data: &DataSpec) -> Result<(), SpecError> {
-        let problem =
-            "text and tabular features cannot be combined in one job: remove data.features";
-        require(data.features.is_empty(), "data.features", problem)?;
+        let problem = "only a classifier reads features beside a text: remove data.features";
+        require(data.features.is_empty() || data.has_label(), "data.features", problem)?;
+        let problem = "beside a text, a feature must be a standardised number, a category or words: remove the others";
+        require(data.features.iter().all(FeatureSpec::fits_beside_text), "data.features", problem)?;
         require(
             !data.label.reads(&self.column),
             "data.text.column",

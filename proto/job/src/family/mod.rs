@@ -198,8 +198,8 @@ pub trait Family {
         None
     }
 
-    /// Number of parameters of a model with `inputs` features and `outputs` logits, computed without building the
-    /// layout; `None` if it overflows `u64` or the dimensions are inconsistent.
+    /// Number of parameters of a model with `inputs` features ([`DataSpec::feature_width`]) and `outputs` logits, computed
+    /// without building the layout; `None` if it overflows `u64` or the dimensions are inconsistent.
     fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64>;
 
     /// Returns the tensor layout for `inputs` features and `outputs` logits. The caller must already have validated the
@@ -422,14 +422,18 @@ impl ModelSpec {
         let problem = format!("family {name:?} does not read vectors; \"mlp\" and \"cox\" do");
         let reads_vectors = matches!(self, Self::Mlp(_) | Self::Cox(_));
         require(reads_vectors || !data.has_vectors(), "model.family", problem)?;
+        let is_text_head = self.text_features().is_some();
+        let problem = "beside a text, only a head on a frozen encoder reads features, and neither adapters nor a whole network \
+            do: set model.lora.layers = 0 and model.text_features = {}, or remove data.features";
+        require(is_text_head || !data.has_text_and_features(), "data.features", problem)?;
+        let reads_tables = matches!(self, Self::Mlp(_)) || is_text_head;
         let problem = format!("family {name:?} does not read hashed words; \"mlp\" does");
-        require(matches!(self, Self::Mlp(_)) || !data.has_words(), "model.family", problem)?;
+        require(reads_tables || !data.has_words(), "model.family", problem)?;
         let problem = format!(
             "family {name:?} does not support several targets; \"mlp\" does, and a head with model.text_features. Your own \
              network learns them with its own loss, as in `tributary.fit(model=..., loss=...)`"
         );
-        let has_tasks = matches!(self, Self::Mlp(_)) || self.text_features().is_some();
-        require(has_tasks || !data.label.has_targets(), "data.label.targets", problem)?;
+        require(reads_tables || !data.label.has_targets(), "data.label.targets", problem)?;
         self.check_arrays(data)?;
         family.validate_for(data)
     }

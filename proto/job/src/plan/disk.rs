@@ -102,7 +102,7 @@ pub fn frozen_feature_bytes(spec: &JobSpec) -> u64 {
     };
     // Each bucket that a text's words fall into has an index and a weight.
     let buckets = spec.model.text_features().map_or(0, |features| features.buckets);
-    let words = u64::from(buckets).min(spec.data.input_width() as u64);
+    let words = u64::from(buckets).min(spec.data.token_width() as u64);
     BYTES_PER_VALUE * (u64::from(embedding) + 2 * words)
 }
 

@@ -125,7 +125,7 @@ impl Footprint {
         let transient_bytes = 2.0 * block_activation_bytes
             + 3.0 * attention_score_bytes
             + 2.0 * bytes_per_value * positions * f64::from(sizes.logits);
-        let trainable_count = model.parameters(data.input_width(), data.output_width())? as f64;
+        let trainable_count = model.parameters(data.feature_width(), data.output_width())? as f64;
         Some(Self {
             base_bytes: base as u64,
             working_bytes: (saved_activations

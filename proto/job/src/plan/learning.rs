@@ -25,7 +25,9 @@ impl Plan {
         let noise = self.main.noise_in_units(usize::from(self.thresholds.n));
         // A prediction reads only the weights of a text's own words, so the noise in the other buckets does not reach it.
         let read_share = if spec.data.has_words() {
-            spec.data.max_nonzero_inputs() as f64 / spec.data.input_width() as f64
+            let encoded = spec.model.text_feature_width();
+            (spec.data.max_nonzero_inputs() + encoded) as f64
+                / (spec.data.feature_width() + encoded) as f64
         } else {
             1.0
         };

@@ -199,7 +199,7 @@ fn max_records_per_node(spec: &JobSpec, version: Version) -> u64 {
 /// Rejects a model that is too large, before memory of its size is allocated.
 fn check_size(spec: &JobSpec) -> Result<(), PlanError> {
     let inputs = spec.data.input_width();
-    match spec.model.parameters(inputs, spec.data.output_width()) {
+    match spec.model.parameters(spec.data.feature_width(), spec.data.output_width()) {
         Some(total) if total <= MAX_PARAMETERS => Ok(()),
         total => {
             let total = total.map_or("more than 2^64".to_owned(), |t| t.to_string());

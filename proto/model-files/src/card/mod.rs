@@ -457,7 +457,10 @@ fn inputs(spec: &JobSpec) -> Vec<String> {
         let text_columns = [Some(&text.column), text.pair.as_ref()].into_iter().flatten();
         text_columns.map(String::as_str).chain(text.prompt_columns()).map(str::to_owned)
     });
-    columns(spec, false).chain(text).collect()
+    // An encoder's text may also be read as words.
+    let is_encoded =
+        |name: &String| spec.data.text.as_ref().is_some_and(|text| text.column == *name);
+    columns(spec, false).filter(|name| !is_encoded(name)).chain(text).collect()
 }
 
 /// Returns the names of either the target features or the input features.

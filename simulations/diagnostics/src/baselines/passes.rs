@@ -36,7 +36,7 @@ impl Passes {
         data: &[&Dataset],
         mut visit: impl FnMut(&mut dyn Trainer, u32, &[f32]) -> Result<(), SimulationError>,
     ) -> Result<Vec<f32>, SimulationError> {
-        let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
+        let (inputs, outputs) = (job.data.feature_width(), job.data.output_width());
         let layout = ParameterLayout::from_model(&job.model, inputs, outputs);
         let mut parameters = layout.initial_parameters(job.training.seed);
         let rows: Vec<Vec<u32>> = data.iter().map(|data| all_rows(data)).collect();

@@ -50,7 +50,7 @@ impl BackgroundEvaluator {
 
     fn spawn(kind: TrainerKind, job: &JobSpec, (test, assets): (Dataset, Assets)) -> Option<Self> {
         let parameter_count =
-            job.model.parameters(job.data.input_width(), job.data.output_width())?;
+            job.model.parameters(job.data.feature_width(), job.data.output_width())?;
         let queue_capacity = (QUEUE_LIMITS.1 / parameter_count.max(1)).min(QUEUE_LIMITS.0) as usize;
         let (states, queued_states) =
             mpsc::sync_channel::<(u32, Vec<f32>, Normalisation)>(queue_capacity);

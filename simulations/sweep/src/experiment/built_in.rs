@@ -64,7 +64,7 @@ pub fn runs_to_json(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
         let (job, mode) = (&cell.job, cell.job.privacy.mode.name().to_owned());
         let mut exported = json!(Run { name: kind(cell), mode, ..run.clone() });
         exported["parameters"] =
-            json!(job.model.parameters(job.data.input_width(), job.data.output_width()));
+            json!(job.model.parameters(job.data.feature_width(), job.data.output_width()));
         Some(exported)
     };
     runs.iter().filter_map(exported).collect()

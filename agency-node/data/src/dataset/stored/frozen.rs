@@ -9,6 +9,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use super::{RowStore, StoredRows, unpack_floats};
+use crate::dataset::Feature;
 use crate::holdout::content_digest;
 use crate::{DataError, Dataset};
 
@@ -36,6 +37,7 @@ pub struct FeatureCounts {
 /// The features that take the place of a dataset's tokens.
 pub(in crate::dataset) struct FrozenFeatures {
     entries: Arc<dyn RowStore>,
+    width: usize,
     pub(super) failure: OnceLock<io::Error>,
 }
 
@@ -88,8 +90,11 @@ impl Dataset {
     /// Makes [`Dataset::features`] return `width` features in place of each text's tokens. `entries` must come from
     /// [`Dataset::write_frozen_features`] with an encoder. The split still follows the tokens.
     pub fn use_frozen_features(&mut self, entries: Arc<dyn RowStore>, width: usize) {
-        self.frozen = Some(FrozenFeatures { entries, failure: OnceLock::new() });
-        self.input_width = width;
+        self.frozen = Some(FrozenFeatures { entries, width, failure: OnceLock::new() });
+        if let Some(Feature::Plain(replaced)) = self.features.last_mut() {
+            self.input_width = self.input_width - *replaced + width;
+            *replaced = width;
+        }
     }
 
     /// Returns the store that [`Dataset::use_frozen_features`] was given.
@@ -100,7 +105,8 @@ impl Dataset {
 
 impl FrozenFeatures {
     /// Returns a record's features, which are NaN after a failure.
-    pub(in crate::dataset) fn read(&self, row: usize, width: usize) -> Vec<f32> {
+    pub(in crate::dataset) fn read(&self, row: usize) -> Vec<f32> {
+        let width = self.width;
         let unpack =
             |entry: Vec<u8>| unpack(&entry, width).ok_or(io::ErrorKind::InvalidData.into());
         self.entries.read(row).and_then(unpack).unwrap_or_else(|error| {

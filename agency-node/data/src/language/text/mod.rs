@@ -4,6 +4,8 @@
 //! the invalid row. The windows of a row or person depend only on that row or person, so adding or removing a privacy
 //! unit does not change another unit's windows.
 
+mod with_features;
+
 use std::collections::HashMap;
 
 use tributary_job::account::{Change, Omission};
@@ -48,6 +50,17 @@ pub(crate) fn read_table(
     omissions: &mut Omissions,
     mut window: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
+    if spec.has_text_and_features() {
+        return with_features::read_table(
+            table,
+            spec,
+            text,
+            (mode, limit),
+            assets,
+            omissions,
+            window,
+        );
+    }
     let reader = Reader::resolve(table, spec, text, assets)?;
     let (cells, skipped) = Default::default();
     let mut out = WindowSink {
@@ -107,6 +120,29 @@ pub(crate) fn read_table(
         return Err(problem.error(line, spec));
     }
     mode.finish(out.kept, limit, out.skipped)
+}
+
+/// Returns the tokens of a labelled text, and the number of those that were cut, which it also notes in `changes`. A blank
+/// text has no tokens.
+fn encode_labelled(
+    tokenizer: &Tokenizer,
+    text: &TextSpec,
+    (cell, cause): (&str, RowCause),
+    changes: &mut Vec<RowOutcome>,
+) -> (Vec<u32>, u64) {
+    let (limit, mut tokens, is_blank) =
+        (text.max_tokens() as usize, Vec::new(), cell.trim().is_empty());
+    let prefix = if cause == RowCause::Pair { &text.pair_prefix } else { &text.prefix };
+    let prefixed = prefix.as_ref().map(|prefix| format!("{prefix}{cell}"));
+    let cell = prefixed.as_deref().unwrap_or(cell);
+    if is_blank || !tokenizer.encode(cell, &mut tokens) {
+        return (Vec::new(), 0);
+    }
+    let length = (tokens.len() >= limit).then(|| tokenizer.untruncated_len(cell)).flatten();
+    let excess = length.unwrap_or(tokens.len()).saturating_sub(limit);
+    changes.extend((excess > 0).then_some(RowOutcome::changed(Change::Cut, cause)));
+    tokens.truncate(limit);
+    (tokens, excess as u64)
 }
 
 /// The resolved columns of a specification in one table, and the encoders for its texts. Each `usize` is an index into
@@ -291,22 +327,12 @@ impl<'a> Reader<'a> {
         cell: &str,
         out: &mut WindowSink<'_>,
     ) -> Result<bool, RowProblem> {
-        let (limit, mut cut_tokens) = (self.text.max_tokens() as usize, 0);
-        let changes = &mut out.cells.changes;
+        let (changes, mut cut_tokens) = (&mut out.cells.changes, 0);
         let mut tokens = |cell: &str, cause: RowCause| {
-            let (mut tokens, is_blank) = (Vec::new(), cell.trim().is_empty());
-            let prefix =
-                if cause == RowCause::Pair { &self.text.pair_prefix } else { &self.text.prefix };
-            let prefixed = prefix.as_ref().map(|prefix| format!("{prefix}{cell}"));
-            let cell = prefixed.as_deref().unwrap_or(cell);
-            let is_text = !is_blank && self.tokenizer.encode(cell, &mut tokens);
-            let is_full = tokens.len() >= limit;
-            let length = is_full.then(|| self.tokenizer.untruncated_len(cell)).flatten();
-            let excess = length.unwrap_or(tokens.len()).saturating_sub(limit);
-            changes.extend((excess > 0).then_some(RowOutcome::changed(Change::Cut, cause)));
-            cut_tokens += excess as u64;
-            tokens.truncate(limit);
-            (is_text && !tokens.is_empty()).then_some(tokens)
+            let (tokens, excess) =
+                encode_labelled(&self.tokenizer, self.text, (cell, cause), changes);
+            cut_tokens += excess;
+            (!tokens.is_empty()).then_some(tokens)
         };
         let Some(first) = tokens(cell, RowCause::Text) else { return Ok(false) };
         out.cells.plain = first.into_iter().map(|token| token as f32).collect();

@@ -112,7 +112,7 @@ pub(super) fn check_dataset(
         warning!("dataset_check", "{warning}").emit();
     }
     let start = Instant::now();
-    if spec.data.text.is_some() {
+    if spec.data.text.is_some() && !spec.data.has_text_and_features() {
         let data = records.load_strict(&spec.data, &check.assets).with_context(error_context)?;
         println!("{name} fits job {}: {} windows of text", spec.name, data.len());
         for (attribute_index, groups) in spec.data.groups.iter().enumerate() {

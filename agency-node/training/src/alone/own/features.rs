@@ -192,7 +192,6 @@ pub(super) fn min_width(data: &DataSpec) -> usize {
 /// Divides the `width` columns of the records into blocks.
 fn find_blocks(data: &DataSpec, width: usize) -> Vec<Block> {
     let mut widths: Vec<(usize, Kind)> = Vec::new();
-    widths.extend(data.text.as_ref().map(|_| (min_width(data), Kind::Text)));
     for feature in &data.features {
         let has_text = widths.iter().any(|(_, kind)| *kind == Kind::Text);
         let kind = match feature {
@@ -203,6 +202,7 @@ fn find_blocks(data: &DataSpec, width: usize) -> Vec<Block> {
         };
         widths.push((feature.width(), kind));
     }
+    widths.extend(data.text.as_ref().map(|_| (min_width(data) - data.feature_width(), Kind::Text)));
     widths.push((width - min_width(data), Kind::Embedding));
     let count = |kind: Kind| widths.iter().filter(|other| other.1 == kind).count() as f32;
     let side_norm = if count(Kind::Text) > 0.0 { SIDE_NORM } else { 1.0 };

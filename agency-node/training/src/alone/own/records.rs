@@ -17,7 +17,7 @@ use crate::trainer::{NetworkValues, Trainer, TrainerError};
 /// The number of buckets of a text. A job has far fewer, because each of its weights gets noise.
 const BUCKETS: usize = 1 << 16;
 
-/// A larger array is a picture or a signal, which a regression reads only through the shared model.
+/// A larger array is a picture or a signal, which an adapted model reads only through the shared model.
 const MAX_ARRAY_ELEMENTS: usize = 256;
 
 /// The floors of a probability whose logarithm is taken: for yes or no, whose complement has little precision, and for a class.
@@ -32,6 +32,8 @@ pub struct Records {
     pub(super) width: usize,
     /// The [`shared_scores`] of all records; empty without a shared model.
     pub shared: Vec<f32>,
+    /// Whether the inputs include large arrays, as they must in a model without a shared one.
+    pub(super) has_large_arrays: bool,
 }
 
 /// Records to learn from.
@@ -121,10 +123,11 @@ impl Records {
         Source { dataset, rows }: Source<'_>,
     ) -> Result<(), TrainerError> {
         let (inputs, unscaled) = (Inputs::from_data(data), Normalisation::identity(0));
-        let (first_encoded, skipped) = (inputs.width(data), large_arrays(data));
+        let first_encoded = inputs.width(data);
+        let skipped = if self.has_large_arrays { Vec::new() } else { large_arrays(data) };
         let encoded_width = trainer.frozen_encoder().filter(|_| uses_encoder).map(|e| e.width());
         self.width = first_encoded + encoded_width.unwrap_or(0);
-        let (mut read, mut tokens, mut encoded) = (SparseRows::default(), Vec::new(), Vec::new());
+        let (mut read, mut encoded) = (SparseRows::default(), Vec::new());
         for part in rows.chunks(MICROBATCH.min(dataset.rows_per_call())) {
             read.clear();
             match data.text {
@@ -132,8 +135,8 @@ impl Records {
                 None => dataset.add_sparse_features(part, &unscaled, &mut read),
             }
             if let Some(encoder) = trainer.frozen_encoder().filter(|_| uses_encoder) {
-                dataset.features(part, &unscaled, &mut tokens);
-                encoded = encoder.encode(Rows::new(&tokens, dataset.input_width())?)?;
+                encoded =
+                    encoder.encode(Rows::new(&dataset.tokens(part), dataset.token_width())?)?;
             }
             let mut encoded = encoded.chunks(encoded_width.unwrap_or(1).max(1));
             for (columns, values) in read.rows() {

@@ -253,6 +253,59 @@ fn a_scaled_head_reads_embeddings_of_the_stated_norm() {
     assert!(scaled.iter().zip(&centred).all(is_centred), "{centred:?}");
 }
 
+/// A node prepares the features and sums sparse rows, whereas a simulation passes tokens. One person has no text at all.
+#[test]
+fn a_person_has_one_clipped_gradient_over_texts_and_columns_with_or_without_prepared_features() {
+    use crate::selected_units::SelectedUnits;
+    use crate::trainers::text_head::{CacheScope, attach};
+    use tributary_data::dataset::MemoryRows;
+    use tributary_data::{DataError, Dataset};
+    use tributary_job::family::{ModelSpec, TextFeatures};
+
+    let folder = tempfile::tempdir().unwrap();
+    let (mut encoder, assets) = (model(folder.path()), Assets::new(folder.path()));
+    encoder.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
+    let inner = text_trainer(&encoder, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let model =
+        ModelSpec::Encoder(Encoder { text_features: Some(TextFeatures::default()), ..encoder });
+    let spec = r#"{"label": {"column": "y", "positive": "1"},
+        "features": [{"kind": "numeric", "column": "n", "min": 0, "max": 4}, {"kind": "words", "column": "u", "buckets": 8}],
+        "text": {"column": "t", "context": 8, "tokenizer": {"kind": "characters", "characters": "a\nb"}}}"#;
+    let spec: tributary_job::spec::DataSpec = serde_json::from_str(spec).unwrap();
+    let mut data = Dataset::read_csv(&b"t,u,n,y\na,b,4,1\n,b,3,1\n,,4,1\n"[..], &spec).unwrap();
+    let (rows, norm) = ([0, 1, 2], tributary_job::Normalisation::identity(1));
+    let tokens = data.tokens(&rows);
+    assert_eq!(
+        [0, 8, 16].map(|at| tokens[at..][..8].partition_point(|token| *token != PADDING)),
+        [3, 1, 0]
+    );
+
+    let mut trainer = attach(inner, (&model, &spec), &assets, CacheScope::Trainer).unwrap();
+    let parameters = vec![0.0; model.parameters(spec.feature_width(), 1).unwrap() as usize];
+    let mut inputs = Vec::new();
+    data.features(&rows, &norm, &mut inputs);
+    let batch = Batch::with_units(Rows::new(&inputs, 17).unwrap(), &[1.0; 3], &[3]).unwrap();
+    let direct = trainer.clipped_gradient_sum(&parameters, &batch, 0.5).unwrap().sum;
+    assert!((0.2499..=0.25).contains(&direct.iter().map(|v| v * v).sum::<f64>()));
+    for part in [0..1, 1..9, 9..33, 33..1057] {
+        assert!(direct[part.clone()].iter().any(|value| *value != 0.0), "{part:?}");
+    }
+
+    let mut person = SelectedUnits::default();
+    person.append(&rows, Some(&[3]));
+    let sparse = trainer.table_sum(&parameters, (&data, &norm), &person, 0.5).unwrap();
+    assert_eq!(sparse.unwrap().sum, direct);
+
+    let (encoder, mut store) = (trainer.frozen_encoder().unwrap(), MemoryRows::default());
+    let mut encode =
+        |tokens: &[f32]| Ok::<_, DataError>(encoder.encode(Rows::new(tokens, 8).unwrap()).unwrap());
+    data.write_frozen_features(&[], Some(&mut encode), &mut store).unwrap();
+    data.use_frozen_features(Arc::new(store), encoder.width());
+    encoder.expect_features(true);
+    let prepared = trainer.table_sum(&parameters, (&data, &norm), &person, 0.5).unwrap();
+    assert_eq!(prepared.unwrap().sum, direct);
+}
+
 /// The context is longer than the encoder's positions, so the long text has two windows.
 #[test]
 fn text_features_depend_on_neither_other_texts_nor_the_cache_nor_the_process() {

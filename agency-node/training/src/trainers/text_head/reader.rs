@@ -88,23 +88,21 @@ impl Reader {
         Ok(reader)
     }
 
-    pub(super) fn head_inputs(&self) -> usize {
+    pub(super) fn width(&self) -> usize {
         self.map.width + self.map.settings.buckets as usize
     }
 
-    /// Returns `[rows, head_inputs]`. A row that is no valid text gets NaN.
+    /// Returns `[rows, width]`. A row that is no valid text gets NaN.
     pub(super) fn read(
         &self,
         encoder: &mut (impl Trainer + ?Sized),
         rows: Rows<'_>,
         writes_cache: bool,
     ) -> Result<Vec<f32>, TrainerError> {
-        let mut inputs = vec![f32::NAN; rows.len() * self.head_inputs()];
+        let mut inputs = vec![f32::NAN; rows.len() * self.width()];
         let (mut uncached, mut targets) = (Vec::new(), Vec::new());
-        for (row, target) in rows
-            .values()
-            .chunks_exact(rows.width())
-            .zip(inputs.chunks_exact_mut(self.head_inputs()))
+        for (row, target) in
+            rows.values().chunks_exact(rows.width()).zip(inputs.chunks_exact_mut(self.width()))
         {
             if let Some(tokens) = read_text(row, self.vocabulary)
                 && self.cache.get(&tokens, |features| features.write_to(target)).is_none()

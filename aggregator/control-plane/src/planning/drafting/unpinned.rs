@@ -18,7 +18,8 @@ pub(super) const CLASSIFIER: [&str; 2] = ["encoder", "transformers"];
 /// The policy's settings that limit the model, about which the stand-in says nothing.
 const MODEL_LIMITS: [&str; 3] = ["model_families", "max_parameters", "max_rounds"];
 
-/// The stand-in's model and columns. Like a job with a base, it samples records and has no statistics round.
+/// The stand-in's model and columns. Like a job with a base, it samples records, and has no statistics round unless the draft
+/// has features beside its text.
 const STAND_IN: &str = "model = { family = 'mlp', hidden = [2] }\n\
     data.label = { column = 'stand-in label', positive = '1', negative = '0' }\n\
     data.features = [{ kind = 'category', column = 'stand-in input', values = ['a', 'b'] }]\n";
@@ -35,11 +36,15 @@ pub fn unpinned_base(job_file: &str) -> Option<String> {
 /// Returns a job file with the draft's agencies, privacy settings, thresholds and evaluation.
 pub(super) fn stand_in(draft: &str) -> Option<String> {
     let mut job: Table = draft.parse().ok()?;
-    let person = job.get("data").and_then(|data| data.get("person_column")).cloned();
+    let mut kept = job.get("data").and_then(Value::as_table).cloned().unwrap_or_default();
+    let has_text = kept.contains_key("text");
+    kept.retain(|key, _| {
+        key == "person_column" || (has_text && (key == "features" || key == "dates"))
+    });
     job.remove("passes");
     job.extend(STAND_IN.parse::<Table>().ok()?);
     let data = job.get_mut("data").and_then(Value::as_table_mut)?;
-    data.extend(person.map(|column| ("person_column".to_owned(), column)));
+    data.extend(kept);
     Some(job.to_string())
 }
 

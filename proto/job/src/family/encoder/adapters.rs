@@ -105,7 +105,12 @@ impl LoraSpec {
 }
 
 /// Counts the parameters of the adapters and a classification head with `logits` outputs; `None` on overflow.
-pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option<u64> {
+pub(super) fn parameters(
+    base: &Encoder,
+    lora: &LoraSpec,
+    table_inputs: u64,
+    logits: u64,
+) -> Option<u64> {
     let parameters_per_rank = lora.targets.iter().map(|target| {
         let (_, inputs, outputs) = target.linear_layer(base.width as usize, base.hidden as usize);
         (inputs + outputs) as u64
@@ -117,15 +122,20 @@ pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option
     let head_inputs = if base.pairs {
         1
     } else {
-        u64::from(TextFeatures::head_inputs(base.text_features, base.width))
+        TextFeatures::head_inputs(base.text_features, base.width, table_inputs)
     };
-    logits.checked_mul(head_inputs + 1)?.checked_add(adapters)
+    logits.checked_mul(head_inputs.checked_add(1)?)?.checked_add(adapters)
 }
 
 /// Lays out the adapters and a head with `logits` outputs. The adapters start with zero output (Hu et al. 2022, section
 /// 4.1), so training starts from the unchanged base model. The head also starts at zero, unless the model compares
 /// pairs of texts.
-pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> ParameterLayout {
+pub(super) fn layout(
+    base: &Encoder,
+    lora: &LoraSpec,
+    table_inputs: usize,
+    logits: usize,
+) -> ParameterLayout {
     let mut layout = ParameterLayout::empty();
     let (width, rank) = (base.width as usize, lora.rank as usize);
     for i in lora.blocks(base.layers) {
@@ -142,7 +152,7 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
         (1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
     } else {
         (
-            TextFeatures::head_inputs(base.text_features, base.width) as usize,
+            TextFeatures::head_inputs(base.text_features, base.width, table_inputs as u64) as usize,
             [Initial::Constant(0.0); 2],
         )
     };
@@ -211,7 +221,7 @@ mod tests {
     fn layout_contains_only_adapters_and_head() {
         let targets = vec![LoraTarget::Query, LoraTarget::Down];
         let lora = LoraSpec { rank: 3, alpha: 6.0, targets, layers: None };
-        let layout = layout(&encoder(None), &lora, 1);
+        let layout = layout(&encoder(None), &lora, 0, 1);
         let names: Vec<_> = layout.tensors().iter().map(|t| t.name.as_str()).collect();
         // Two blocks have two adapters of two matrices each, and the head has a weight and a bias.
         assert_eq!(names.len(), 2 * 2 * 2 + 2);
@@ -220,13 +230,13 @@ mod tests {
         // An adapter has `rank * (inputs + outputs)` parameters. The query layer maps 8 values to 8, and the down layer
         // 12 to 8. The head has 8 weights and a bias.
         assert_eq!(layout.total(), 2 * (3 * 16 + 3 * 20) + 8 + 1);
-        assert_eq!(parameters(&encoder(None), &lora, 1), Some(layout.total() as u64));
+        assert_eq!(parameters(&encoder(None), &lora, 0, 1), Some(layout.total() as u64));
         let values = layout.initial_parameters(1);
         // The first adapter's matrix B starts at zero, whereas its matrix A (the first 24 values) is random.
         let b = &layout.tensors()[1];
         assert!(values[b.offset..b.offset + b.len()].iter().all(|v| *v == 0.0));
         assert!(values[..24].iter().any(|v| *v != 0.0));
-        let last = super::layout(&encoder(None), &LoraSpec { layers: Some(1), ..lora }, 1);
+        let last = super::layout(&encoder(None), &LoraSpec { layers: Some(1), ..lora }, 0, 1);
         assert_eq!(last.total(), 3 * 16 + 3 * 20 + 8 + 1);
         assert!(last.tensors()[0].name.contains("layer.1.attention.self.query"));
     }

@@ -196,22 +196,22 @@ impl Family for Encoder {
         true
     }
 
-    fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
+    fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64> {
         match &self.lora {
-            Some(lora) => adapters::parameters(self, lora, outputs),
+            Some(lora) => adapters::parameters(self, lora, inputs, outputs),
             None => full_layout::parameters(self, self.masking.is_none().then_some(outputs)),
         }
     }
 
-    fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
+    fn layout(&self, inputs: usize, outputs: usize) -> ParameterLayout {
         match &self.lora {
-            Some(lora) => adapters::layout(self, lora, outputs),
+            Some(lora) => adapters::layout(self, lora, inputs, outputs),
             None => full_layout::layout(self, self.masking.is_none().then_some(outputs)),
         }
     }
 
     fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
-        OutputLayer::from_last_tensors(&self.layout(data.input_width(), data.output_width()))
+        OutputLayer::from_last_tensors(&self.layout(data.feature_width(), data.output_width()))
     }
 
     fn trained_by(&self) -> TrainedBy<'_> {

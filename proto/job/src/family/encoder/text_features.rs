@@ -29,9 +29,11 @@ impl Default for TextFeatures {
 }
 
 impl TextFeatures {
-    /// Returns the number of inputs of a head on an encoder of this `width`.
-    pub fn head_inputs(features: Option<Self>, width: u32) -> u32 {
-        width.saturating_add(features.map_or(0, |features| features.buckets))
+    /// Returns the number of inputs of a head on an encoder of this `width`. With text features, it reads the
+    /// `table_inputs` of `data.features`, then the embedding, and then the buckets.
+    pub fn head_inputs(features: Option<Self>, width: u32, table_inputs: u64) -> u64 {
+        let others = features.map_or(0, |own| table_inputs.saturating_add(own.buckets.into()));
+        others.saturating_add(width.into())
     }
 
     pub(in crate::family) fn check(
@@ -39,8 +41,8 @@ impl TextFeatures {
         is_text_head: bool,
     ) -> Result<(), SpecError> {
         let Some(Self { buckets, word_share, name_focus }) = features else { return Ok(()) };
-        let problem =
-            "applies only to a classifier of single texts with model.lora.layers = 0: remove it";
+        let problem = "applies only to a classifier of single texts with model.lora.layers = 0: remove it. Adapters \
+            read no other columns and learn one target, so name their text with --keep instead of --text";
         require(is_text_head, "model.text_features", problem)?;
         check_bounded("model.text_features.buckets", buckets, MAX_BUCKETS)?;
         require(
@@ -82,6 +84,12 @@ impl ModelSpec {
             Self::Transformers(model) if model.is_text_head() => Some(&mut model.text_features),
             _ => None,
         }
+    }
+
+    /// Returns the number of the head's inputs that come from the encoder; 0 without `text_features`.
+    pub fn text_feature_width(&self) -> usize {
+        let parts = self.text_features().zip(self.state_shape());
+        parts.map_or(0, |(features, shape)| features.buckets as usize + shape.width as usize)
     }
 
     /// Returns the shape of the encoder's output, if the model may have `text_features`.

@@ -10,22 +10,17 @@ use crate::family::ModelSpec;
 /// The initial logit of a text that equals a title, for a yes-or-no task and for a class. A class must outweigh all others.
 const TITLE_LOGITS: (f64, f64) = (10.0, 20.0);
 
-/// The initial log-odds of a yes, which is usually the rarer answer. From even odds, the many records without a rare event
-/// would drive all weights down before the few with it, whose gradients are clipped, could tell the words apart.
-const PRIOR_LOG_ODDS: f32 = -3.0;
-
 impl ParameterLayout {
     /// Returns the layout of a job's model with its initial values. The model and the data must be valid.
     #[must_use]
     pub fn for_data(model: &ModelSpec, data: &DataSpec) -> Self {
-        let mut layout = Self::from_model(model, data.input_width(), data.output_width());
-        if let (ModelSpec::Mlp(_), [weights, biases]) = (model, &mut layout.tensors[..])
+        let mut layout = Self::from_model(model, data.feature_width(), data.output_width());
+        if let (ModelSpec::Mlp(_), [weights, _biases]) = (model, &mut layout.tensors[..])
             && data.has_words()
         {
             let (positions, values): (Vec<usize>, Vec<f32>) = title_weights(data).unzip();
             weights.initial = Initial::Sparse;
             (weights.positions, weights.listed) = (positions.into(), values.into());
-            (biases.initial, biases.listed) = (Initial::Listed, initial_biases(data).into());
         }
         layout
     }
@@ -49,14 +44,6 @@ fn title_weights(data: &DataSpec) -> impl Iterator<Item = (usize, f32)> {
         }
     }
     weights.into_iter()
-}
-
-fn initial_biases(data: &DataSpec) -> Vec<f32> {
-    let mut biases = vec![0.0; data.output_width()];
-    for task in data.label.tasks().into_iter().filter(|task| task.is_yes_or_no()) {
-        biases[task.outputs].fill(PRIOR_LOG_ODDS);
-    }
-    biases
 }
 
 #[cfg(test)]

@@ -109,8 +109,12 @@ impl Transformers {
             && self.resolved.alphabet.is_none()
     }
 
-    fn head_inputs(&self) -> u32 {
-        TextFeatures::head_inputs(self.text_features, self.resolved.architecture.width)
+    fn head_inputs(&self, table_inputs: u64) -> u64 {
+        TextFeatures::head_inputs(
+            self.text_features,
+            self.resolved.architecture.width,
+            table_inputs,
+        )
     }
 
     /// Whether only a classification head is trained.
@@ -152,9 +156,9 @@ impl Family for Transformers {
         inputs::check(self, data)
     }
 
-    fn parameters(&self, _: u64, outputs: u64) -> Option<u64> {
-        let width = u64::from(self.head_inputs());
-        let head = if self.task().has_head() { outputs.checked_mul(width + 1)? } else { 0 };
+    fn parameters(&self, inputs: u64, outputs: u64) -> Option<u64> {
+        let width = self.head_inputs(inputs).checked_add(1)?;
+        let head = if self.task().has_head() { outputs.checked_mul(width)? } else { 0 };
         self.adapted_layers().iter().try_fold(head, |sum, layer| {
             let parameters_per_rank = layer.inputs as u64 + layer.outputs as u64;
             sum.checked_add(u64::from(self.lora.rank).checked_mul(parameters_per_rank)?)
@@ -163,7 +167,7 @@ impl Family for Transformers {
 
     /// Tensors have PEFT's names. The adapters and the head initially output zero, so training starts from the
     /// unchanged base model.
-    fn layout(&self, _: usize, outputs: usize) -> ParameterLayout {
+    fn layout(&self, inputs: usize, outputs: usize) -> ParameterLayout {
         let (mut layout, rank) = (ParameterLayout::empty(), self.lora.rank as usize);
         for layer in self.adapted_layers() {
             layout.push_adapter(
@@ -174,7 +178,7 @@ impl Family for Transformers {
             );
         }
         if self.task().has_head() {
-            let (width, zero) = (self.head_inputs() as usize, Initial::Constant(0.0));
+            let (width, zero) = (self.head_inputs(inputs as u64) as usize, Initial::Constant(0.0));
             layout.push(format!("{PREFIX}.classifier.weight"), vec![outputs, width], width, zero);
             layout.push(format!("{PREFIX}.classifier.bias"), vec![outputs], width, zero);
         }
@@ -182,7 +186,10 @@ impl Family for Transformers {
     }
 
     fn output_layer(&self, data: &DataSpec) -> Option<OutputLayer> {
-        let layout = self.task().has_head().then(|| self.layout(0, data.output_width()))?;
+        let layout = self
+            .task()
+            .has_head()
+            .then(|| self.layout(data.feature_width(), data.output_width()))?;
         OutputLayer::from_last_tensors(&layout)
     }
 
@@ -208,7 +215,7 @@ impl Family for Transformers {
             // overhead.
             cached_per_record: if self.trains_head_alone() {
                 // Text features add each token, its bucket and its weight.
-                let tokens = self.text_features.map_or(0, |_| data.input_width() as u64);
+                let tokens = self.text_features.map_or(0, |_| data.token_width() as u64);
                 4 * u64::from(width) + 200 + 12 * tokens
             } else {
                 0

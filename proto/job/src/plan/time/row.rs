@@ -2,7 +2,7 @@
 
 use crate::family::LoraSpec;
 use crate::family::graph::Graph;
-use crate::spec::{JobSpec, ModelSpec};
+use crate::spec::{DataSpec, JobSpec, ModelSpec};
 
 /// Seconds per multiply-add in a product of large matrices, which corresponds to 50 GFLOP/s.
 const MATRIX_STEP: f64 = 4e-11;
@@ -61,11 +61,11 @@ impl RowSeconds {
     /// Estimates a row with this many tokens, or else of full length, for a model with `parameters` trained parameters.
     pub(super) fn new(spec: &JobSpec, parameters: f64, tokens: Option<f64>) -> Self {
         let data = &spec.data;
-        let inputs =
-            if data.has_words() { data.max_nonzero_inputs() } else { data.input_width() } as f64;
+        let inputs = (data.input_width() - count_skipped_inputs(data)) as f64;
+        let cells = CELL * data.features.len() as f64;
         let tokens = data.text.as_ref().map(|text| tokens.unwrap_or(text.context.into()));
         let (reading, fetching) = match (tokens, spec.model.image()) {
-            (Some(tokens), _) => (STORING + TOKEN * tokens, FETCHING),
+            (Some(tokens), _) => (STORING + TOKEN * tokens + cells, FETCHING),
             (None, Some(_)) => (STORING + PIXEL * inputs, FETCHING),
             (None, None) => (CELL * (data.features.len() + 1) as f64 + PIXEL * inputs, 0.0),
         };
@@ -75,7 +75,8 @@ impl RowSeconds {
 
     fn of_model(spec: &JobSpec, parameters: f64, tokens: Option<f64>) -> Self {
         if let Some(transformer) = Transformer::new(spec) {
-            return transformer.row_seconds(parameters, tokens);
+            let skipped = count_skipped_inputs(&spec.data) * spec.data.output_width();
+            return transformer.row_seconds(parameters - skipped as f64, tokens);
         }
         // A backward pass costs twice as much as a forward pass.
         let gradient = match &spec.model {
@@ -115,6 +116,15 @@ impl RowSeconds {
                 + OPERATION * cost.operations as f64 / f64::from(rows)
         });
         Self { frozen, gradient: 3.0 * forward, ..Self::default() }
+    }
+}
+
+/// Returns the inputs of a record that are zero, and that a model on words therefore does not read.
+fn count_skipped_inputs(data: &DataSpec) -> usize {
+    if data.has_words() {
+        data.feature_width().saturating_sub(data.max_nonzero_inputs())
+    } else {
+        0
     }
 }
 

@@ -48,7 +48,7 @@ const WORD_CLASSES: HeadDefaults =
     HeadDefaults { clip: 0.25, noise: 2.5, max_step: 4000.0, rate: 400.0 };
 
 /// A yes-or-no task ranks all records, so noise matters also far from its threshold.
-const WORD_ANSWERS: HeadDefaults = HeadDefaults { noise: 1.0, ..WORD_CLASSES };
+const WORD_ANSWERS: HeadDefaults = HeadDefaults { clip: 0.5, noise: 1.0, ..WORD_CLASSES };
 
 /// Few rounds need a shorter memory.
 const WORD_MOMENTUM: f32 = 0.8;
@@ -90,7 +90,10 @@ fn constants(job: &JobSpec) -> HeadDefaults {
 
 /// Whether a classifier reads words, and no embedding.
 pub(super) fn has_only_sparse_inputs(job: &JobSpec) -> bool {
-    job.data.has_words() && !job.data.has_vectors() && !job.data.label.is_number()
+    job.data.has_words()
+        && !job.data.has_vectors()
+        && job.data.text.is_none()
+        && !job.data.label.is_number()
 }
 
 /// Returns the typical L2 norm of the layer's input, including the 1 of its bias, or `None` for any other model.
@@ -106,7 +109,11 @@ pub(in crate::spec) fn input_norm(job: &JobSpec) -> Option<f64> {
         {
             job.data.features.iter().map(square).sum()
         }
-        other => other.embedding_norm()?.powi(2),
+        // The features of a head on pictures are the encoder's input, and not its own.
+        other => {
+            let beside_text = job.data.features.iter().filter(|_| job.data.text.is_some());
+            other.embedding_norm()?.powi(2) + beside_text.map(square).sum::<f64>()
+        }
     };
     // Defaults are chosen before the job is validated.
     Some((squares + 1.0).sqrt()).filter(|norm| norm.is_finite() && job.training.local.is_none())

@@ -227,7 +227,7 @@ pub(super) fn text_head(classes: usize, more: &str) -> WrittenJob {
 fn only_new_heads_get_text_features_and_later_stages_keep_their_inputs() {
     let resolved = |job: WrittenJob| job.resolve(&[3000; 3]);
     let new = resolved(text_head(3, ""));
-    assert_eq!(new.model.parameters(8, 3), Some(3 * (8 + 1024 + 1)));
+    assert_eq!(new.model.parameters(0, 3), Some(3 * (8 + 1024 + 1)));
     for explicit in ["embedding_norm = 4.0", "[training]\nlearning_rate = 1.0"] {
         assert_eq!(resolved(text_head(3, explicit)).model.text_features(), None);
     }

@@ -145,7 +145,7 @@ pub(crate) fn check_support(spec: &JobSpec) -> Result<(Vec<Response>, OutputLaye
     let stored_len: usize = responses.iter().map(|response| response.stored_len()).sum();
     let no_layer = "the model does not end in a linear layer with its own bias term";
     let output_layer = spec.model.family().output_layer(&spec.data).ok_or(no_layer)?;
-    let parameters = spec.model.parameters(spec.data.input_width(), spec.data.output_width());
+    let parameters = spec.model.parameters(spec.data.feature_width(), spec.data.output_width());
     let sum_len = spec.model.family().forest().map(|trees| trees.sum_len(response.outputs()));
     let is_large_enough = parameters.is_some_and(|count| count >= stored_len as u64)
         && sum_len.is_none_or(|length| length >= response.coordinates());

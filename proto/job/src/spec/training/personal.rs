@@ -31,7 +31,7 @@ pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
         personalised tensors, which do not match an earlier state";
     let keep = spec.evaluation.and_then(|evaluation| evaluation.keep);
     require(keep != Some(Keep::Best), "evaluation.keep", problem)?;
-    let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
+    let (inputs, outputs) = (spec.data.feature_width(), spec.data.output_width());
     // Planning rejects an oversized model later, so do not build such a model's parameter layout here.
     if spec.model.parameters(inputs, outputs).is_none_or(|total| total > MAX_PARAMETERS) {
         return Ok(());

@@ -37,6 +37,12 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot read a text as hashed words",
     },
     Feature {
+        is_used_by: |spec| spec.data.has_text_and_features(),
+        field: "data.features",
+        name: "features beside a text",
+        outdated_message: "the installed version cannot read other columns beside an encoder's text",
+    },
+    Feature {
         is_used_by: |spec| !spec.data.label.titles.is_empty(),
         field: "data.label.titles",
         name: "titles of classes",
