@@ -31,6 +31,8 @@ OUTCOMES, NEW_OUTCOMES = ["hospital", "visit", "unrecovered", "late"], ["critica
 SYMPTOMS = 60
 #: Each state labels one in this many tasks, and all tasks on `FULLY_LABELLED` reports that the job does not read.
 LABEL_SHARE, FULLY_LABELLED = 4, 200
+#: Of 1, 3, 10, 30 and 100, this gave the TF-IDF regression its best mean AUC on six states' validation reports.
+TF_IDF_COST = 10
 FIELDS = ["title", "office", "bureau", "appointment"]
 
 
@@ -107,7 +109,7 @@ def regress_on_tf_idf(own: Any, test: Any, tasks: list[str]) -> Any:
     probabilities = {}
     for task in tasks:
         is_known = own[task].notna().to_numpy()
-        model = LogisticRegression(C=3, solver="liblinear").fit(inputs[is_known], own[task].dropna().astype(int))
+        model = LogisticRegression(C=TF_IDF_COST, solver="liblinear").fit(inputs[is_known], own[task].dropna().astype(int))
         probabilities[task] = model.predict_proba(scored)[:, 1]
     return pandas.DataFrame(probabilities)
 

@@ -9,8 +9,6 @@ use super::codes::Codes;
 /// The labels of all records, row major.
 pub(super) struct TaskLabels {
     tasks: Vec<Task>,
-    /// The index of each target's first task.
-    first_tasks: Vec<usize>,
     labels: Codes,
 }
 
@@ -19,11 +17,7 @@ impl TaskLabels {
     pub(super) fn new(spec: &DataSpec, unlisted: usize) -> Option<Self> {
         let tasks = spec.label.has_targets().then(|| spec.label.tasks())?;
         let classes = tasks.iter().map(|task| task.outputs.len()).fold(2, usize::max);
-        Some(Self {
-            tasks,
-            first_tasks: spec.label.first_tasks(),
-            labels: Codes::new(classes + unlisted),
-        })
+        Some(Self { tasks, labels: Codes::new(classes + unlisted) })
     }
 
     pub(super) fn push(&mut self, labels: &[Option<u32>]) {
@@ -64,24 +58,32 @@ impl Dataset {
         out
     }
 
-    /// Counts the privacy units that have a label, for each of several targets. A unit is a record or, with `by_person`, a
-    /// person. It adds 0 or 1 to each count, so its L2 norm is at most the root of the number of targets.
+    /// Counts each target's labels as `[yes, all others]`. A privacy unit is a record or, with `by_person`, a person. If it has
+    /// labels for a target, it divides 1 between both counts by the share of them that say yes. Its L2 norm is therefore at
+    /// most the root of the number of targets.
     #[must_use]
     pub fn count_labels(&self, units: &[u32], by_person: bool) -> BoundedSum {
-        let first_tasks = self.task_labels.as_ref().map_or(&[][..], |all| &all.first_tasks);
-        let bound = Bound::inclusive((first_tasks.len() as f64).sqrt());
-        let mut counts = Accumulator::new(first_tasks.len(), bound);
-        let Some(TaskLabels { tasks, labels, .. }) = &self.task_labels else {
-            return counts.finish();
-        };
+        // A single label is counted only if it is yes or no.
+        let single = [Task { name: String::new(), target: 0, outputs: 0..1 }];
+        let tasks = self.task_labels.as_ref().map_or(&single[..], |labels| &labels.tasks);
+        let targets = tasks.last().map_or(0, |task| task.target + 1);
+        let mut counts = Accumulator::new(2 * targets, Bound::inclusive((targets as f64).sqrt()));
         let persons = self.persons.as_ref().filter(|_| by_person);
         for unit in units {
             let rows = persons.map_or(std::slice::from_ref(unit), |all| all.all_rows_of(*unit));
+            let mut answers = vec![[0.0; 2]; targets];
+            for row in rows {
+                let labels = tasks.iter().zip(self.task_labels(&[*row]));
+                for (task, label) in labels.filter(|(_, label)| !label.is_nan()) {
+                    let is_yes = task.is_yes_or_no() && label == 1.0;
+                    answers[task.target][usize::from(!is_yes)] += 1.0;
+                }
+            }
             counts.add(|out| {
-                for (target, task) in first_tasks.iter().enumerate() {
-                    let is_labelled =
-                        |row: &u32| labels.get(*row as usize * tasks.len() + task).is_some();
-                    out.add(target, f64::from(rows.iter().any(is_labelled)));
+                for (target, [yes, other]) in answers.iter().enumerate() {
+                    let total = f64::max(yes + other, 1.0);
+                    out.add(2 * target, yes / total);
+                    out.add(2 * target + 1, other / total);
                 }
             });
         }

@@ -34,7 +34,8 @@ fn describe_statistics(plan: &Plan, operation: &OperationPlan) -> String {
     let sizes = counts.and_then(|counts| counts.size_weight);
     let sizes = sizes.map(|_| "counts of persons by their number of rows");
     let labels = counts.filter(|counts| counts.targets > 0);
-    let labels = labels.map(|_| "counts of the records or persons with a label for each target");
+    let labels = labels
+        .map(|_| "counts of the records or persons with a label for each target, and with a yes");
     let content: Vec<&str> =
         [statistics, words, account, sizes, labels].into_iter().flatten().collect();
     format!(

@@ -8,9 +8,9 @@ use tributary_value::number::format_thousands;
 use super::features::Input;
 use crate::columns::Columns;
 
-/// The most outputs with the default number of buckets, and with half of it. More outputs get a quarter, because every
-/// round sums a weight for each pair of bucket and output.
-const OUTPUT_LIMITS: [usize; 2] = [256, 1500];
+/// The default number of buckets is halved beyond each of these numbers of outputs, because every round sums a weight for
+/// each pair of bucket and output.
+const OUTPUT_LIMITS: [usize; 3] = [64, 256, 1500];
 
 /// The norm of the first text and of each further one. A category has the norm 1.
 const NORMS: (f64, f64) = (4.0, 1.5);

@@ -13,7 +13,7 @@ use super::{FeatureSpec, check_norm, scale_to_norm};
 use crate::validation::{SpecError, require};
 
 /// The default number of inputs of a text column.
-pub const DEFAULT_BUCKETS: u32 = 4096;
+pub const DEFAULT_BUCKETS: u32 = 8192;
 
 /// The default limit on the distinct words of a text.
 pub const DEFAULT_MAX_WORDS: u32 = 256;

@@ -1,13 +1,13 @@
 //! The part of the statistics round's vector that counts rows: the row account, the histogram of rows per person, and
-//! the labels of each of several targets.
+//! the labels of each target.
 //!
 //! ```text
 //! statistics | one count per outcome, times `account_weight` | one count per size, times `size_weight`
-//!            | one count per target, times `target_weight`
+//!            | two counts per target, times `target_weight`
 //! ```
 //!
-//! A privacy unit divides a weight of at most 1 among the outcomes, and another among the sizes. It adds at most 1 to each
-//! target's count. The four parts have separate coordinates, so their squared L2 sensitivities add.
+//! A privacy unit divides a weight of at most 1 among the outcomes, and another among the sizes. It divides at most 1 between
+//! each target's counts of yes and of all other labels. The four parts have separate coordinates, so their squared L2 sensitivities add.
 
 use tributary_analysis_rounds::account::WEIGHT;
 use tributary_dp::Unit;
@@ -18,6 +18,10 @@ use crate::version::Version;
 
 /// The histogram's sensitivity, as a fraction of that of the statistics. It must show groups of a few dozen persons.
 const SIZE_WEIGHT: f64 = 0.7;
+
+/// The sensitivity of the counts of labels, relative to that of the outcomes. The total of a single target's two counts then has
+/// the noise of one outcome.
+const LABEL_WEIGHT: f64 = std::f64::consts::SQRT_2;
 
 /// The public layout and weights of the counts.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,8 +38,10 @@ pub struct RowCountPlan {
     pub account_weight: f64,
     /// The factor on the histogram of rows per person, if the job has one.
     pub size_weight: Option<f64>,
-    /// Number of targets whose labels are counted; 0 for a single label.
+    /// Number of targets whose labels are counted. A single label counts only if it sets a bias.
     pub targets: usize,
+    /// Whether the counts of labels set the initial biases.
+    pub sets_biases: bool,
     /// The total of the agencies' declared records.
     pub declared: u64,
 }
@@ -65,6 +71,9 @@ impl RowCountPlan {
             outcomes.extend(spec.data.filled_outcomes());
         }
         outcomes.sort_unstable();
+        // A job that continues a model has no statistics, and keeps that model's biases.
+        let sets_biases = statistics_len > 0 && spec.starts_from_base_rates();
+        let counts_labels = sets_biases || spec.data.label.has_targets();
         spec.counts_rows().then_some(Self {
             statistics_len,
             statistics_norm,
@@ -72,7 +81,8 @@ impl RowCountPlan {
             counts_units: is_private,
             account_weight,
             size_weight: has_sizes.then_some(size_weight),
-            targets: spec.data.label.columns().filter(|_| spec.data.label.has_targets()).count(),
+            targets: spec.data.label.columns().filter(|_| counts_labels).count(),
+            sets_biases,
             declared,
         })
     }
@@ -80,18 +90,18 @@ impl RowCountPlan {
     /// Returns the number of counts.
     #[must_use]
     pub fn count_len(&self) -> usize {
-        self.outcomes.len() + self.size_weight.map_or(0, |_| SIZE_BINS) + self.targets
+        self.outcomes.len() + self.size_weight.map_or(0, |_| SIZE_BINS) + 2 * self.targets
     }
 
-    /// Returns the factor on the counts of labels. All targets together then weigh as much as the outcomes.
+    /// Returns the factor on the counts of labels. All targets together then weigh `LABEL_WEIGHT` times the outcomes.
     #[must_use]
     pub fn target_weight(&self) -> f64 {
-        self.account_weight / (self.targets.max(1) as f64).sqrt()
+        LABEL_WEIGHT * self.account_weight / (self.targets.max(1) as f64).sqrt()
     }
 
     /// Returns the L2 bound on one privacy unit's whole vector.
     pub(crate) fn norm(&self) -> f64 {
-        let labels = if self.targets > 0 { self.account_weight } else { 0.0 };
+        let labels = if self.targets > 0 { LABEL_WEIGHT * self.account_weight } else { 0.0 };
         let sizes = self.size_weight.unwrap_or(0.0);
         let parts = [self.statistics_norm, self.account_weight, sizes, labels];
         parts.iter().map(|norm| norm * norm).sum::<f64>().sqrt()
@@ -99,6 +109,7 @@ impl RowCountPlan {
 
     /// Returns the most that one privacy unit adds to a count.
     pub(crate) fn max_weight(&self) -> f64 {
-        self.account_weight.max(self.size_weight.unwrap_or(0.0))
+        let label = if self.targets > 0 { self.target_weight() } else { 0.0 };
+        self.account_weight.max(self.size_weight.unwrap_or(0.0)).max(label)
     }
 }

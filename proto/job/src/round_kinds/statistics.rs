@@ -66,7 +66,11 @@ impl OperationKind for Statistics {
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {
-        if plan.forest_grower.is_some() { StateAccess::Whole } else { StateAccess::Outline }
+        if plan.forest_grower.is_some() || sets_biases(plan) {
+            StateAccess::Whole
+        } else {
+            StateAccess::Outline
+        }
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
@@ -88,8 +92,15 @@ impl OperationKind for Statistics {
         }
         let noise = operation.statistics_noise(round.survivors);
         next.normalisation = Normalisation::from_statistics(&round.spec.data, &counts, noise);
+        if sets_biases(round.plan) {
+            round.plan.set_initial_biases(round.spec, next);
+        }
         next.completed += 1;
     }
+}
+
+fn sets_biases(plan: &Plan) -> bool {
+    plan.row_count_plan().is_some_and(|(_, counts)| counts.sets_biases)
 }
 
 impl OperationPlan {
