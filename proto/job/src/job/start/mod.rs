@@ -230,11 +230,15 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     let holdout_fraction =
         |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
     let (previous, current) = (&old.spec.data, &new.data);
+    let mut both = new.agencies.iter().filter(|agency| old.spec.agencies.contains(agency));
+    let has_same_labels =
+        both.all(|agency| previous.unread_targets(agency) == current.unread_targets(agency));
     // From manifest version 2, the holdout is selected by record content, and duplicate records are numbered so that
     // they are held out independently.
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records)
         && (current.secret_split || previous.honours_text_marks() == current.honours_text_marks())
-        && previous.skip_missing_targets == current.skip_missing_targets;
+        && previous.skip_missing_targets == current.skip_missing_targets
+        && has_same_labels;
     let has_identity = current.person_column.is_some() || current.key_column.is_some();
     let same_selection = previous.person_column == current.person_column
         && previous.key_column == current.key_column
@@ -258,6 +262,9 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
                 && previous.skip_missing_targets != current.skip_missing_targets =>
         {
             format!("set data.skip_missing_targets = {}", previous.skip_missing_targets)
+        }
+        (false, _) if old.spec.evaluation.is_some() && !has_same_labels => {
+            "leave out [evaluation], because an agency now offers other targets, on which the split depends".to_owned()
         }
         (true, true) => format!("set evaluation.holdout to {old_holdout} at most"),
         (true, false) => "copy its data.groups, or leave out [evaluation]".to_owned(),

@@ -221,6 +221,19 @@ fn holdout_must_exclude_the_predecessors_training_records() {
     assert_eq!(check_continuation(&version_1, &persons), Ok(()));
 }
 
+/// A label is part of the content that determines whether a record is held out, and an unread target has none.
+#[test]
+fn a_newly_offered_target_invalidates_the_predecessors_holdout() {
+    let fixture = predecessor_fixture(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
+    let (new, mut old) = (fixture.job.spec(), fixture.job.manifest().clone());
+    old.spec.data.absent_targets.insert("former".into(), vec!["rash".into()]);
+    assert_eq!(check_holdout_subset(&old, new), Ok(()));
+    old.spec.data.absent_targets.insert(new.agencies[0].clone(), vec!["rash".into()]);
+    assert!(check_holdout_subset(&old, new).unwrap_err().0.contains("offers other targets"));
+    let holdout = crate::spec::stage::Holdout::from_spec;
+    assert_ne!(holdout(&old.spec), holdout(new));
+}
+
 /// A record's groups are part of the content that determines whether it is held out.
 #[test]
 fn changed_groups_invalidate_the_predecessors_holdout() {

@@ -48,6 +48,8 @@ impl WrittenJob {
         data.secret_split |= run.data.secret_split;
         data.refreshable |= run.data.refreshable;
         data.skip_missing_targets |= run.data.skip_missing_targets;
+        data.absent_targets.clone_from(&run.data.absent_targets);
+        data.unoffered_targets.clone_from(&run.data.unoffered_targets);
         data.text_marks = data.text_marks.or(run.data.text_marks);
         data.max_windows_per_text = data.max_windows_per_text.or(run.data.max_windows_per_text);
         training.weighting = training.weighting.or(run.training.weighting);
