@@ -1,6 +1,8 @@
 //! Tests of what the store keeps, reuses and deletes.
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use tributary_data::Dataset;
@@ -8,7 +10,7 @@ use tributary_training::trainer::FrozenEncoder;
 use tributary_training::{Rows, TrainerError};
 
 use super::*;
-use crate::engine::FeatureRequest;
+use crate::engine::{FeatureRequest, LoadFlags};
 use crate::fixtures::{Federation, JOB};
 
 /// An encoder that fails after `limit` texts.
@@ -100,7 +102,7 @@ impl Fixture {
             encoder: &mut encoder,
             earlier: None,
         };
-        let features = prepare_features(Some(&self.store), &self.preparation, request)?;
+        let features = prepare_features(Some(&self.store), &self.preparation, request, &|| false)?;
         assert_eq!(features.unwrap().row_count(), data.len());
         Ok(encoder.texts)
     }
@@ -121,6 +123,52 @@ impl Fixture {
             sweep.run(self, start + Duration::from_secs(seconds));
             self.count_rows()
         })
+    }
+}
+
+/// An encoder after whose first batch the policy's hours end.
+struct LateEncoder(Encoder, Arc<LoadFlags>);
+
+impl FrozenEncoder for LateEncoder {
+    fn identity(&self) -> &str {
+        self.0.identity()
+    }
+
+    fn width(&self) -> usize {
+        self.0.width()
+    }
+
+    fn encode(&mut self, texts: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
+        self.1.is_suspended.store(self.0.texts == 0, Ordering::Relaxed);
+        self.0.encode(texts)
+    }
+
+    fn expect_features(&mut self, _: bool) {}
+}
+
+#[test]
+fn a_preparation_that_waits_for_its_hours_keeps_its_work_but_no_deleted_record() {
+    for is_changed in [false, true] {
+        let fixture = Fixture::new();
+        let (data, flags) =
+            (fixture.read(&fixture.preparation).unwrap(), &fixture.preparation.flags);
+        let mut encoder =
+            LateEncoder(Encoder { name: "e", texts: 0, limit: usize::MAX }, flags.clone());
+        let request =
+            FeatureRequest { data: &data, version: "v1", encoder: &mut encoder, earlier: None };
+        let while_waiting = || {
+            if is_changed {
+                let store = fixture.store.clone();
+                let later = Fixture { store, texts: 0..10, version: Some("v2"), ..Fixture::new() };
+                assert_eq!(later.sweep_at([0, 60])[1], 10);
+            }
+            flags.is_suspended.store(false, Ordering::Relaxed);
+            is_changed
+        };
+        let result =
+            prepare_features(Some(&fixture.store), &fixture.preparation, request, &while_waiting);
+        assert_eq!(result.is_err(), is_changed);
+        assert_eq!(encoder.0.texts == 1000, !is_changed);
     }
 }
 

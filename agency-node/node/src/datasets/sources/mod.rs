@@ -14,6 +14,7 @@ use tributary_data::Assets;
 use self::reader::Reader;
 use super::records::{Kind, postgres};
 use crate::config::{Config, default_folder_check_seconds};
+use crate::consent::VersionError;
 use crate::engine::DatasetSource;
 use crate::prepared::{PreparedStore, Sweep, prepare_features};
 use crate::state::storage::DatasetRow;
@@ -66,7 +67,7 @@ impl Sources {
         if let Some(store) = &self.store {
             start_sweeping(Sweep::new(store.clone(), &row.name), &reader);
         }
-        let [loads, sums, analyses, versions, inspections] =
+        let [loads, features, sums, analyses, versions, inspections] =
             std::array::from_fn(|_| reader.clone());
         let (store, registration, secret) = (self.store.clone(), row.clone(), salt.to_owned());
         DatasetSource {
@@ -74,7 +75,12 @@ impl Sources {
             is_database: is_database(row),
             load: Arc::new(move |preparation| loads.load(preparation)),
             prepare_features: Some(Arc::new(move |preparation, request| {
-                prepare_features(store.as_ref(), preparation, request)
+                let read = request.version;
+                let is_outdated = || match features.watch.version() {
+                    Ok(version) => version != read,
+                    Err(problem) => problem != VersionError::Pending,
+                };
+                prepare_features(store.as_ref(), preparation, request, &is_outdated)
             })),
             compute_sums: Arc::new(move |spec, hidden, grid, rng, periods| {
                 sums.compute_sums(spec, hidden, grid, rng, periods)
@@ -101,7 +107,8 @@ fn is_database(row: &DatasetRow) -> bool {
     Kind::parse(&row.source.kind) == Ok(Kind::Postgres)
 }
 
-/// Sweeps for as long as the reader exists. A job's load goes first, because it does the same work.
+/// Sweeps for as long as the reader exists. A job's load goes first, because it does the same work, unless it waits for the
+/// policy's hours.
 fn start_sweeping(mut sweep: Sweep, reader: &Arc<Reader>) {
     let reader = Arc::downgrade(reader);
     let work = move || loop {
