@@ -183,6 +183,7 @@ fn fine_tuning_job_of_an_older_client_stays_below_version_13() {
     let tuning =
         JobSpec::from_toml(include_str!("../../family/transformers/llama-8b.toml")).unwrap();
     let mut spec = JobSpec::from_toml(JOB).unwrap();
+    spec.data.features.clear();
     spec.data.text = tuning.data.text.map(|text| TextSpec {
         prompt: Some("{question}".into()),
         context: 64,
