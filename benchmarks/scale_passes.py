@@ -15,15 +15,17 @@ import random
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-CASES = ("binary", "classes", "flights")
+CASES = ("binary", "classes", "persons", "flights")
 #: Each generated agency's share of the records, and the mean of its numeric columns.
 AGENCIES = {"large": (0.75, 0.0), "medium": (0.2, 0.3), "small": (0.05, -0.5)}
 NUMBERS, CODES, CLASSES = 6, 40, 10
+#: In the case `persons`, so many rows share their code and half of their numbers.
+ROWS_PER_PERSON = 16
 
 
 @dataclass(frozen=True)
@@ -46,27 +48,35 @@ def write_table(path: Path, header: Sequence[str], rows: Iterable[Sequence[objec
         writer.writerows(rows)
 
 
-def generate(folder: Path, records: int, is_binary: bool) -> str:
+def generate(folder: Path, records: int, case: str) -> str:
     """Writes tables whose label depends on numbers and on a code with rare values. Returns the job's agencies, model and data."""
     draw = random.Random(1)
+    is_binary, has_persons = case != "classes", case == "persons"
     classes = 2 if is_binary else CLASSES
     effects = [[draw.gauss(0, 1) for _ in range(classes)] for _ in range(CODES)]
 
-    def row(mean: float) -> list[object]:
-        x = [round(draw.gauss(mean, 1), 2) for _ in range(NUMBERS)]
-        code = int((CODES + 1) ** draw.random()) - 1
+    def draw_rows(mean: float, count: int) -> Iterator[list[object]]:
+        for number in range(count):
+            person, visit = divmod(number, ROWS_PER_PERSON if has_persons else 1)
+            x = [round(draw.gauss(mean, 1), 2) for _ in range(NUMBERS)]
+            if visit == 0:
+                constant, code = x[::2], int((CODES + 1) ** draw.random()) - 1
+            x[::2] = constant
+            yield [*x, f"c{code}", draw_label(x, code), f"p{person}"]
+
+    def draw_label(x: list[float], code: int) -> int:
         if is_binary:
             scores = [2.5, x[0] * x[1] + math.sin(2 * x[2]) + abs(x[3]) - 0.5 * x[4]]
         else:
             scores = [2 * x[k % NUMBERS] - x[k // 2] - 0.3 * k for k in range(classes)]
         odds = [math.exp(score + effects[code][k]) for k, score in enumerate(scores)]
-        return [*x, f"c{code}", draw.choices(range(classes), odds)[0]]
+        return draw.choices(range(classes), odds)[0]
 
-    header = [*(f"x{column}" for column in range(NUMBERS)), "code", "y"]
+    header = [*(f"x{column}" for column in range(NUMBERS)), "code", "y", "person"]
     tests: list[list[object]] = []
     for agency, (share, mean) in AGENCIES.items():
-        write_table(folder / agency / "train.csv", header, (row(mean) for _ in range(round(share * records))))
-        own = [row(mean) for _ in range(records // 50)]
+        write_table(folder / agency / "train.csv", header, draw_rows(mean, round(share * records)))
+        own = list(draw_rows(mean, records // 50))
         write_table(folder / agency / "test.csv", header, own)
         tests += own
     write_table(folder / "test.csv", header, tests)
@@ -74,6 +84,7 @@ def generate(folder: Path, records: int, is_binary: bool) -> str:
     numbers = ", ".join(f"{{ kind = 'numeric', column = '{column}', min = -6, max = 6 }}" for column in header[:NUMBERS])
     return f"""agencies = {list(AGENCIES)}
         model = {{ family = 'mlp', hidden = {[16] if is_binary else []} }}
+        {"data.person_column = 'person'" if has_persons else ""}
         data.label = {{ column = 'y', {label} }}
         data.features = [
             {numbers},
@@ -120,8 +131,9 @@ def compare(programs: Path, case: str, records: int = 1_000_000, epsilon: float 
     """Returns the results of one of `CASES` with the default passes, and with those of `defaults = 2`."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        job = copy_flights(folder / "data") if case == "flights" else generate(folder / "data", records, case == "binary")
-        job = f"privacy = {{ mode = 'record', epsilon = {epsilon}, delta = 1e-7 }}\n{job}"
+        job = copy_flights(folder / "data") if case == "flights" else generate(folder / "data", records, case)
+        mode = "person" if case == "persons" else "record"
+        job = f"privacy = {{ mode = '{mode}', epsilon = {epsilon}, delta = 1e-7 }}\n{job}"
         return train(programs, folder, f"defaults = 3\n{job}", seed), train(programs, folder, f"defaults = 2\n{job}", seed)
 
 

@@ -246,8 +246,12 @@ fn passes_follow_the_signal_the_persons_and_the_weights() {
         passes_of(&written(&in_edition(draft(job, sections), 3)).resolve(declared))
     };
     assert_eq!(passes(TABLE, &PRIVATE.replace("3.0", "0.01"), &[8_000_000; 5]), 1.0);
-    let persons = TABLE.replace("[data]", "[data]\nperson_column = 'who'");
-    assert_eq!(passes(&persons, &PRIVATE.replace("record", "person"), &[200_000; 5]), 40.0);
+    for (per_person, expected) in [(4, 4.8), (16, 12.8), (64, 40.0)] {
+        let keys = format!("[data]\nperson_column = 'who'\nmax_records_per_person = {per_person}");
+        let (job, mode) = (TABLE.replace("[data]", &keys), PRIVATE.replace("record", "person"));
+        let found = passes(&job, &mode, &[200_000; 5]);
+        assert!((found - expected).abs() < 1e-6, "{per_person}: {found}");
+    }
     let (documents, recipe) =
         (LANGUAGE.replace("rank = 8", "rank = 1"), format!("passes = 'auto'\n{PRIVATE}"));
     assert_eq!(passes(&documents, &recipe, &[1_500_000, 20_000, 3000]), 4.0);

@@ -11,7 +11,7 @@ use crate::spec::{DEFAULT_RECORDS_PER_PERSON, Edition, SpecError, require};
 /// The most passes that a job file may ask for.
 const MAX_PASSES: f64 = 1000.0;
 
-/// A job with at most this many privacy units keeps its family's schedule.
+/// A job with at most this many records keeps its family's schedule.
 const MAX_SMALL_JOB: f64 = 100_000.0;
 
 /// The most records that a network or a head reads in all rounds together. `docs/reference/results/tables.md` has the trials.
@@ -21,8 +21,11 @@ const NETWORK_READS: f64 = 4_800_000.0;
 pub(in crate::spec) const ADAPTER_READS: f64 = 720_000.0;
 pub(in crate::spec) const DOCUMENT_READS: f64 = 400_000.0;
 
-/// Above this many privacy units, the reads grow with their fourth root.
+/// Above this many records, the reads grow with their fourth root.
 const GROWTH_START: f64 = 1_000_000.0;
+
+/// The limits count at most this many records of each person, so that a round of a network still samples 2,000 persons.
+const MAX_COUNTED_RECORDS: f64 = 6.0;
 
 /// A job makes less than one pass only if its reads times its Gaussian privacy parameter reach this.
 const AMPLE_SIGNAL: f64 = 100_000.0;
@@ -34,13 +37,15 @@ pub(in crate::spec) fn limit(
     declared: &[u64],
     reads: f64,
 ) -> f64 {
-    let units = job.training.weighted_records(declared) / records_per_unit(job);
-    if written.edition() < Edition::Third || units <= MAX_SMALL_JOB {
+    let all_records = job.training.weighted_records(declared);
+    let units = all_records / records_per_unit(job);
+    let records = all_records.min(MAX_COUNTED_RECORDS * units);
+    if written.edition() < Edition::Third || records <= MAX_SMALL_JOB {
         return f64::INFINITY;
     }
-    let reads = reads * (units / GROWTH_START).max(1.0).sqrt().sqrt();
+    let reads = reads * (records / GROWTH_START).max(1.0).sqrt().sqrt();
     let needed = (AMPLE_SIGNAL / networks::mu(job)).min(units);
-    reads.max(needed) / units
+    (reads / records).max(needed / units)
 }
 
 /// A round samples whole persons, whose number is not declared.
