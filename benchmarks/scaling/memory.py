@@ -16,7 +16,7 @@ NETWORK = f"{{family='cnn',image={{height={SIDE},width={SIDE},channels=3}},chann
 
 PICTURES = Source(
     "notes",
-    inputs.LABEL_CODEBOOK + f"columns.p0.picture = {{ height = {SIDE}, width = {SIDE}, channels = 3 }}\n",
+    inputs.LABEL_CODEBOOK + f"columns.picture.array = {{ shape = [3, {SIDE}, {SIDE}], min = 0, max = 255 }}\n",
     lambda path, _, count: inputs.write_pictures(path, count),
 )
 
