@@ -18,7 +18,7 @@ FOLDER = Source(
 )
 
 # This exceeds the default of `folder_check_seconds`, so that the idle time includes an inspection of the folder.
-IDLE_SECONDS = 310
+IDLE_SECONDS = 610
 
 IDLE_QUERIES = 5
 

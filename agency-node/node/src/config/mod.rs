@@ -199,9 +199,9 @@ fn default_renewal_check_seconds() -> u64 {
 fn default_database_reread_seconds() -> u64 {
     3600
 }
-/// The default of `folder_check_seconds`: five minutes.
+/// The default of `folder_check_seconds`: ten minutes.
 pub(crate) fn default_folder_check_seconds() -> u64 {
-    300
+    600
 }
 fn default_drain() -> u64 {
     10
