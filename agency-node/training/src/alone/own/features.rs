@@ -206,7 +206,11 @@ fn find_blocks(data: &DataSpec, width: usize) -> Vec<Block> {
     widths.push((width - min_width(data), Kind::Embedding));
     let count = |kind: Kind| widths.iter().filter(|other| other.1 == kind).count() as f32;
     let side_norm = if count(Kind::Text) > 0.0 { SIDE_NORM } else { 1.0 };
-    let norms = (side_norm / count(Kind::Side).sqrt(), count(Kind::Numbers).sqrt().recip());
+    // A tokenized text is read in up to three forms, which together must not outweigh the other columns more than one would.
+    let forms = count(Kind::Text) + f32::from(width > min_width(data));
+    let scale = if data.text.is_some() { forms.sqrt() } else { 1.0 };
+    let norms =
+        (scale * side_norm / count(Kind::Side).sqrt(), scale * count(Kind::Numbers).sqrt().recip());
     let mut end = 0;
     let to_block = |(width, kind): (usize, Kind)| {
         let norm = match kind {
