@@ -144,6 +144,7 @@ fn rows_are_held_out_from_tables_with_different_targets() {
     }
     let scores = call(folder, "evaluate --data data reports --model out --epsilon none").unwrap();
     assert!(scores.contains("AUC of harm=02") && !scores.contains("AUC of unknown"), "{scores}");
+    assert!(scores.contains("the means omit them: unknown"), "{scores}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::fmt;
 
 use serde::Serialize;
 use tributary_job::evaluation::Interval;
+use tributary_job::spec::printable;
 use tributary_job::{JobSpec, have_same_tokenizer};
 use tributary_render::{Section, Table, format_sections};
 
@@ -98,6 +99,7 @@ impl Comparison {
                 ));
             }
             if !model.is_base {
+                warnings.extend(model.unmeasured_tasks_warning());
                 warnings
                     .extend(model.card.row_warnings.iter().map(|text| format!("{name}: {text}")));
             }
@@ -109,6 +111,24 @@ impl Comparison {
 impl Evaluated<'_> {
     fn quality(&self) -> Option<&Quality> {
         self.card.quality.as_ref()
+    }
+
+    /// Names the tasks that have no figure, although the model has a result.
+    fn unmeasured_tasks_warning(&self) -> Option<String> {
+        const SHOWN: usize = 10;
+        let tasks = &self.quality().and(self.card.tasks.as_ref())?.tasks;
+        let missing = Vec::from_iter(tasks.iter().filter(|task| task.interval.is_none()));
+        let names = Vec::from_iter(missing.iter().take(SHOWN).map(|task| printable(&task.name)));
+        (!missing.is_empty()).then(|| {
+            format!(
+                "{}: {} of the {} tasks have too few held-out labels to be measured, and the means omit them: {}{}",
+                self.name,
+                missing.len(),
+                tasks.len(),
+                names.join(", "),
+                if missing.len() > SHOWN { " and others" } else { "" }
+            )
+        })
     }
 
     /// Returns why the card has no metrics, and the remedy.
