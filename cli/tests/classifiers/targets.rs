@@ -143,7 +143,7 @@ fn rows_are_held_out_from_tables_with_different_targets() {
         assert!(training + test == 1600 && test > 200, "{task}");
     }
     let scores = call(folder, "evaluate --data data reports --model out --epsilon none").unwrap();
-    assert!(scores.contains("AUC of harm=02") && !scores.contains("AUC of unknown"), "{scores}");
+    assert!(scores.contains("AUC OF HARM=02") && !scores.contains("AUC OF UNKNOWN"), "{scores}");
     assert!(scores.contains("the means omit them: unknown"), "{scores}");
 }
 
