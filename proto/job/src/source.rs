@@ -1,8 +1,8 @@
 //! Source statements and withdrawals. An agency signs a source statement when it accepts a job, so that a released
 //! model can list its datasets with their terms and approvals.
 //!
-//! A statement reveals the kind of approval, and whether the data changed between jobs. It contains no hash of records
-//! and no steward's name.
+//! A statement reveals the kind of approval, and whether the dataset is read by other rules than in an earlier job. It
+//! contains nothing that depends on a record, and no steward's name.
 
 use std::collections::BTreeSet;
 
@@ -38,8 +38,10 @@ pub struct SourceStatement {
     /// Hash of the dataset's card, hex; absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<String>,
-    /// Opaque version of the data file and mapping. Other parties can only compare it for equality. It ends with a
-    /// [`Withheld::marker`] while the agency withholds its records, because older software refuses a further field.
+    /// Opaque version of the dataset's registration, which a refresh leaves unchanged. Other parties can only compare it
+    /// for equality, so it needs no manifest version, although nodes up to release 0.7.0 derive it from a file's contents.
+    /// It ends with a [`Withheld::marker`] while the agency withholds its records, because older software refuses a
+    /// further field.
     pub dataset_version: String,
     /// How the job was approved.
     pub approval: ApprovalKind,

@@ -92,6 +92,9 @@ pub enum Event {
         job: String,
         /// Description of the approval under which the job continues.
         grounds: String,
+        /// The version of the dataset's contents. Up to release 0.7.0, only the source statement has it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        dataset_version: Option<String>,
         /// The new source statement for the aggregator, if it changed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
@@ -272,6 +275,15 @@ pub enum Event {
         dataset: String,
         /// When the job first loaded such a table.
         since: String,
+    },
+    /// The node has a new open problem. Its message, which may hold counts, is not recorded here.
+    ProblemOpened {
+        /// The kind of problem.
+        code: String,
+        /// The dataset's name, or the address of a recalled model.
+        subject: String,
+        /// What the problem does to jobs.
+        effect: String,
     },
     /// A dataset's mapping or card was replaced, which changes how its file is read.
     DatasetMapped {

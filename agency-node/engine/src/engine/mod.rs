@@ -56,7 +56,7 @@ pub use job::checkpoints::StoredCheckpoint;
 pub use job::{ActiveJob, job_cost};
 pub use loading::{
     AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, LoadFlags, Preparation,
-    QuerySumComputer, Recency, Spawner,
+    QuerySumComputer, Recency, SourceVersion, Spawner, SplitOrigin,
 };
 pub use model::{AgencyModel, personalise_release};
 pub use restored::survives_restore;
@@ -555,8 +555,12 @@ impl Engine {
         self.setup.datasets.keys().map(String::as_str)
     }
 
-    /// Returns a dataset's current version or read error, or `None` if it is not registered.
+    /// Returns the version of a dataset's current contents or its read error, or `None` if it is not registered.
     pub fn dataset_version(&self, name: &str) -> Option<Result<String, VersionError>> {
+        self.source_version(name).map(|version| Ok(version?.content))
+    }
+
+    fn source_version(&self, name: &str) -> Option<Result<SourceVersion, VersionError>> {
         self.setup.datasets.get(name).map(|source| (source.version)())
     }
 

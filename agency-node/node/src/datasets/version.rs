@@ -1,7 +1,7 @@
 //! Dataset versions, which identify a file's contents so that approvals can be bound to them.
 //!
-//! A plain hash of a small table would let anyone who sees the hash test guesses about the records. The contents are
-//! therefore hashed with a salt that never leaves the node, and the version reveals nothing to other parties.
+//! One record changes such a version, so it stays at the agency: other parties get the version of the registration. The
+//! contents are hashed with the node's salt, so that a reader of the audit log cannot test guesses about the records.
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::datasets::duplicates;
+use crate::datasets::records::Kind;
+use crate::engine::SourceVersion;
 use crate::state::storage::{DatasetRow, Source};
 
 /// Length of a version in bytes, which is enough to rule out accidental and deliberate collisions.
@@ -25,6 +27,8 @@ const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(2);
 pub struct VersionTracker {
     path: PathBuf,
     salt: Vec<u8>,
+    /// Whether the file holds a database's settings, and so is a part of the registration.
+    holds_settings: bool,
     cache: HashCache,
 }
 
@@ -41,23 +45,35 @@ struct FileStamp {
 }
 
 /// A digest of the names and metadata of a source's files. Unlike a version, it needs no sorting and no memory.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct SourceStamp {
-    pub(super) files: usize,
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct SourceStamp {
+    pub(crate) files: usize,
+    pub(crate) bytes: u64,
     digest: u64,
 }
 
 impl SourceStamp {
-    fn add(&mut self, path: &Path, meta: &Metadata) {
+    /// Adds a file or folder, if it exists. It stops as soon as the stamp has more than `max_files`.
+    pub(crate) fn add_tree(&mut self, path: &Path, max_files: usize) {
+        if let Ok(meta) = path.metadata() {
+            self.add(path, &meta, max_files);
+        }
+    }
+
+    fn add(&mut self, path: &Path, meta: &Metadata, max_files: usize) {
         let mut hasher = DefaultHasher::new();
         (path.as_os_str(), FileStamp::from_metadata(meta)).hash(&mut hasher);
         self.digest = self.digest.wrapping_add(hasher.finish());
         self.files += usize::from(meta.is_file());
+        self.bytes = self.bytes.saturating_add(if meta.is_file() { meta.len() } else { 0 });
         if meta.is_dir() {
             for entry in path.read_dir().into_iter().flatten().flatten() {
+                if self.files > max_files {
+                    return;
+                }
                 // This call follows no link.
                 if let Ok(meta) = entry.metadata() {
-                    self.add(&entry.path(), &meta);
+                    self.add(&entry.path(), &meta, max_files);
                 }
             }
         }
@@ -68,7 +84,11 @@ impl VersionTracker {
     /// Creates the tracker of a registered dataset. A different mapping gives a different version, and so does a card
     /// that reads cells differently.
     pub fn for_dataset(row: &DatasetRow, salt: &[u8]) -> Self {
-        Self::shared(Path::new(&row.path), &source_salt(&row.source, salt))
+        let holds_settings = Kind::parse(&row.source.kind) == Ok(Kind::Postgres);
+        Self {
+            holds_settings,
+            ..Self::shared(Path::new(&row.path), &source_salt(&row.source, salt))
+        }
     }
 
     /// Creates a tracker that uses the process-wide hash cache, because the stewards' web interface requests the
@@ -81,7 +101,12 @@ impl VersionTracker {
 
     /// Creates a tracker for a file or folder.
     pub fn new(path: &Path, salt: &[u8]) -> Self {
-        Self { path: path.to_owned(), salt: salt.to_owned(), cache: HashCache::default() }
+        Self {
+            path: path.to_owned(),
+            salt: salt.to_owned(),
+            holds_settings: false,
+            cache: HashCache::default(),
+        }
     }
 
     /// Returns the version of the current contents.
@@ -92,12 +117,19 @@ impl VersionTracker {
         self.current_with_clock(SystemTime::now)
     }
 
+    /// Returns the engine's version of a source that has just had this stamp. It fails as [`Self::current`] does.
+    pub(super) fn source_version(&self, stamp: SourceStamp) -> Result<SourceVersion, String> {
+        let content = self.current()?;
+        // No hash of contents is empty.
+        let registration =
+            if self.holds_settings { content.clone() } else { from_content_hash("", &self.salt) };
+        Ok(SourceVersion { content, registration, stamp: stamp.digest })
+    }
+
     /// Inspects every file without opening it.
     pub(super) fn stamp(&self) -> SourceStamp {
         let mut stamp = SourceStamp::default();
-        if let Ok(meta) = self.path.metadata() {
-            stamp.add(&self.path, &meta);
-        }
+        stamp.add_tree(&self.path, usize::MAX);
         stamp
     }
 
@@ -234,6 +266,34 @@ mod tests {
         assert!(!content.contains(&first) && !first.contains(&content[..8]));
         std::fs::remove_file(&path).unwrap();
         assert!(tracker.current().unwrap_err().contains("t.csv"));
+    }
+
+    #[test]
+    fn stated_version_follows_the_registration_and_no_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, next) = (dir.path().join("t"), dir.path().join("next"));
+        let export = |text: &str, kind: &str, mapping: Option<&str>| {
+            std::fs::write(&next, text).unwrap();
+            std::fs::rename(&next, &path).unwrap();
+            let mapping = mapping.map(str::to_owned);
+            let row = DatasetRow {
+                name: "d".into(),
+                path: path.to_str().unwrap().into(),
+                declared_records: 10,
+                content: Some(duplicates::content_hash(&path).unwrap()),
+                source: Source { kind: kind.into(), mapping, ..Source::default() },
+            };
+            let tracker = VersionTracker::for_dataset(&row, b"salt");
+            tracker.source_version(tracker.stamp()).unwrap()
+        };
+        let [first, same, larger] = ["x\n1\n", "x\n1\n", "x\n1\n2\n"].map(|t| export(t, "", None));
+        assert!(same.content == first.content && larger.content != first.content);
+        assert_ne!(same.stamp, first.stamp);
+        assert_eq!([&same.registration, &larger.registration], [&first.registration; 2]);
+        let mapped = export("x\n1\n", "", Some("[columns.y]\nfrom = 'x'"));
+        assert_ne!(mapped.registration, first.registration);
+        let [before, after] = ["query = 'a'", "query = 'b'"].map(|t| export(t, "postgres", None));
+        assert_ne!(before.registration, after.registration);
     }
 
     #[test]

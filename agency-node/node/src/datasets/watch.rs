@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::version::VersionTracker;
 use crate::consent::VersionError;
-use crate::engine::Recency;
+use crate::engine::{Recency, SourceVersion};
 
 /// The most files of a source that is inspected whenever its version is needed.
 const MAX_FILES_ON_DEMAND: usize = 256;
@@ -35,7 +35,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     /// The result of the last inspection.
-    version: Option<Result<String, String>>,
+    version: Option<Result<SourceVersion, String>>,
     is_large: bool,
     /// The number of inspections that have ended.
     completed: u64,
@@ -56,7 +56,7 @@ impl SourceWatch {
     }
 
     /// Returns the latest version promptly.
-    pub(crate) fn version(&self) -> Result<String, VersionError> {
+    pub(crate) fn version(&self) -> Result<SourceVersion, VersionError> {
         let mut state = self.lock();
         if !state.is_large && !state.has_run_for(PATIENCE) {
             state = self.shared.request(state, PATIENCE);
@@ -118,7 +118,7 @@ impl Shared {
             let is_rewritten = last_stamp.replace(stamp) != Some(stamp);
             if is_rewritten || !is_covered {
                 self.lock().is_rewritten = is_rewritten;
-                let version = self.tracker.current();
+                let version = self.tracker.source_version(stamp);
                 is_covered = version.is_ok() && self.tracker.covers(stamp);
                 self.lock().version = Some(version);
             }
@@ -184,7 +184,8 @@ mod tests {
         for content in 10..40 {
             std::fs::write(folder.path().join("t.csv"), content.to_string()).unwrap();
             watch.inspect(Recency::Round);
-            assert_eq!(watch.lock().version, Some(Ok(tracker().current().unwrap())));
+            let version = watch.lock().version.clone().unwrap().unwrap();
+            assert_eq!(version.content, tracker().current().unwrap());
         }
     }
 
@@ -208,6 +209,9 @@ mod tests {
         assert_ne!(tracker().stamp(), stamp);
         let later = watch.lock().completed + 2;
         drop(watch.shared.wait_for(watch.lock(), later, Duration::MAX));
-        assert!(watch.version() != first && watch.version() == Ok(tracker().current().unwrap()));
+        assert!(
+            watch.version() != first
+                && watch.version().unwrap().content == tracker().current().unwrap()
+        );
     }
 }

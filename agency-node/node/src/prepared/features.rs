@@ -79,7 +79,8 @@ impl PreparedStore {
     ) -> Result<Arc<dyn RowStore>, DatasetProblem> {
         let Preparation { job, periods, reservations, .. } = preparation;
         let prefix = self.encoder_prefix(preparation, request);
-        let name = extend_name(&prefix, &format!("{:?} {periods:?}", job.data_spec()));
+        let rows = periods.as_ref().map(|filter| (&filter.rule, &filter.periods));
+        let name = extend_name(&prefix, &format!("{:?} {rows:?}", job.data_spec()));
         let set = create_folder(&self.folder)
             .and_then(|()| FeatureSet::create(self.folder.join(name)))
             .map_err(DataError::from_store)?;
@@ -92,7 +93,7 @@ impl PreparedStore {
             periods: periods.clone(),
             reserved_bytes: reserved.map_or(0, |(_, bytes)| *bytes),
             used_at: SystemTime::now(),
-            version: Some(request.version.to_owned()),
+            version: Some(request.version.content.clone()),
             checked_at: SystemTime::now(),
         };
         Ok(Arc::new(

@@ -10,7 +10,7 @@ use tributary_training::trainer::FrozenEncoder;
 use tributary_training::{Rows, TrainerError};
 
 use super::*;
-use crate::engine::{FeatureRequest, LoadFlags};
+use crate::engine::{FeatureRequest, LoadFlags, SourceVersion};
 use crate::fixtures::{Federation, JOB};
 
 /// An encoder that fails after `limit` texts.
@@ -98,7 +98,7 @@ impl Fixture {
             (self.read(&self.preparation)?, Encoder { name, texts: 0, limit });
         let request = FeatureRequest {
             data: &data,
-            version: self.version.unwrap(),
+            version: &SourceVersion { content: self.version.unwrap().into(), ..Default::default() },
             encoder: &mut encoder,
             earlier: None,
         };
@@ -154,8 +154,8 @@ fn a_preparation_that_waits_for_its_hours_keeps_its_work_but_no_deleted_record()
             (fixture.read(&fixture.preparation).unwrap(), &fixture.preparation.flags);
         let mut encoder =
             LateEncoder(Encoder { name: "e", texts: 0, limit: usize::MAX }, flags.clone());
-        let request =
-            FeatureRequest { data: &data, version: "v1", encoder: &mut encoder, earlier: None };
+        let version = &SourceVersion { content: "v1".into(), ..Default::default() };
+        let request = FeatureRequest { data: &data, version, encoder: &mut encoder, earlier: None };
         let while_waiting = || {
             if is_changed {
                 let store = fixture.store.clone();

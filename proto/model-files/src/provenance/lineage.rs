@@ -65,7 +65,7 @@ pub struct DatasetUse {
     /// Number of the rounds counted in [`Lineage::rounds`] in which the agency was a survivor. If 0, the dataset
     /// contributed nothing to the model in this job.
     pub rounds: u32,
-    /// The agency's identifiers of the dataset versions used in these rounds.
+    /// The versions that the agency has stated for these rounds. Equal versions do not imply equal records.
     pub versions: Vec<String>,
     /// How the job was approved; absent if the node's software did not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

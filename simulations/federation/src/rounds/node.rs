@@ -16,7 +16,7 @@ use tributary_engine::budget_ledger::{
 };
 use tributary_engine::engine::{
     AgencyModel, AnalysisReader, DatasetSource, Engine, EngineSetup, MakeTrainerError, Output,
-    QuerySumComputer, StateChange,
+    QuerySumComputer, SourceVersion, StateChange,
 };
 use tributary_engine::policy::{Approval, Policy, RosterTrust, TermsRule};
 use tributary_job::period::Period;
@@ -202,7 +202,7 @@ impl VirtualNode {
             is_database: false,
             prepare_features: None,
             inspect: Arc::new(|_| {}),
-            split_origin: Arc::new(String::new),
+            split_origin: Arc::new(|_| tributary_engine::engine::SplitOrigin::default()),
             declared_records: node_setup.declared_records,
             load: Arc::new(move |preparation| {
                 let spec = &preparation.data;
@@ -210,7 +210,10 @@ impl VirtualNode {
             }),
             compute_sums: query_sum_computer(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),
-            version: Arc::new(|| Ok("simulated".to_owned())),
+            version: Arc::new(|| {
+                let name = "simulated".to_owned();
+                Ok(SourceVersion { content: name.clone(), registration: name, stamp: 0 })
+            }),
         };
         let (trainer, tensors) = (node_setup.trainer, node_setup.tensors.clone());
         let (seed, agency, draws) =

@@ -7,6 +7,7 @@ use time::{Duration, OffsetDateTime};
 use tributary_wire::Text;
 use tributary_wire::session::{JobDecision, RefusalCode, RefusalDetail};
 
+use crate::engine::SourceVersion;
 use crate::policy::Refusal;
 
 /// The conditions that block a job in progress.
@@ -42,7 +43,7 @@ pub(crate) struct Deferral {
 #[derive(Debug)]
 pub(crate) struct UnreadableVersion {
     /// `None` after a failure at start-up, which is retried as soon as the dataset has a version.
-    pub(crate) version: Option<String>,
+    pub(crate) version: Option<SourceVersion>,
     pub(crate) deferral: Deferral,
     pub(crate) retry_delay: Duration,
     /// Time of the next retry. It is `None` until the engine first checks whether a retry is due. `retry_delay` is

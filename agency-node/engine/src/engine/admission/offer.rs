@@ -150,7 +150,7 @@ impl Engine {
             job.expect_start(offered.origin);
             job.rank = offered.precedence.map(|(rank, _)| rank);
             self.jobs.mark_latest(&hash);
-            return self.answer_for_job(now, &hash, out);
+            return self.answer_for_job(now, &hash, true, out);
         }
         // An accepted query that is not running yields its slot to the next query.
         if let Some(job) = &self.jobs.query
@@ -542,7 +542,7 @@ impl Engine {
         active.expect_start(offered.origin.clone());
         active.rank = offered.precedence.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()
-            && version != active.dataset_version
+            && version != active.dataset_version.content
         {
             let local = format!(
                 "the dataset {} has changed since the approval by {name}, so that approval is void",
@@ -564,10 +564,11 @@ impl Engine {
         }
         self.pin_peers(now, &active.hash_hex(), admitted.new_pins, out);
         let source = self.sign_source_statement(&active, &admitted.grounds, out);
+        active.audited_content.clone_from(&active.dataset_version.content);
         out.push(Output::Audit(Event::JobAccepted {
             job: job_event(&active.job),
             grounds: admitted.grounds.to_string(),
-            dataset_version: active.dataset_version.clone(),
+            dataset_version: active.dataset_version.content.clone(),
             source: active.update_source(source),
         }));
         let (job, manifest) = (active.hash_hex(), active.job.text().to_owned());

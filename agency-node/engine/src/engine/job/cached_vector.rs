@@ -62,7 +62,7 @@ mod tests {
         assert_eq!(first, second);
         // The node also resends the vector after it has read another version of the dataset.
         *federation.versions[0].lock().unwrap() = Ok("v2".into());
-        federation.engines[0].jobs.training[0].dataset_version = "v2".into();
+        federation.engines[0].jobs.training[0].dataset_version.content = "v2".into();
         federation.attempt(2, &epoch_facts, full_cohort.clone());
         assert_eq!(federation.reports, []);
         assert_eq!(vectors(&federation)[2], *first);

@@ -31,7 +31,7 @@ use self::source::SignedStatement;
 use self::start::InitialState;
 use self::transfer::Transfer;
 use self::unchanged_table::TableDigests;
-use super::loading::{JobInput, Load, Task, resolve_participation, with_tensors};
+use super::loading::{JobInput, Load, SourceVersion, Task, resolve_participation, with_tensors};
 use super::{EngineSetup, Output, Secret, StoredJob, report};
 use crate::budget_ledger::{ContinuedJob, JobCost, ProtectedUnit};
 use crate::engine::admission::deferral::{BlockingConditions, Deferral};
@@ -73,7 +73,11 @@ pub struct ActiveJob {
     /// The maximum privacy cost of the job and of each kind of attempt. `None` without noise.
     pub(super) cost: Option<JobCost>,
     /// Version of the dataset that was read. Empty until a restored job has read one.
-    pub(super) dataset_version: String,
+    pub(super) dataset_version: SourceVersion,
+    /// The version of the contents that this process has last named in the job's audit events.
+    pub(super) audited_content: String,
+    /// Whether the aggregator has repeated its offer during a load, and awaits the answer.
+    pub(super) is_answer_due: bool,
     /// The time of the first check after the dataset was read.
     pub(super) read_at: Option<time::OffsetDateTime>,
     tables: TableDigests,
@@ -100,7 +104,7 @@ impl ActiveJob {
         setup: &EngineSetup,
         (job, periods): (Job, Option<PeriodFilter>),
         placement: Placement,
-        (input, dataset_version): (JobInput, String),
+        (input, dataset_version): (JobInput, SourceVersion),
     ) -> Result<Self, Deferral> {
         let (spec, plan) = (job.spec(), job.plan());
         let (own_index, _) = resolve_participation(setup, &job)?;
@@ -128,6 +132,8 @@ impl ActiveJob {
             client_state: client_state.map(ClientState::new),
             cost,
             dataset_version,
+            audited_content: String::new(),
+            is_answer_due: false,
             read_at: None,
             tables: TableDigests::default(),
             source: None,
@@ -173,9 +179,13 @@ impl ActiveJob {
             Err(_) if stored.state.is_some() => job,
             attached => attached.map_err(RestoreError::Unavailable)?,
         };
-        let mut job =
-            Self::new(setup, (job, periods), placement, (JobInput::Unloaded, String::new()))
-                .map_err(RestoreError::Unavailable)?;
+        let mut job = Self::new(
+            setup,
+            (job, periods),
+            placement,
+            (JobInput::Unloaded, SourceVersion::default()),
+        )
+        .map_err(RestoreError::Unavailable)?;
         job.restore_pinned_table(&setup.identity, stored.held_out.as_deref());
         match (&stored.state, &stored.start) {
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,

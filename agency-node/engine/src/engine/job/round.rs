@@ -414,7 +414,8 @@ impl ActiveJob {
         };
         let Some(running) = &mut self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         // A vector that may have been sent is the only one that this round can use, even if the table has changed.
-        let required_version = (!running.repeats_upload).then_some(self.dataset_version.as_str());
+        let required_version =
+            (!running.repeats_upload).then_some(self.dataset_version.content.as_str());
         if let Some(cached) =
             round_seed.and_then(|seed| self.noise_pool.cached(&seed, required_version))
             && let Some(lanes) = running.operation.unpack(&cached.lanes)
@@ -527,7 +528,7 @@ impl ActiveJob {
         running.client_state = vector.client_state;
         if let Some(seed) = round_seed {
             let lanes = Zeroizing::new(operation.pack(&vector.lanes));
-            let (round, version) = (running.round, self.dataset_version.clone());
+            let (round, version) = (running.round, self.dataset_version.content.clone());
             let (digest, client_state) =
                 (exact::vector_digest(&seed, &lanes), running.client_state.clone());
             running.vector_digest.clone_from(&digest);

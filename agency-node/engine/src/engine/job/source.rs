@@ -1,8 +1,8 @@
 //! The source statement: this agency's signed declaration of the data with which it participates in a job. The
 //! statement is sent with every reply that accepts the job, and is written to the audit log before it is sent.
 //!
-//! The statement names the loaded dataset version and the basis of approval. This module reads no dataset, and none of
-//! the node's decisions depends on the statement.
+//! The statement names the version of the dataset's registration, never that of its contents, and the basis of approval.
+//! This module reads no dataset, and none of the node's decisions depends on the statement.
 
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_wire::limits::MAX_SOURCE_BYTES;
@@ -27,7 +27,7 @@ impl Engine {
         out: &mut Vec<Output>,
     ) -> Option<SignedStatement> {
         // A restored job that waits for memory has read nothing yet. Its statement follows the load, before any round.
-        if job.dataset_version.is_empty() {
+        if job.dataset_version.content.is_empty() {
             return None;
         }
         let spec = job.job.spec();
@@ -48,7 +48,7 @@ impl Engine {
             card: self
                 .card_hash(&spec.dataset, job.job.version().has_extensions())
                 .map(hex::encode),
-            dataset_version: job.dataset_version.clone(),
+            dataset_version: job.dataset_version.registration.clone(),
             approval,
             study,
             until: until.cloned(),

@@ -4,9 +4,9 @@
 //! manifest versions 12 to 15 is held: it charges a record for only one side of the split (`dp/src/budget/part.rs`), and an
 //! edit can move the record to the other.
 //!
-//! Other parties see that a job stops, so the rows must not decide it. A file changes with its version, which they see
-//! anyway. For a training job, a database changes whenever it is read. Each charge in the budget ledger names the table
-//! that it read, so that these rules also hold after a restore. This module does not charge the budget.
+//! Other parties see that a job stops, which reveals that a file's contents have changed. For a training job, a database
+//! changes whenever it is read, whatever its rows are. Each charge in the budget ledger names the table that it read, so
+//! that these rules also hold after a restore. This module does not charge the budget.
 
 use rand_core::RngCore as _;
 use tributary_job::Operation;
@@ -56,7 +56,7 @@ impl ActiveJob {
         // If this function fails, the table equals no other.
         self.tables.loaded = None;
         let (_, source) = resolve_participation(setup, &self.job)?;
-        let version = self.dataset_version.as_bytes();
+        let version = self.dataset_version.content.as_bytes();
         let fingerprint = match &self.input {
             JobInput::Records { .. } if source.is_database => {
                 self.tables.is_single_reading = true;

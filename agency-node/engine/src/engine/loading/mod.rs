@@ -27,7 +27,7 @@ pub(super) use self::offers::OfferLoads;
 use self::read::Reader;
 pub use self::source::{
     AnalysisReader, DatasetProblem, DatasetSource, FeatureRequest, LoadFlags, Preparation,
-    QuerySumComputer, Recency,
+    QuerySumComputer, Recency, SourceVersion, SplitOrigin,
 };
 pub use self::task::Spawner;
 pub(super) use self::task::Task;
@@ -56,7 +56,7 @@ pub(super) enum JobInput {
     /// The rows of a statistical analysis, which every round sums anew.
     Rows(Table),
     /// A load in progress, with the version for which it was started, if that was known.
-    Loading(Load, Option<String>),
+    Loading(Load, Option<SourceVersion>),
     /// No records, because they are outdated or could not be read. The job keeps its slot.
     Dropped(Reusable),
     /// Nothing, while a held job lends its slot to another job, or a restored job waits for its table.
@@ -84,7 +84,7 @@ impl JobInput {
 }
 
 /// A job's input with the version that was read, or what is left of the input with the reason for the failure.
-type Outcome = (JobInput, Result<String, Deferral>);
+type Outcome = (JobInput, Result<SourceVersion, Deferral>);
 
 /// A load that has not started.
 pub(super) struct PlannedLoad(Reader);

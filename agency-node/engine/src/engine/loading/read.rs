@@ -16,6 +16,7 @@ use zeroize::Zeroizing;
 
 use super::{
     DatasetProblem, DatasetSource, FeatureRequest, JobInput, Preparation, Recency, Reusable,
+    SourceVersion,
 };
 use crate::consent::VersionError;
 use crate::engine::admission::deferral::Deferral;
@@ -51,7 +52,7 @@ impl Reader {
         &self,
         query: &QuerySpec,
         mut rng: Option<SecretRng>,
-    ) -> Result<(JobInput, String), Deferral> {
+    ) -> Result<(JobInput, SourceVersion), Deferral> {
         let Self { source, hidden_columns, .. } = self;
         let (job, periods) = (&self.preparation.job, self.preparation.periods.as_ref());
         Ok(read_consistently(source, || {
@@ -74,7 +75,7 @@ impl Reader {
     pub(super) fn read_records(
         &self,
         reusable: &mut Option<Reusable>,
-    ) -> Result<(JobInput, String), Deferral> {
+    ) -> Result<(JobInput, SourceVersion), Deferral> {
         let mut parts = match reusable.take() {
             Some(parts) => parts,
             None => Reusable { trainer: self.create_trainer()?, features: None },
@@ -92,7 +93,7 @@ impl Reader {
         }
     }
 
-    fn prepare(&self, parts: &mut Reusable) -> Result<(Dataset, String), DatasetProblem> {
+    fn prepare(&self, parts: &mut Reusable) -> Result<(Dataset, SourceVersion), DatasetProblem> {
         let Self { source, preparation, .. } = self;
         let (mut data, version) = read_consistently(source, || (source.load)(preparation))?;
         (self.on_table_loaded)(&preparation.job, &data);
@@ -172,7 +173,7 @@ fn check_base_stages(job: &Job, origin: &str) -> Result<(), Refusal> {
 fn read_consistently<T>(
     source: &DatasetSource,
     mut read: impl FnMut() -> Result<T, DatasetProblem>,
-) -> Result<(T, String), DatasetProblem> {
+) -> Result<(T, SourceVersion), DatasetProblem> {
     // Compare the version before and after, in case the file is replaced during the read.
     let version = || loop {
         (source.inspect)(Recency::Now);

@@ -32,16 +32,43 @@ pub struct DatasetSource {
     pub compute_sums: QuerySumComputer,
     /// Reads the rows that a statistical analysis uses. As with `load`, no cell value may cause a failure.
     pub read_analysis: AnalysisReader,
-    /// Returns the version of the source at its last inspection. Equal bytes give equal versions, and no other party can
-    /// compute a version, because it is a digest keyed with a secret salt. It must return promptly.
+    /// Returns the version of the source at its last inspection. It must return promptly.
     pub version: DatasetVersion,
     /// Waits until `version` is as recent as required.
     pub inspect: Arc<dyn Fn(Recency) + Send + Sync>,
     /// Whether the rows come from a database, whose version does not change with them.
     pub is_database: bool,
-    /// Returns a digest of what decides a record's side of the split besides its key: the node's secret and, for a database,
-    /// the statement that selects the key. It depends on no row.
-    pub split_origin: Arc<dyn Fn() -> String + Send + Sync>,
+    /// Returns the origin of the split by the given key column.
+    pub split_origin: Arc<dyn Fn(&str) -> SplitOrigin + Send + Sync>,
+}
+
+/// Digests of what decides a record's side of the split besides its key: the node's secret and, for a database, the SQL that selects
+/// the key. They depend on no row.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SplitOrigin {
+    /// The digest that new charges name.
+    pub current: String,
+    /// Other digests of the same split, which earlier charges may name.
+    pub equivalent: Vec<String>,
+}
+
+impl SplitOrigin {
+    /// Whether a charge that names `digest` was made under this split.
+    pub fn matches(&self, digest: &str) -> bool {
+        self.current == digest || self.equivalent.iter().any(|other| other == digest)
+    }
+}
+
+/// What identifies a source at one time. Only `registration` may leave the agency.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SourceVersion {
+    /// A keyed digest of the source's bytes and of how they are read, to which approvals and the audit log refer.
+    pub content: String,
+    /// A keyed digest of how the source is read, which depends on no record. Source statements name it.
+    pub registration: String,
+    /// Changes whenever the source is written, even with the same bytes. A job then reads it again, so that what the node
+    /// does next cannot show whether a record has changed.
+    pub stamp: u64,
 }
 
 /// How recent the inspection of a source must be.
@@ -79,8 +106,8 @@ pub type AnalysisReader = Arc<
         + Sync,
 >;
 
-/// Returns the version of a dataset's current contents.
-pub type DatasetVersion = Arc<dyn Fn() -> Result<String, VersionError> + Send + Sync>;
+/// Returns a dataset's current version.
+pub type DatasetVersion = Arc<dyn Fn() -> Result<SourceVersion, VersionError> + Send + Sync>;
 
 /// Loads a dataset's rows according to a job's data specification.
 pub type DatasetLoader = Arc<dyn Fn(&Preparation) -> Result<Dataset, DatasetProblem> + Send + Sync>;
@@ -126,7 +153,7 @@ pub struct FeatureRequest<'a> {
     /// The texts.
     pub data: &'a Dataset,
     /// The version of the dataset from which they were read.
-    pub version: &'a str,
+    pub version: &'a SourceVersion,
     /// The job's encoder.
     pub encoder: &'a mut dyn FrozenEncoder,
     /// The features of the job's previous reading.
@@ -163,7 +190,7 @@ impl From<DataError> for DatasetProblem {
             | DataError::Empty
             | DataError::PartLacksColumn { .. }
             | DataError::Malformed(_) => Self::Unreadable(text),
-            DataError::Storage(_) => Self::Unprepared(text),
+            DataError::Storage(_) | DataError::FirstMonths(_) => Self::Unprepared(text),
             _ => Self::SchemaMismatch(text),
         }
     }

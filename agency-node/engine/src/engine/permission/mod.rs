@@ -191,7 +191,7 @@ impl Engine {
                 Ok(_) => Deferral::with_detail(RefusalDetail::PolicyChanged, local),
             }
         })?;
-        let loaded_version = job.has_records().then_some(&*job.dataset_version);
+        let loaded_version = job.has_records().then_some(&*job.dataset_version.content);
         let cost = job.cost.as_ref();
         let check = ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version };
         let is_query = job.job.spec().query.is_some();
@@ -238,16 +238,22 @@ impl Engine {
         moved
     }
 
-    /// Answers a repeated offer of a job in progress with its current status.
-    pub(super) fn answer_for_job(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
+    /// Tells the aggregator the status of a job in progress. Unless it has asked, it is told only what has changed.
+    pub(super) fn answer_for_job(
+        &mut self,
+        now: &Now,
+        hash: &[u8; 32],
+        is_asked: bool,
+        out: &mut Vec<Output>,
+    ) {
         let Some(job) = self.jobs.get(hash) else { return };
         match self
             .check_permission(now, job)
             .and_then(|basis| self.obstacle_to_new_round(now, job).map_or(Ok(basis), Err))
         {
-            Ok(grounds) => self.continue_job(hash, &grounds, out),
+            Ok(grounds) => self.continue_job(hash, &grounds, is_asked, out),
             // The deferral is sent to the aggregator again in every session, but is written to the audit log only once.
-            Err(deferral) if job.obstacles.is_paused_for(&deferral) => {
+            Err(deferral) if is_asked && job.obstacles.is_paused_for(&deferral) => {
                 if deferral.needs_steward {
                     // Store the approval request again, because an approval may have been given and have expired since
                     // the job was paused.
@@ -297,7 +303,9 @@ impl Engine {
             Ok(grounds) => match self.obstacle_to_new_round(now, job) {
                 Some(deferral) if !is_running => self.pause_or_end_job(now, hash, &deferral, out),
                 Some(_) => {}
-                None if job.obstacles.paused.is_some() => self.continue_job(hash, &grounds, out),
+                None if job.obstacles.paused.is_some() => {
+                    self.continue_job(hash, &grounds, false, out)
+                }
                 None => {}
             },
         }
@@ -378,10 +386,21 @@ impl Engine {
     }
 
     /// Tells the aggregator that a job continues, with its source statement (the signed declaration of its dataset and
-    /// approval). If the job was paused or the statement changed, an audit event is written before the reply is sent.
-    fn continue_job(&mut self, hash: &[u8; 32], grounds: &ApprovalBasis, out: &mut Vec<Output>) {
-        // The end of the load brings the reply, with the version that was read.
-        let Some(job) = self.jobs.get(hash).filter(|job| !job.is_loading()) else { return };
+    /// approval), if it has asked, the job was paused or the statement has changed. The audit log gets any news first,
+    /// and is alone in learning of other contents.
+    fn continue_job(
+        &mut self,
+        hash: &[u8; 32],
+        grounds: &ApprovalBasis,
+        is_asked: bool,
+        out: &mut Vec<Output>,
+    ) {
+        if let Some(job) = self.jobs.get_mut(hash).filter(|job| job.is_loading()) {
+            // The end of the load brings the reply, once the approval is known to cover what was read.
+            job.is_answer_due |= is_asked;
+            return;
+        }
+        let Some(job) = self.jobs.get(hash) else { return };
         let source = self.sign_source_statement(job, grounds, out);
         let Some(job) = self.jobs.get_mut(hash) else { return };
         let source = job.update_source(source);
@@ -389,11 +408,19 @@ impl Engine {
         if was_paused {
             out.push(Output::Note(format!("job {} resumes: {grounds}", job.manifest().spec.name)));
         }
-        if was_paused || source.is_some() {
-            let (job, grounds) = (job.hash_hex(), grounds.to_string());
-            out.push(Output::Audit(Event::JobResumed { job, grounds, source }));
+        let has_news = was_paused || source.is_some();
+        if has_news || job.audited_content != job.dataset_version.content {
+            job.audited_content.clone_from(&job.dataset_version.content);
+            out.push(Output::Audit(Event::JobResumed {
+                job: job.hash_hex(),
+                grounds: grounds.to_string(),
+                dataset_version: Some(job.audited_content.clone()).filter(|read| !read.is_empty()),
+                source,
+            }));
         }
-        out.push(job.acceptance());
+        if has_news || is_asked {
+            out.push(job.acceptance());
+        }
     }
 
     /// Closes the job in the budget ledger and erases the job's secure-aggregation keys; this node never accepts the

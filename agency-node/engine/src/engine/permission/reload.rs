@@ -1,8 +1,8 @@
 //! Keeps the table of a job in progress current, so that a record which the agency has deleted is not used again.
 //!
-//! Between attempts, the node reads the table again if its version has changed, if it is a database whose reread
-//! interval has passed, or if it is not in memory. The job's approval must cover the version. None of this may depend on
-//! the rows: in particular, the rows of a database are never compared with earlier ones.
+//! Between attempts, the node reads the table again if it has been rewritten, if it is a database whose reread interval
+//! has passed, or if it is not in memory. The job's approval must cover the version. None of this may depend on the rows:
+//! a file with the same bytes is read again too, and the rows of a database are never compared with earlier ones.
 //!
 //! A file may be replaced during the read, and a network drive or database may be temporarily unavailable. The job then
 //! pauses. A version that failed is retried with exponential backoff, because a reading can be costly.
@@ -16,7 +16,7 @@ use crate::budget_ledger::BudgetLedger;
 use crate::consent::VersionError;
 use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
 use crate::engine::loading::JobInput;
-use crate::engine::{ActiveJob, Engine, Now, Output};
+use crate::engine::{ActiveJob, Engine, Now, Output, SourceVersion};
 
 /// The delay after the first failure. Each further failure doubles the delay.
 const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
@@ -51,8 +51,9 @@ impl Engine {
     /// Returns whether the dataset that a job follows has been replaced or removed since it was loaded.
     pub(super) fn is_table_outdated(&self, job: &ActiveJob) -> bool {
         let spec = job.job.spec();
-        let version = || self.dataset_version(&spec.dataset).and_then(Result::ok);
-        job.follows_source(&self.ledger) && version().as_ref() != Some(&job.dataset_version)
+        let version = || self.source_version(&spec.dataset).and_then(Result::ok);
+        job.follows_source(&self.ledger)
+            && version().is_none_or(|version| !job.has_read(&version, &self.ledger))
     }
 
     /// Starts to reload a job's table if that is due, and adopts the result of a load that has ended.
@@ -92,9 +93,15 @@ impl Engine {
         Ok(())
     }
 
-    fn start_reload(&mut self, now: &Now, hash: &[u8; 32], version: String, out: &mut Vec<Output>) {
+    fn start_reload(
+        &mut self,
+        now: &Now,
+        hash: &[u8; 32],
+        version: SourceVersion,
+        out: &mut Vec<Output>,
+    ) {
         let Some(job) = self.jobs.get(hash) else { return };
-        if !self.may_load(now, job, &version) {
+        if !self.may_load(now, job, &version.content) {
             self.jobs.get_mut(hash).into_iter().for_each(ActiveJob::drop_stored_records);
             return;
         }
@@ -127,7 +134,7 @@ impl Engine {
         &mut self,
         now: &Now,
         hash: &[u8; 32],
-        (version, problem): (Option<String>, Deferral),
+        (version, problem): (Option<SourceVersion>, Deferral),
         out: &mut Vec<Output>,
     ) {
         let Some(job) = self.jobs.get_mut(hash) else { return };
@@ -138,7 +145,7 @@ impl Engine {
         self.pause_or_end_job(now, hash, &deferral, out);
     }
 
-    /// If a job's load has ended, adopts its result and tells the aggregator the job's status.
+    /// If a job's load has ended, adopts its result and tells the aggregator if the job's status has changed.
     fn finish_reload(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get_mut(hash) else { return };
         let (load, version) = match std::mem::replace(&mut job.input, JobInput::Unloaded) {
@@ -148,18 +155,20 @@ impl Engine {
                 return;
             }
         };
-        let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
+        let (dataset, was) =
+            (job.manifest().spec.dataset.clone(), job.dataset_version.content.clone());
         if let Err(problem) = job.adopt_load(&self.setup, load) {
             return self.pause_after_failed_load(now, hash, (version, problem), out);
         }
         (job.obstacles.unreadable, job.read_at) = (None, None);
-        let is = job.dataset_version.clone();
+        let is = job.dataset_version.content.clone();
         out.push(Output::Note(format!("the dataset {dataset} was reloaded: version {is}")));
         if !was.is_empty() && was != is {
             out.push(Output::Audit(Event::DatasetChanged { dataset, was, is }));
         }
-        // The approval must cover the version that was read, and the source statement must name it.
-        self.answer_for_job(now, hash, out);
+        // The approval must cover the version that was read. A needless reply would show when the table was rewritten.
+        let is_asked = std::mem::take(&mut job.is_answer_due);
+        self.answer_for_job(now, hash, is_asked, out);
     }
 
     /// Returns the dataset's current version if the job should read it now.
@@ -168,7 +177,7 @@ impl Engine {
         now: &Now,
         hash: &[u8; 32],
         is_round_start: bool,
-    ) -> Option<String> {
+    ) -> Option<SourceVersion> {
         let is_in_hours = self.outside_hours(now).is_none();
         let job = self.jobs.get_mut(hash).filter(|job| !job.is_loading())?;
         // Intervals start at the first check after a read, because the read may take longer than the interval.
@@ -192,7 +201,8 @@ impl Engine {
             // A round without noise can be repeated only with the same vector.
             let may_repeat = job.cost.is_none()
                 && self.ledger.is_round_charged(&job.hash_hex(), job.state.completed);
-            version != job.dataset_version || (is_scheduled && is_old && is_in_hours && !may_repeat)
+            !job.has_read(&version, &self.ledger)
+                || (is_scheduled && is_old && is_in_hours && !may_repeat)
         } else {
             has_failed || job.is_loaded() || (is_round_start && is_in_hours)
         };
@@ -225,6 +235,18 @@ impl Engine {
 }
 
 impl ActiveJob {
+    /// Whether the job's input is from this version. A rewrite with the same contents counts as another version, except for
+    /// a job that must keep its rows, whose second reading might differ from the first.
+    fn has_read(&self, version: &SourceVersion, ledger: &BudgetLedger) -> bool {
+        let keeps_rows = !self.follows_source(ledger)
+            || self.job.spec().needs_unchanged_tables(self.job.version());
+        if keeps_rows {
+            version.content == self.dataset_version.content
+        } else {
+            *version == self.dataset_version
+        }
+    }
+
     /// Drops an outdated snapshot on disk, where deleted records must not stay while the job waits, perhaps for weeks.
     fn drop_stored_records(&mut self) {
         if self.placement == Placement::Disk && !self.must_stay_loaded() {
@@ -242,7 +264,7 @@ impl ActiveJob {
     /// failure is never a final refusal.
     pub(in crate::engine) fn record_load_failure(
         &mut self,
-        version: Option<String>,
+        version: Option<SourceVersion>,
         problem: Deferral,
     ) -> Deferral {
         let earlier = self.obstacles.unreadable.take().filter(|earlier| earlier.version == version);

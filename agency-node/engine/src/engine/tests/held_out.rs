@@ -139,9 +139,12 @@ fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
     federation.restart(0);
     confirm(&mut federation.engines[0], "first");
     assert_eq!(federation.answer(0), JobDecision::Accepted);
-    for (origin, is_accepted) in [("another secret", false), ("", true)] {
+    for (current, earlier, is_accepted) in [("other", "old", false), ("new", "", true), ("", "old", true)] {
         let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
-        source.split_origin = std::sync::Arc::new(move || origin.to_owned());
+        source.split_origin = std::sync::Arc::new(move |key| {
+            assert_eq!(key, "id");
+            crate::engine::SplitOrigin { current: current.into(), equivalent: vec![earlier.into()] }
+        });
         assert_eq!(federation.answer(0) == JobDecision::Accepted, is_accepted);
     }
     confirm(&mut federation.engines[0], "second");
@@ -173,11 +176,11 @@ fn running_node_starts_no_round_on_an_outdated_table() {
     let mut run = after_rounds(2);
     run.set_version(Err("the drive is not mounted"));
     assert_eq!(refusal_code_of(&run.reconsider()), RefusalCode::NotApproved);
-    for version in ["v1", "v2"] {
-        run.set_version(Ok(version));
-        assert_eq!(run.reconsider(), JobDecision::Accepted);
-    }
-    assert_eq!(run.federation.engines[0].job().unwrap().dataset_version, "v2");
+    run.set_version(Ok("v1"));
+    assert_eq!(run.reconsider(), JobDecision::Accepted);
+    run.set_version(Ok("v2"));
+    assert_eq!(run.federation.reconsider(0), []);
+    assert_eq!(run.federation.engines[0].job().unwrap().dataset_version.content, "v2");
     run.finish();
 }
 

@@ -240,11 +240,22 @@ fn no_round_starts_on_an_outdated_snapshot() {
     // The file is replaced again after it has been read, as during a long encoding.
     end_reload(&federation, &finish_sender);
     *on_disk.lock().unwrap() = "v3";
-    assert_eq!(details(&federation.reconsider(0)), [None]);
+    assert_eq!(federation.reconsider(0), []);
     end_reload(&federation, &finish_sender);
     let sent = federation.reconsider(0);
-    assert!(matches!(sent[..], [FromNode::JobReply(_), FromNode::Secagg(_)]), "{sent:?}");
-    assert_eq!(federation.engines[0].job().unwrap().dataset_version, "v3");
+    assert!(matches!(sent[..], [FromNode::Secagg(_)]), "{sent:?}");
+    assert_eq!(federation.engines[0].job().unwrap().dataset_version.content, "v3");
+}
+
+#[test]
+fn an_offer_that_is_repeated_during_a_reload_is_answered_at_its_end() {
+    let mut federation = Federation::new(JOB).accepted();
+    let finish_sender = slow_down_reading(&mut federation);
+    federation.sources[0].lock().unwrap().stamp = 1;
+    assert_eq!(federation.reconsider(0), []);
+    assert_eq!(offer(&mut federation), []);
+    end_reload(&federation, &finish_sender);
+    assert_eq!(details(&federation.reconsider(0)), [None]);
 }
 
 #[test]
@@ -306,7 +317,7 @@ fn a_query_that_has_not_begun_reads_a_rewritten_table_again() {
         federation.attempt(0, &facts, NodeSet::full(5)).survivors(),
         Some(&NodeSet::full(5))
     );
-    assert_eq!(federation.engines[0].jobs.query.as_ref().unwrap().dataset_version, "v2");
+    assert_eq!(federation.engines[0].jobs.query.as_ref().unwrap().dataset_version.content, "v2");
 }
 
 #[test]

@@ -185,6 +185,10 @@ fn auto_approved_query_may_read_only_columns_on_the_card() {
 
 /// Returns a federation that has accepted an analysis with the methods of manifest version 14.
 fn with_analysis() -> Federation {
+    Federation::with_tables(&analysis_job(), vec![table(); 5]).accepted()
+}
+
+pub(super) fn analysis_job() -> String {
     let (job, _) = QUERY_JOB.split_once("[query]").unwrap();
     let analysis = r#"[query]
 tables = []
@@ -194,7 +198,7 @@ noise_multiplier = 40.0
 analysis = { marginals = { columns = [{ name = "y" }] } }
 columns = { y = { text = { values = ["0", "1"] } } }
 "#;
-    Federation::with_tables(&format!("{job}{analysis}"), vec![table(); 5]).accepted()
+    format!("{job}{analysis}")
 }
 
 fn spent(federation: &Federation, agency: usize) -> f64 {
@@ -251,6 +255,18 @@ fn analysis_sends_no_new_noise_in_a_round_whose_vector_is_lost() {
     federation.attempt(1, &epoch_facts, NodeSet::full(5));
     assert_eq!(federation.reports, [(0, ReportCode::AttemptSpent)]);
     assert_eq!(charges(&federation.ledger_entries(0)).len(), 1);
+}
+
+#[test]
+fn analysis_keeps_its_rows_and_says_nothing_if_its_file_is_rewritten() {
+    let mut federation = with_analysis();
+    let epoch_facts = federation.agree_keys(1);
+    run_query_attempt(&mut federation, &epoch_facts, 0, true);
+    federation.sources[0].lock().unwrap().stamp = 1;
+    *federation.versions[0].lock().unwrap() = Ok("v2".to_owned());
+    assert_eq!(federation.reconsider(0), []);
+    run_query_attempt(&mut federation, &epoch_facts, 1, false);
+    assert_eq!(federation.engines[0].jobs.query.as_ref().unwrap().dataset_version.content, "v1");
 }
 
 #[test]

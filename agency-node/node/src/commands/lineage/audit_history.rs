@@ -35,10 +35,11 @@ pub(super) struct JobPeriod {
     pub(super) from: String,
     /// End time, in RFC 3339 format. Absent while the period continues.
     pub(super) to: Option<String>,
+    /// The version of the contents, which only this agency knows.
     pub(super) dataset_version: String,
     /// The basis on which the job was approved.
     pub(super) grounds: String,
-    /// The source statement, in which the agency signed the dataset version, card and approval that it used. Absent in
+    /// The source statement, in which the agency signed the registration, card and approval that it used. Absent in
     /// logs of earlier software versions.
     pub(super) statement: Option<SourceStatement>,
     /// The number of distinct rounds in which at least one attempt was charged to the privacy budget.
@@ -106,10 +107,13 @@ impl RecordedJob {
                     source.as_ref().and_then(parse_statement),
                 );
             }
-            Event::JobResumed { job, grounds, source: Some(source) } if job == self.job => {
-                if let Some(statement) = parse_statement(&source) {
-                    let version = statement.table_version().to_owned();
-                    self.start_period(at, grounds, version, Some(statement));
+            Event::JobResumed { job, grounds, dataset_version, source } if job == self.job => {
+                let stated = source.as_ref().and_then(parse_statement);
+                // Up to release 0.7.0, the statement names the contents.
+                let legacy = || stated.as_ref().map(|stated| stated.table_version().to_owned());
+                if let Some(version) = dataset_version.or_else(legacy) {
+                    let statement = stated.or_else(|| self.parts.last()?.statement.clone());
+                    self.start_period(at, grounds, version, statement);
                 }
             }
             Event::Release { job, round, .. } if job == self.job => {

@@ -161,6 +161,7 @@ impl fmt::Display for Report {
                 let (card, study) =
                     (statement.card.as_deref().unwrap_or("none"), study.unwrap_or_default());
                 writeln!(f, "  card {card}{study}")?;
+                writeln!(f, "  stated to others as version {}", statement.dataset_version)?;
             }
             let (rounds, attempts) = (period.rounds_charged, period.attempts_charged);
             writeln!(f, "  {rounds} rounds charged, in {attempts} attempts")?;

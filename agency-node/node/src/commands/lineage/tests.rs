@@ -44,9 +44,10 @@ fn accepted(hash: &str, version: &str) -> Event {
     Event::JobAccepted { job, grounds, dataset_version, source: Some(source(version, "one")) }
 }
 
+/// Returns the event as release 0.7.0 wrote it.
 fn resumed(version: &str, card: &str) -> Event {
     let (job, grounds) = (HASH.to_owned(), "approved by joe".to_owned());
-    Event::JobResumed { job, grounds, source: Some(source(version, card)) }
+    Event::JobResumed { job, grounds, dataset_version: None, source: Some(source(version, card)) }
 }
 
 /// Returns the audit event for one charged attempt, in which a noisy vector leaves the agency.
@@ -68,6 +69,32 @@ async fn append_events(storage: &Storage, first_minute: u32, events: Vec<Event>)
         let at = format!("2026-01-01T00:{minute:02}:00Z");
         storage.record(&at, &event, Change::None).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn lineage_tells_contents_apart_that_share_a_source_statement() {
+    let (_root, dir) = enrolled_data_dir();
+    let read = |content: &str, source| Event::JobResumed {
+        job: HASH.to_owned(),
+        grounds: "approved by joe".to_owned(),
+        dataset_version: Some(content.to_owned()),
+        source,
+    };
+    let events = vec![
+        accepted(HASH, "first"),
+        read("second", Some(source("registered", "one"))),
+        release(0, 0),
+        read("third", None),
+        release(1, 0),
+        // The job resumes after a pause.
+        read("third", None),
+        release(2, 0),
+    ];
+    append_events(&dir.storage().await.unwrap(), 0, events).await;
+    let lineage = report(&dir, HASH).await.unwrap();
+    let parts = lineage.job.parts.iter().map(|part| (&*part.dataset_version, part.rounds_charged));
+    assert_eq!(Vec::from_iter(parts), [("first", 0), ("second", 1), ("third", 2)]);
+    assert_eq!(lineage.to_string().matches("stated to others as version registered").count(), 2);
 }
 
 #[tokio::test]

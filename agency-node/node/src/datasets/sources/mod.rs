@@ -1,6 +1,7 @@
 //! Turns registered datasets into the engine's sources, each with its watch and its share of the store of prepared records.
 
 mod reader;
+mod reads;
 #[cfg(test)]
 mod tests;
 
@@ -12,7 +13,9 @@ use std::time::{Duration, SystemTime};
 use tributary_data::Assets;
 
 use self::reader::Reader;
-use super::records::{Kind, postgres};
+pub(crate) use self::reads::{ReadCounts, Reads};
+use super::records::Kind;
+use super::split_origin;
 use crate::config::{Config, default_folder_check_seconds};
 use crate::consent::VersionError;
 use crate::engine::DatasetSource;
@@ -28,6 +31,7 @@ pub(crate) struct Sources {
     data_dir: PathBuf,
     assets: Assets,
     pub(crate) store: Option<PreparedStore>,
+    pub(crate) reads: Reads,
     folder_interval: Duration,
     reread_interval: Duration,
 }
@@ -38,6 +42,7 @@ impl Sources {
             data_dir: data_dir.to_owned(),
             assets,
             store: None,
+            reads: Reads::default(),
             folder_interval: Duration::from_secs(default_folder_check_seconds()),
             reread_interval: Duration::MAX,
         }
@@ -70,37 +75,38 @@ impl Sources {
         let [loads, features, sums, analyses, versions, inspections] =
             std::array::from_fn(|_| reader.clone());
         let (store, registration, secret) = (self.store.clone(), row.clone(), salt.to_owned());
+        let [load_counter, sum_counter, analysis_counter] =
+            std::array::from_fn(|_| self.reads.counter(&row.name));
+        let data_dir = self.data_dir.clone();
+        if let Some(key) = row.source.person.as_ref().or(row.source.key.as_ref()) {
+            split_origin::remember(&data_dir, row, salt, key);
+        }
         DatasetSource {
             declared_records: row.declared_records,
             is_database: is_database(row),
-            load: Arc::new(move |preparation| loads.load(preparation)),
+            load: Arc::new(move |preparation| load_counter.count_load(loads.load(preparation))),
             prepare_features: Some(Arc::new(move |preparation, request| {
                 let read = request.version;
                 let is_outdated = || match features.watch.version() {
-                    Ok(version) => version != read,
+                    Ok(version) => version != *read,
                     Err(problem) => problem != VersionError::Pending,
                 };
                 prepare_features(store.as_ref(), preparation, request, &is_outdated)
             })),
             compute_sums: Arc::new(move |spec, hidden, grid, rng, periods| {
-                sums.compute_sums(spec, hidden, grid, rng, periods)
+                sum_counter.count(sums.compute_sums(spec, hidden, grid, rng, periods))
             }),
             read_analysis: Arc::new(move |spec, hidden, rng, periods| {
-                analyses.read_analysis(spec, hidden, rng, periods)
+                analysis_counter.count(analyses.read_analysis(spec, hidden, rng, periods))
             }),
             version: Arc::new(move || versions.watch.version()),
             inspect: Arc::new(move |recency| inspections.watch.inspect(recency)),
-            split_origin: Arc::new(move || hash_split_origin(&registration, &secret)),
+            split_origin: Arc::new(move |key| {
+                split_origin::remember(&data_dir, &registration, &secret, key);
+                split_origin::find(&data_dir, &registration, &secret, key)
+            }),
         }
     }
-}
-
-/// Computes [`DatasetSource::split_origin`].
-pub(crate) fn hash_split_origin(row: &DatasetRow, salt: &[u8]) -> String {
-    let config =
-        is_database(row).then(|| postgres::Config::load(Path::new(&row.path)).ok()).flatten();
-    let statement = config.map(|config| config.query).unwrap_or_default();
-    tributary_secagg::hash("tributary/split-origin/v1", &[salt, statement.as_bytes()]).to_string()
 }
 
 fn is_database(row: &DatasetRow) -> bool {

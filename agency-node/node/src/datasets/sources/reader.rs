@@ -15,25 +15,23 @@ use tributary_job::analyses::Table;
 use tributary_job::query::{Grid, QuerySpec};
 
 use super::{Sources, is_database};
-use crate::datasets::converted;
-use crate::datasets::declared::RowCountWatch;
-use crate::datasets::format_changes::FormatWatch;
 use crate::datasets::records::Records;
 use crate::datasets::version::VersionTracker;
 use crate::datasets::watch::SourceWatch;
 use crate::engine::{DatasetProblem, LoadFlags, Preparation, Recency};
 use crate::prepared::{self, SweptSource};
-use crate::state::storage::DatasetRow;
+use crate::state::storage::{DatasetRow, FirstMonthList};
 
 /// The reader of a dataset.
 pub(super) struct Reader {
     pub(super) watch: SourceWatch,
     settings: Sources,
+    /// Reads as a preview does.
     records: Result<Records, String>,
+    /// The list to which a job's reading adds its persons or records.
+    first_months: Option<FirstMonthList>,
     is_database: bool,
     salt: Vec<u8>,
-    row_count_watch: RowCountWatch,
-    format_watch: FormatWatch,
     /// The flags that tell the end of each load.
     loads: Mutex<Vec<Arc<LoadFlags>>>,
 }
@@ -46,10 +44,9 @@ impl Reader {
                 settings.folder_interval,
             ),
             records: row.records(),
+            first_months: row.source.first_months.clone().map(FirstMonthList::storing),
             is_database: is_database(row),
             salt: salt.to_owned(),
-            row_count_watch: RowCountWatch::new(&settings.data_dir, row),
-            format_watch: FormatWatch::new(&row.name),
             loads: Mutex::default(),
             settings,
         }
@@ -62,9 +59,8 @@ impl Reader {
         if let Some(store) = self.settings.store.as_ref().filter(|_| !has_features) {
             store.make_room(&preparation.reservations);
         }
-        let (read, path) = (self.read_records(preparation), self.records()?.path());
-        converted::log_changes(path);
-        let (data, skipped) = read?;
+        let (data, skipped) = self.read_records(preparation, &self.records_for_job()?)?;
+        let path = self.records()?.path();
         if skipped.any() {
             tracing::warn!(
                 path = %path.display(), %skipped, records = data.len(),
@@ -86,16 +82,13 @@ impl Reader {
         rng: &mut SecretRng,
         periods: Option<&PeriodFilter>,
     ) -> Result<Vec<i64>, DatasetProblem> {
-        let QueryOutcome { sums, covers_all_rows, received } = self
-            .read_for_job(periods, |records| {
+        let QueryOutcome { sums, received, .. } =
+            self.read_for_job(&self.records_for_job()?, periods, |records| {
                 records.compute_sums_at_source(spec, hidden, grid, rng)
             })?;
         let records = self.records()?;
         if let Some(rows) = received {
             tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
-        }
-        if covers_all_rows {
-            self.row_count_watch.record_read(sums.rows, periods.is_some());
         }
         log_unusable(records, &sums);
         Ok(sums.sums)
@@ -108,9 +101,9 @@ impl Reader {
         rng: &mut SecretRng,
         periods: Option<&PeriodFilter>,
     ) -> Result<Table, DatasetProblem> {
-        let (table, sums) =
-            self.read_for_job(periods, |records| records.read_analysis(spec, hidden, rng))?;
-        self.row_count_watch.record_read(sums.rows, periods.is_some());
+        let (table, sums) = self.read_for_job(&self.records_for_job()?, periods, |records| {
+            records.read_analysis(spec, hidden, rng)
+        })?;
         log_unusable(self.records()?, &sums);
         Ok(table)
     }
@@ -118,12 +111,13 @@ impl Reader {
     fn read_records(
         &self,
         preparation: &Preparation,
+        records: &Records,
     ) -> Result<(Dataset, Skipped), DatasetProblem> {
         let Preparation { data, periods, flags, .. } = preparation;
         prepared::place(self.settings.store.as_ref(), preparation, |store| {
             let create = store.map(|store| || store.create_rows());
             let stores = create.as_ref().map(|create| create as StoreFactory<'_>);
-            self.read_for_job(periods.as_ref(), |records| {
+            self.read_for_job(records, periods.as_ref(), |records| {
                 records.load_into(data, &self.settings.assets, stores, &flags.is_cancelled)
             })
         })
@@ -131,13 +125,21 @@ impl Reader {
 
     fn read_for_job<T>(
         &self,
+        records: &Records,
         periods: Option<&PeriodFilter>,
         read: impl FnOnce(Records) -> Result<T, DataError>,
     ) -> Result<T, DatasetProblem> {
-        let records = self.records()?;
         let result = records.for_job(periods, &self.salt).and_then(read);
-        self.format_watch.check(records);
         result.map_err(|error| dataset_problem(records.path(), error))
+    }
+
+    /// Returns the records whose readings are remembered. A sweep's are not, because no job uses its rows.
+    fn records_for_job(&self) -> Result<Records, String> {
+        let records = self.records()?.clone();
+        Ok(match self.first_months.clone() {
+            Some(list) => records.with_first_months(Arc::new(list)),
+            None => records,
+        })
     }
 
     fn records(&self) -> Result<&Records, String> {
@@ -155,7 +157,7 @@ impl Reader {
 
 impl SweptSource for Reader {
     fn version(&self) -> Option<String> {
-        self.watch.version().ok()
+        self.watch.version().ok().map(|version| version.content)
     }
 
     fn reread_interval(&self) -> Option<Duration> {
@@ -163,7 +165,7 @@ impl SweptSource for Reader {
     }
 
     fn read(&self, preparation: &Preparation) -> Result<Dataset, DatasetProblem> {
-        let (data, _) = self.read_records(preparation)?;
+        let (data, _) = self.read_records(preparation, self.records()?)?;
         self.watch.inspect(Recency::Now);
         Ok(data)
     }

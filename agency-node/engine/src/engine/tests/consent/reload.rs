@@ -188,6 +188,10 @@ fn job_that_needs_an_unchanged_table_has_no_scheduled_reread() {
         reconsider_at(&mut federation, "00:00:00");
         reconsider_at(&mut federation, "09:00:00");
         assert_eq!(database.loads.lock().unwrap().len(), loads, "{version}");
+        // Nor does it read the database again because its settings were saved unchanged.
+        federation.sources[0].lock().unwrap().stamp = 1;
+        reconsider_at(&mut federation, "09:00:01");
+        assert_eq!(database.loads.lock().unwrap().len(), 2 * loads - 1, "{version}");
     }
 }
 
@@ -228,5 +232,18 @@ fn table_that_changes_just_before_a_round_costs_no_attempt() {
     let mut federation = Federation::new(JOB).accepted();
     *federation.versions[0].lock().unwrap() = Ok("v2".into());
     expect_full_attempt(&mut federation);
-    assert_eq!(federation.engines[0].job().unwrap().dataset_version, "v2");
+    assert_eq!(federation.engines[0].job().unwrap().dataset_version.content, "v2");
+}
+
+#[test]
+fn rewrite_with_the_same_contents_keeps_an_approval_of_one_version() {
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    fixture.assert_all_accept();
+    let events = fixture.federation.audits.len();
+    fixture.federation.sources[0].lock().unwrap().stamp = 1;
+    assert_eq!(fixture.federation.reconsider(0), []);
+    assert_eq!(fixture.federation.engines[0].job().unwrap().dataset_version.stamp, 1);
+    assert_eq!(fixture.federation.audits.len(), events);
+    expect_full_attempt(&mut fixture.federation);
 }

@@ -57,7 +57,7 @@ fn every_acceptance_carries_a_signed_source_statement() {
             agency: federation.job.spec().agencies[i].clone(),
             dataset: "d".into(),
             card: (i == 0).then(|| hash.clone()),
-            dataset_version: "v1".into(),
+            dataset_version: "r1".into(),
             approval: ApprovalKind::Policy,
             study: None,
             until: None,
@@ -88,11 +88,11 @@ fn source_statement_is_audited_before_it_is_sent() {
 }
 
 #[test]
-fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved() {
+fn a_dataset_that_has_changed_keeps_its_stated_version_under_a_new_approval() {
     let mut fixture = ConsentFixture::new();
     fixture.approve("2026-01-31T00:00:00Z");
     let first = offer(&mut fixture.federation, 0);
-    assert_eq!((first.dataset_version.as_str(), first.approval), ("v1", ApprovalKind::Steward));
+    assert_eq!((first.dataset_version.as_str(), first.approval), ("r1", ApprovalKind::Steward));
     assert_eq!(first.until.as_deref(), Some("2026-01-31T00:00:00Z"));
     *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
     let sent = fixture.federation.reconsider(0);
@@ -101,9 +101,27 @@ fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved(
     fixture.approve_version("v2", "2026-01-20T00:00:00Z");
     let sent = fixture.federation.reconsider(0);
     let second = sent_statement(&fixture.federation, 0, &sent);
-    assert_eq!(second.dataset_version, "v2");
+    assert_eq!(second.dataset_version, "r1");
     assert_eq!(second.until.as_deref(), Some("2026-01-20T00:00:00Z"));
     assert_eq!(audited_statements(&fixture.federation), [first, second]);
+}
+
+#[test]
+fn only_the_audit_log_learns_of_other_contents() {
+    let mut federation = Federation::new(JOB);
+    offer(&mut federation, 0);
+    *federation.versions[0].lock().unwrap() = Ok("v2".into());
+    assert_eq!(federation.reconsider(0), []);
+    let Some((0, Event::JobResumed { dataset_version, source, .. })) = federation.audits.last()
+    else {
+        panic!("{:?}", federation.audits)
+    };
+    assert_eq!((dataset_version.as_deref(), source), (Some("v2"), &None));
+
+    // Another mapping is stated.
+    federation.sources[0].lock().unwrap().registration = "r2".into();
+    let sent = federation.reconsider(0);
+    assert_eq!(sent_statement(&federation, 0, &sent).dataset_version, "r2");
 }
 
 /// Each call of `hello` starts a new session; its argument is an arbitrary software version.
@@ -125,7 +143,7 @@ fn statement_is_sent_every_session_but_written_to_the_audit_log_only_when_it_cha
 fn job_is_accepted_even_if_its_statement_cannot_be_created() {
     let mut federation = Federation::new(JOB);
     // A dataset version of this length makes the statement too large.
-    *federation.versions[0].lock().unwrap() = Ok("v".repeat(5000));
+    federation.sources[0].lock().unwrap().registration = "r".repeat(5000);
     let offer = federation.offer();
     let sent = federation.deliver_frame(0, offer);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("{sent:?}") };
