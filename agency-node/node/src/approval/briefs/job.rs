@@ -3,8 +3,8 @@
 use tributary_render::{Section, Table, Text, escape_markdown};
 use tributary_value::number::format_thousands;
 
-use super::{approvals_section, requester, short_hash};
-use crate::budget_ledger::format_share;
+use super::{REVEALS_CHANGE, approvals_section, requester, short_hash};
+use crate::budget_ledger::{describe_left, format_share};
 use crate::consent::Decision;
 use crate::consent::brief::{
     BudgetImpact, BudgetShares, DataSummary, JobBrief, NamedStudy, PrivacySummary, RosterMember,
@@ -147,6 +147,7 @@ fn data_section(data: &DataSummary) -> Section {
             ("current rows", data.rows.map(format_thousands).unwrap_or_default()),
             ("declared records (public)", format_thousands(data.declared_records)),
         ])
+        .paragraph(format!("{REVEALS_CHANGE}."))
         .paragraph("Columns that are read:")
         .list(&data.columns)
         .warn(hidden.into_iter().chain(warning))
@@ -173,21 +174,22 @@ fn privacy_section(privacy: &PrivacySummary) -> Section {
 
 /// Describes what a job costs or has cost, and what is left, as shares of the budget.
 pub fn describe_cost(shares: &BudgetShares, has_ended: bool) -> String {
-    let [job, charged, left] = [shares.job, shares.charged, shares.left].map(format_share);
+    let [job, charged] = [shares.job, shares.charged].map(format_share);
+    let left = describe_left(shares.left, &shares.periods);
     if has_ended {
         let cost = if shares.charged > 0.0 {
             format!("{charged} of the budget")
         } else {
             "nothing".into()
         };
-        format!("This job has ended, and cost {cost}; {left} of the budget is left.")
+        format!("This job has ended, and cost {cost}; {left}.")
     } else if shares.is_reserved {
         format!(
-            "This job has reserved {job} of the budget, and has spent {charged} so far; {left} is left for other jobs."
+            "This job has reserved {job} of the budget, and has spent {charged} so far; {left} for other jobs."
         )
     } else {
         format!(
-            "This job costs up to {job} of the budget, including any repeated attempts; {left} is left."
+            "This job costs up to {job} of the budget, including any repeated attempts; {left}."
         )
     }
 }
@@ -197,7 +199,7 @@ fn budget_section(budget: &BudgetImpact, has_ended: bool) -> Section {
     let mut section = Section::new("Budget").paragraph(describe_cost(&budget.shares, has_ended));
     if !budget.periods.is_empty() {
         let periods = tributary_job::period::list(&budget.periods);
-        section = section.paragraph(format!("Periods that are read and charged: {periods}. The figures are those of the most used one."));
+        section = section.paragraph(format!("The job reads these periods, and each is charged that cost: {periods}."));
     }
     if has_ended {
         return section;

@@ -11,7 +11,11 @@ use crate::consent::{ANY_VERSION, ApprovalSummary};
 
 pub(crate) use job::describe_speed;
 pub use job::{describe_cost, job_sections};
-pub use study::{describe_research, study_sections, terms_section};
+pub use study::{describe_research, describe_study_budget, study_sections, terms_section};
+
+/// What a data steward must know about an approval of one version.
+pub(crate) const REVEALS_CHANGE: &str = "An approval of one version ends if a single record in the dataset's files changes, \
+    and so reveals that change to the other parties";
 
 /// Renders a request's status and the time at which this node first received the request from the aggregator.
 /// `warnings` describe problems with the dataset's table.

@@ -25,7 +25,7 @@ const PASSPHRASE: &str = "correct horse battery";
 
 const PAGES: [&str; 7] = ["/", "/requests", "/models", "/cards", "/budget", "/record", "/datasets"];
 
-pub(super) struct DeskClient {
+pub(crate) struct DeskClient {
     pub(super) host: String,
     /// Where the desk listens.
     pub(super) socket: std::net::SocketAddr,
@@ -45,7 +45,7 @@ impl DeskClient {
     }
 
     /// Starts the desk and opens a session.
-    pub(super) async fn enter(dir: &DataDir, key: Option<PathBuf>) -> Self {
+    pub(crate) async fn enter(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let site = Self::open(dir, key).await;
         let response = site.send("POST", &site.host, &site.link, "").await;
         assert_eq!((status(&response), header(&response, "location")), (303, "/"), "{response}");
@@ -67,7 +67,7 @@ impl DeskClient {
         String::from_utf8_lossy(&response).into_owned()
     }
 
-    pub(super) async fn get(&self, path: &str) -> String {
+    pub(crate) async fn get(&self, path: &str) -> String {
         self.send("GET", &self.host, path, "").await
     }
 
@@ -401,6 +401,7 @@ async fn job_is_approved_only_for_the_dataset_version_that_was_shown() {
     assert!(site.get(&address).await.contains(&format!("name=\"version\" value=\"{version}\"")));
     let response = approve(&version).await;
     assert!(status(&response) == 200 && response.contains("jane approved toy"), "{response}");
+    assert!(response.contains("reveals that change"), "{response}");
     assert!(site.get(&address).await.contains("Revoke the approval"));
     let withdrawal = [("what", "take-back"), ("reason", "I have read it again")];
     let response = site.form(&address, &withdrawal).await;

@@ -5,6 +5,7 @@ use anyhow::{Context, bail};
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
+use crate::approval::briefs::REVEALS_CHANGE;
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, find_dataset};
 use crate::consent::{ANY_VERSION, Approval, Consent, Decision, Passkey, SignedApproval};
@@ -29,8 +30,17 @@ pub(crate) struct ApprovalTerms<'a> {
 pub(crate) struct ApprovalReceipt {
     /// Names the steward, what was approved, and the expiry time.
     pub(crate) summary: String,
-    /// A note that the approval was unnecessary, or that more are needed.
+    /// A note that the approval was unnecessary, that more are needed, or what its end reveals.
     pub(crate) note: Option<String>,
+}
+
+impl ApprovalReceipt {
+    /// Creates the receipt of an approval that covers every version, or else only one.
+    pub(super) fn new(summary: String, note: Option<String>, any_version: bool) -> Self {
+        let disclosure = (!any_version).then(|| REVEALS_CHANGE.to_owned());
+        let note = note.into_iter().chain(disclosure).reduce(|a, b| format!("{a}. {b}"));
+        Self { summary, note }
+    }
 }
 
 /// A signed approval that has yet to be validated, with the details for its audit event.

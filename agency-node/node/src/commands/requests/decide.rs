@@ -177,7 +177,7 @@ async fn submit_for_job(
             | Verdict::HiddenColumn(why) => Effect::Invalid(validity.err().unwrap_or(why)),
         })
     });
-    Ok(ApprovalReceipt { summary: receipt_text, note: note.await? })
+    Ok(ApprovalReceipt::new(receipt_text, note.await?, false))
 }
 
 /// Calls `refuse_as` with the current operating system user as the actor, and without a message to the requester.

@@ -13,6 +13,7 @@ use tributary_render::{checkboxes, facts, for_operators, message};
 use zeroize::Zeroizing;
 
 use super::{PageResult, RequestContext, run_blocking};
+use crate::approval::briefs::REVEALS_CHANGE;
 use crate::approval::steward_key::{KeyFile, KeyFileError, StewardKey};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
@@ -158,7 +159,7 @@ fn approval_form(
         (Err(_), Some(_)) => version_field(None),
         (Ok(version), None) => html! {
             input type="hidden" name="version" value=(version);
-            p.note { "A changed table, mapping or codes on the card end the approval." }
+            p.note { "A changed table, mapping or codes on the card end the approval. " (REVEALS_CHANGE) "." }
         },
         (Err(problem), None) => {
             return html! { p.problem { "The dataset cannot be read now: " (message(&problem.to_string())) } };
@@ -235,8 +236,10 @@ fn whole_study_field(context: &CommandContext, study: &Study) -> Markup {
         }
     };
     let label = format!("Approve {period}, including refreshed data");
-    let hint = "Otherwise a refresh of the data ends the approval. You can revoke it at any time.";
-    checkboxes("whole_study", "Or the whole study", hint, &[("yes", &label, false)])
+    let hint = format!(
+        "Otherwise you approve one version. {REVEALS_CHANGE}. You can revoke either at any time."
+    );
+    checkboxes("whole_study", "Or the whole study", &hint, &[("yes", &label, false)])
 }
 
 /// Renders the choice of validity, up to the policy's maximum.

@@ -15,7 +15,6 @@ use super::approval::{ApprovalReceipt, ApprovalTerms, Effect, Submission, draft,
 use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, MIN_HASH_PREFIX};
-use crate::commands::support::io::print_json;
 use crate::consent::brief::StudyBrief;
 use crate::consent::columns::with_derived_columns;
 use crate::consent::lapse::candidate_studies;
@@ -24,7 +23,7 @@ use crate::consent::studies::{read_card, read_terms, study_end};
 use crate::consent::{
     ANY_VERSION, Approval, ApprovalBasis, Consent, StudyCase, StudyStatus, study_status,
 };
-use crate::datasets::header;
+use crate::problems::OpenProblems;
 
 /// A study that the aggregator has sent to this node for a decision.
 pub struct OfferedStudy {
@@ -90,13 +89,10 @@ impl OfferedStudy {
         StudyBrief { requester: requester.cloned(), allows_bases, fetches_bases, ..brief }
     }
 
-    /// Returns warnings if the dataset's columns do not match its mapping or card, and about the held jobs that the study
-    /// could resume. Only the steward sees these warnings.
+    /// Returns warnings about the held jobs that the study could resume. Only the steward sees these warnings.
     pub(crate) async fn warnings(&self, context: &CommandContext) -> anyhow::Result<Vec<String>> {
         let dataset = &self.study.dataset;
-        let row = context.datasets.iter().find(|row| row.name == *dataset);
-        let card = context.cards.get(dataset).map(String::as_str);
-        let mut warnings = Vec::from_iter(row.and_then(|row| header::column_problem(row, card)));
+        let mut warnings = Vec::new();
         let requests = context.storage.requests().await?;
         let accepted =
             requests.iter().filter(|request| context.ledger.has_reservation(dataset, &request.job));
@@ -201,8 +197,9 @@ pub(super) async fn show(
     options: super::texts::Options,
 ) -> anyhow::Result<()> {
     let brief = offered.brief(context);
+    let (problems, dataset) = (OpenProblems::load(&context.storage).await?, &offered.study.dataset);
     if json {
-        return print_json(&brief);
+        return super::print_brief(&brief, &problems, dataset);
     }
     let RequestStatus { state, why, .. } = offered.state(context);
     let (title, purpose) = (&brief.asks.title, &brief.asks.purpose);
@@ -212,7 +209,8 @@ pub(super) async fn show(
         println!("{title}: {purpose}");
     }
     print!("\n{}", format_sections(&briefs::study_sections(&brief)));
-    let warnings = offered.warnings(context).await?;
+    let mut warnings = super::describe_problems(&problems, dataset);
+    warnings.extend(offered.warnings(context).await?);
     print!("\n{}", briefs::status_section(state, &why, &offered.first_seen, &warnings));
     texts::print(context, offered, options).await?;
     if state == "waits" && !offered.study.charter {
@@ -359,7 +357,7 @@ pub(super) async fn submit_for_study(
         study.epsilon,
         if own_networks { ", and use custom neural networks" } else { "" }
     );
-    Ok(ApprovalReceipt { summary: receipt_text, note: note.or(shortfall) })
+    Ok(ApprovalReceipt::new(receipt_text, note.or(shortfall), any_version))
 }
 
 #[cfg(test)]

@@ -103,7 +103,8 @@ async fn approval_of_the_whole_study_outlasts_refreshed_data_and_respects_the_po
             _ => None,
         }
     };
-    assert!(approve_as(false).await.unwrap().contains("when the data are refreshed"));
+    let note = approve_as(false).await.unwrap();
+    assert!(note.contains("when the data are refreshed") && note.contains("reveals that change"));
     refresh("1,0\n");
     assert_eq!(approved_until().await, None);
 
@@ -195,7 +196,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
         "commercial  no",
         "no ethics committee approval is cited",
         "answers to queries",
-        "may use up to 100 % of the budget (epsilon 20 in total), and has used 0 %; 100 % of the budget is left",
+        "may use up to 100 % of the budget (epsilon 20 in total); 100 % is left",
         "until the end of 2099-12-31",
         "general research use  fits",
         "none: neither the study nor a card of the dataset names any",
