@@ -171,7 +171,7 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
 }
 
 #[test]
-fn results_warn_of_a_table_that_has_changed_between_jobs() {
+fn results_warn_of_a_reused_job_without_revealing_a_change() {
     let federation = federation(false, "So.");
     let root = federation.root();
     let [first, second, third] = [2, 3, 4].map(|rounds| {
@@ -195,7 +195,7 @@ fn results_warn_of_a_table_that_has_changed_between_jobs() {
     fs::write(&table, rows.replacen(",So.,10,", ",So.,11.5,", 1)).unwrap();
     // The result of the first model is reused.
     let warnings = compare(&third);
-    assert!(warnings.contains("different versions of the agencies' tables"), "{warnings}");
+    assert!(warnings.contains("possibly on different versions"), "{warnings}");
 }
 
 #[test]

@@ -15,6 +15,7 @@ use tributary_job::{Operation, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
+use tributary_value::calendar::Moment;
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 
@@ -35,9 +36,16 @@ const NAME_DIGITS: usize = 12;
 /// The time for which the command waits by default, which is longer than any job takes.
 const DEFAULT_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The warning for a comparison in which a table has changed between two jobs, as it may have since a reused one.
+/// The warning for a comparison between whose jobs an agency has stated another version.
 const DIFFERENT_TABLES: &str = "the models were scored on different versions of the agencies' tables, so their results are \
     not comparable: --again scores all of them on the current tables";
+
+/// The warning for a comparison that reuses an earlier job. No party learns whether a table was refreshed since.
+const DIFFERENT_TIMES: &str = "the models were scored at different times, and so possibly on different versions of the \
+    agencies' tables, whose refreshes stay private: --again scores all of them on the current tables";
+
+/// The longest time, in days, between the submissions of jobs that one command has made.
+const MAX_SUBMISSION_DAYS: f64 = 1.0 / (24.0 * 60.0);
 
 // The options of `evaluate`. The command's description is in the command tree.
 #[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
@@ -142,19 +150,23 @@ impl Evaluate {
             spec.name = format!("{JOB_NAME}-{}", hash.get(..NAME_DIGITS).unwrap_or_default());
             specs.push(Submission { spec, parent });
         }
-        let ids = self.submit(&mut client, &specs).await?;
+        let (ids, new_jobs) = self.submit(&mut client, &specs).await?;
 
         let wait = Wait::at_most(self.wait.timeout().unwrap_or(DEFAULT_WAIT));
-        let (mut finished, mut tables) = (Vec::new(), BTreeSet::new());
+        let (mut finished, mut tables, mut times) = (Vec::new(), BTreeSet::new(), Vec::new());
         for (id, Submission { spec, .. }) in ids.iter().zip(specs) {
             waiting::for_job(&mut client, id, wait).await?;
             let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
             client.fetch_model(id).await?.save_model(&folder.path().join(MODEL)).await?;
             finished.push(FinishedJob { spec: spec.outline(), card: read_card(folder.path())? });
-            tables.extend(client.status(id).await?.tables_hash);
+            let status = client.status(id).await?;
+            tables.extend(status.tables_hash);
+            times.push(status.submitted_at);
         }
         if tables.len() > 1 {
             evaluation.warnings.push(DIFFERENT_TABLES.to_owned());
+        } else if !were_submitted_together(&times, new_jobs) {
+            evaluation.warnings.push(DIFFERENT_TIMES.to_owned());
         }
         evaluation.print(args, &finished)
     }
@@ -182,9 +194,13 @@ impl Evaluate {
         }
     }
 
-    /// Submits the jobs that the user has not submitted before, and returns all jobs' identifiers.
-    /// If one is refused, those that were just submitted are cancelled.
-    async fn submit(&self, client: &mut Client, specs: &[Submission]) -> Result<Vec<String>> {
+    /// Submits the jobs that the user has not submitted before, and returns all jobs' identifiers with the number of
+    /// new ones. If one is refused, those that were just submitted are cancelled.
+    async fn submit(
+        &self,
+        client: &mut Client,
+        specs: &[Submission],
+    ) -> Result<(Vec<String>, usize)> {
         let earlier = if self.remote.again { Vec::new() } else { client.jobs().await? };
         let (mut ids, mut submitted) = (Vec::new(), Vec::<String>::new());
         for Submission { spec, parent } in specs {
@@ -231,6 +247,29 @@ impl Evaluate {
                 }
             }
         }
-        Ok(ids)
+        Ok((ids, submitted.len()))
+    }
+}
+
+/// Whether one command has submitted the jobs that have these times of submission, of which `new_jobs` are this command's.
+fn were_submitted_together(times: &[String], new_jobs: usize) -> bool {
+    if new_jobs > 0 {
+        return new_jobs == times.len();
+    }
+    let parse = |time: &String| Moment::parse(time);
+    let span = times.iter().min().and_then(parse).zip(times.iter().max().and_then(parse));
+    span.is_none_or(|(first, last)| first.days_to(last) <= MAX_SUBMISSION_DAYS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reused_jobs_of_different_commands_were_not_submitted_together() {
+        let times = |second: &str| ["2026-01-01T23:59:58Z".to_owned(), second.to_owned()];
+        let (soon, later) = (times("2026-01-02T00:00:01Z"), times("2026-01-02T00:10:00Z"));
+        assert!(were_submitted_together(&soon, 0) && !were_submitted_together(&soon, 1));
+        assert!(were_submitted_together(&later, 2) && !were_submitted_together(&later, 0));
     }
 }

@@ -155,8 +155,8 @@ pub struct JobStatus {
     /// the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mean_weight_share: Option<f64>,
-    /// A hash that is equal for completed jobs that have read the same versions of the same agencies' tables. It is never
-    /// present when the status is part of a job list.
+    /// A hash that is equal for completed jobs for which the same agencies have stated the same versions. Their rows may
+    /// differ. It is never present when the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tables_hash: Option<String>,
     /// The job file. Present only together with `fairness`.

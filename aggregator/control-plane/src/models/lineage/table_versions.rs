@@ -1,5 +1,5 @@
 //! Compares the versions of the tables that jobs have read, as their agencies' source statements give them.
-//! A database has one version whatever its rows are.
+//! A version shows another mapping or other reading rules, but not a refresh, unless the node is older than release 0.8.0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ impl TableVersions {
         Ok(Self(versions))
     }
 
-    /// Returns a hash that is equal for jobs that have read the same tables, or `None` if no agency has stated its version.
+    /// Returns a hash that is equal for jobs with the same stated versions, or `None` if no agency has stated its version.
     #[must_use]
     pub fn digest(&self) -> Option<String> {
         let json = serde_json::to_vec(&self.0).ok().filter(|_| !self.0.is_empty())?;
