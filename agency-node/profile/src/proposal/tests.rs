@@ -149,6 +149,8 @@ fn codes_keep_their_leading_and_trailing_zeros() {
         &["038.9", "401.9"],
         &["03.09", "36.1"],
         &["250.00", "345.1", "345.10"],
+        &["1.1", "1.10", "1.2", "2"],
+        &["3.2", "3.20", "4.15"],
     ] {
         let proposal = propose([], codes);
         assert_eq!((values(&proposal), bounds(&proposal)), (codes.to_vec(), None));
@@ -158,6 +160,9 @@ fn codes_keep_their_leading_and_trailing_zeros() {
         (bounds(&measured), topics(&measured)),
         (Some((2.5, 12.0)), vec![NoteTopic::Spelling])
     );
+    for measurements in [["0.5", "1.1", "1.10"], ["1.05", "1.1", "1.10"]] {
+        assert!(bounds(&propose([], &measurements)).is_some(), "{measurements:?}");
+    }
     // Two agencies may write the same number with different precision.
     let apart = profile(&[&["345.1", "120.5"], &["345.10", "120.50"]]).propose("x");
     assert_eq!((bounds(&apart), topics(&apart)), (Some((120.5, 345.1)), vec![]));

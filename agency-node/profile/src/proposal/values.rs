@@ -7,7 +7,9 @@ use tributary_job::catalogue::{MAX_VALUES, NumberCard};
 use tributary_value::matching::{canonical_key, exact_number};
 use tributary_value::spellings::merge_value_lists;
 
-use crate::rules::codes::{are_decimal_codes, is_zero_padded};
+use crate::rules::codes::{
+    are_decimal_codes, are_section_numbers, find_trailing_zero_pair, is_zero_padded,
+};
 use crate::rules::words::{FEW_NUMBERS, FEW_WORDS, Mix, Word};
 use crate::survey::{Dates, Profile};
 
@@ -78,7 +80,14 @@ impl Profile {
 
     /// Whether the spelling of the numbers shows that they are codes.
     pub(super) fn has_spelled_codes(&self) -> bool {
-        self.has_numeric_codes || self.has_decimal_codes()
+        self.has_numeric_codes || self.has_decimal_codes() || self.has_section_numbers()
+    }
+
+    /// Whether the numbers are codes such as `1.1` and `1.10`.
+    pub(crate) fn has_section_numbers(&self) -> bool {
+        let mut tables =
+            self.texts.iter().flatten().filter(|texts| texts.len() <= MAX_DECIMAL_CODES);
+        !self.numbers.all_integers && tables.any(|texts| are_section_numbers(texts))
     }
 
     /// Whether the numbers are codes such as `038.9` and `345.10`.
@@ -91,7 +100,7 @@ impl Profile {
     }
 
     /// Returns the codes that equal another code as numbers, as `345.1` and `345.10` or `01` and `1` do. `are_texts` states
-    /// that the cells are codes, whatever their spelling.
+    /// that the cells are codes, whatever their spelling. Otherwise `1` and `1.0` are one value, because programs write both.
     pub fn numerically_equal_codes(&self, are_texts: bool) -> Vec<String> {
         let mut by_number: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for value in self.values().into_iter().flatten().filter(|text| exact_number(text).is_some())
@@ -100,7 +109,10 @@ impl Profile {
         }
         let has_decimal_codes = are_texts || self.has_decimal_codes();
         let are_codes = |texts: &Vec<String>| {
-            has_decimal_codes || texts.iter().any(|text| is_zero_padded(text))
+            let has_fraction = |text: &str| exact_number(text).is_some_and(|x| x.fract() != 0.0);
+            has_decimal_codes
+                || texts.iter().any(|text| is_zero_padded(text))
+                || find_trailing_zero_pair(texts).is_some_and(|[text, _]| has_fraction(text))
         };
         by_number
             .into_values()

@@ -1,8 +1,11 @@
-//! Recognises numbers whose spelling shows that they are codes: `02139`, or the diagnoses `038.9` and `345.10`.
+//! Recognises numbers whose spelling shows that they are codes: `02139`, the diagnoses `038.9` and `345.10`, or the
+//! sections `1.1` and `1.10`.
 
 use std::collections::HashMap;
 
 use tributary_value::matching::{exact_number, is_numeric_code};
+
+use super::words::FEW_NUMBERS;
 
 /// Numbers with leading zeros and equally many decimals are fixed-width amounts if they have more distinct values than
 /// this.
@@ -32,6 +35,25 @@ pub(crate) fn find_trailing_zero_pair(texts: &[String]) -> Option<[&str; 2]> {
     decimals
         .map(String::as_str)
         .find_map(|text| Some([by_digits.insert(text.trim_end_matches('0'), text)?, text]))
+}
+
+/// Whether a table's distinct texts number the sections of a coding frame, of which two are equal as numbers: `1.1` and
+/// `1.10`. Both parts count from 1, whereas measurements also have values such as `0.5`, `1.05` and `2`.
+pub(crate) fn are_section_numbers(texts: &[String]) -> bool {
+    let is_ordinal = |text: &str| {
+        text.starts_with(|first| first != '0') && text.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let numbers = texts.iter().filter(|text| exact_number(text).is_some()).cloned();
+    let (sections, others): (Vec<String>, Vec<String>) = numbers.partition(|text| {
+        text.split_once('.').is_some_and(|(first, second)| is_ordinal(first) && is_ordinal(second))
+    });
+    let has_section = |ending: &str| sections.iter().any(|text| text.ends_with(ending));
+    // A frame may also have whole chapters, but so do measurements among which someone has typed `1.10`.
+    let are_chapters =
+        others.iter().all(|text| is_ordinal(text.strip_suffix(".0").unwrap_or(text)))
+            && has_section(".10")
+            && (texts.len() <= FEW_NUMBERS || has_section(".11"));
+    (others.is_empty() || are_chapters) && find_trailing_zero_pair(&sections).is_some()
 }
 
 /// Whether a table's distinct texts are ICD-9 diagnoses or procedures, or similar codes: three or two digits and at most

@@ -129,7 +129,7 @@ pub(super) fn guess_kind(
     let value_count = column.values().count();
     if value_count <= 2
         || 2 * distinct_number_count < value_count
-        || (column.profile.has_numeric_codes
+        || ((column.profile.has_numeric_codes || column.profile.has_section_numbers())
             && (value_count <= MAX_AUTOMATIC_CLASSES || request.expects_codes))
     {
         return Ok(Kind::Classes);

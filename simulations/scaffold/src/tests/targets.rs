@@ -248,7 +248,7 @@ fn decisions_report_the_classes_and_merged_sites_and_survey_codes() {
 
 #[test]
 fn codes_that_are_equal_as_numbers_are_different_classes() {
-    for codes in [["250.1", "250.10", "401.9"], ["01", "1", "2"]] {
+    for codes in [["250.1", "250.10", "401.9"], ["01", "1", "2"], ["0.5", "0.50", "2"]] {
         let drafted =
             run_new(&table_with_target(300, |row, _| codes[row % 3].to_owned()), "--kind classes");
         assert_eq!((drafted.classes(), drafted.rows_used()), (&codes.map(str::to_owned)[..], 300));
@@ -259,6 +259,10 @@ fn codes_that_are_equal_as_numbers_are_different_classes() {
         if row == 0 { "250.10" } else { ["250.1", "401.9"][row % 2] }.to_owned()
     };
     assert_eq!(run_new(&table_with_target(300, rare), "--kind classes").rows_used(), 299);
+    let sections = table_with_target(600, |row, _| format!("1.{}", 1 + row % 12));
+    assert_eq!(run_new(&sections, "").classes().len(), 12);
+    let both = table_with_target(400, |row, _| ["1", "1.0", "1.1", "1.10"][row % 4].to_owned());
+    assert_eq!(run_new(&both, "--kind classes").classes(), ["1", "1.1", "1.10"]);
     let numbers = table_with_target(400, |row, _| ["1", "1.0", "2", "3"][row % 4].to_owned());
     assert_eq!(run_new(&numbers, "--kind classes").classes().len(), 3);
 }
