@@ -8,7 +8,8 @@ use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
 use tributary_sql::{Forecast, ParsedQuery};
 use tributary_wire::control::CatalogueEntry;
 
-use tributary_federation::query::{FileSettings, QueryRequest};
+use tributary_federation::query::QueryRequest;
+use tributary_federation::tables::user_tables::TableFormat;
 
 const SQL: &str = "SELECT port, COUNT(*) AS n, AVG(delay) AS late FROM flights GROUP BY port";
 
@@ -60,7 +61,7 @@ fn simulated_and_real_forecasts_are_equal() {
         std::fs::create_dir(&agency_dir).unwrap();
         std::fs::write(agency_dir.join("flights.csv"), &table).unwrap();
         let (sql, data) = (SQL.to_owned(), folder.path().to_owned());
-        let files = FileSettings::default();
+        let files = TableFormat::default();
         let request = QueryRequest {
             sql,
             derive: Vec::new(),

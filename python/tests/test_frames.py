@@ -110,6 +110,12 @@ class Tables(unittest.TestCase):
                 self.assertEqual(found["code"]["values"], list("2345678"))
                 self.assertEqual((found["stay"]["min"], found["stay"]["max"]), (0, 4))
 
+    def test_a_number_is_never_written_like_grouped_thousands(self):
+        numbers = [1.234, -12.345, 0.125, 1234.567, 1.234e-05]
+        for values in [numbers, numpy.array(numbers)]:
+            self.assertEqual(_frames.Column("x", values).texts(), ["1.2340", "-12.3450", "0.125", "1234.567", "1.2340e-05"])
+        self.assertEqual(_frames.Column("x", ["1.234"]).texts(), ["1.234"])
+
     def test_categories_keep_their_order_and_texts_stay_texts(self):
         levels = ["severe", "None", "NA", "mild"]
         pain = [[*levels, None][age % 5] for age in self.columns["age"]]

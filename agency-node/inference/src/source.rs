@@ -5,6 +5,7 @@ use std::path::Path;
 use tributary_data::mapping::{CardRules, MappedTable};
 use tributary_data::records::{self, Records};
 use tributary_data::source::Table;
+use tributary_data::source::survey::Expectation;
 use tributary_data::{Assets, DataError, Dataset, Skipped};
 use tributary_job::spec::DataSpec;
 
@@ -55,7 +56,7 @@ impl Source for Records {
 }
 
 /// Returns the records that a node would read after registering the table at `path` with the text of a mapping and a
-/// card's rules.
+/// card's rules. What is `expected` settles the formats of the columns that a model with this `spec` reads.
 ///
 /// # Errors
 /// If the mapping is invalid, or the table cannot be registered with it.
@@ -63,6 +64,7 @@ pub fn records_with_detected_format(
     path: &Path,
     kind: &records::Source,
     (mapping, card_rules): (&str, &CardRules),
+    (spec, expected): (&DataSpec, &Expectation<'_>),
 ) -> Result<Records, InferenceError> {
     let with_mapping = |text: &str| {
         let records = Records::new(path.to_owned(), kind.clone(), Some(text));
@@ -70,7 +72,7 @@ pub fn records_with_detected_format(
             .map(|records| records.with_card_rules(card_rules.clone()))
             .map_err(InferenceError::Settings)
     };
-    let registration = with_mapping(mapping)?.register();
+    let registration = with_mapping(mapping)?.register_for_model(spec, expected);
     let registration = registration
         .map_err(|error| InferenceError::Data(format!("{}: {error}", path.display())))?;
     with_mapping(&format!("{mapping}\n{}", registration.stored))

@@ -247,7 +247,7 @@ pub(crate) fn marked_metadata(
     warning: &str,
 ) -> Result<BTreeMap<String, String>, ExportError> {
     let mut metadata = description.to_metadata()?;
-    for key in [KEY_SIMULATION, crate::reading::KEY] {
+    for key in [KEY_SIMULATION, crate::reading::KEY, crate::reading::NOTATIONS_KEY] {
         metadata.extend(shared.metadata.get(key).map(|value| (key.to_owned(), value.clone())));
     }
     metadata.extend(description.job.clone().map(|job| (KEY_FROM_JOB.to_owned(), job)));

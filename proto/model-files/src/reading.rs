@@ -17,6 +17,9 @@ use crate::description::DescriptionError;
 /// The key of the rules in a model's metadata. Releases up to 0.6.0 neither write nor read it.
 pub const KEY: &str = "tributary.reading";
 
+/// The key of [`ReadingRules::notations`]. It is separate because release 0.7.0 refuses unknown fields under [`KEY`].
+pub const NOTATIONS_KEY: &str = "tributary.notations";
+
 /// How the cells of a table become the values that a model's `[data]` section describes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -28,6 +31,9 @@ pub struct ReadingRules {
     /// For a simulation, the settings of its scenario's `[tables]` section. An agency's mapping is never stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tables: Option<serde_json::Value>,
+    /// For a simulation, how its training tables wrote numbers and dates, as JSON text.
+    #[serde(skip)]
+    pub notations: Option<String>,
 }
 
 impl ReadingRules {
@@ -35,7 +41,7 @@ impl ReadingRules {
     #[must_use]
     pub fn from_cards(data: &DataSpec, cards: &[Codebook]) -> Self {
         let (card, differing) = Codebook::common_rules(cards, column_names(data));
-        Self { card, differing, tables: None }
+        Self { card, differing, tables: None, notations: None }
     }
 
     /// Returns the rules of the cards under which a job ran its first `rounds` rounds. `sources` are its source statements,
@@ -72,13 +78,20 @@ impl ReadingRules {
             )
         })?;
         rules.card.check().map_err(|error| DescriptionError::new(KEY, error))?;
-        Ok(Some(rules))
+        Ok(Some(Self { notations: metadata.get(NOTATIONS_KEY).cloned(), ..rules }))
     }
 
     /// Returns the entry for a model's metadata.
     #[must_use]
     pub fn to_entry(&self) -> (String, String) {
         (KEY.to_owned(), serde_json::json!(self).to_string())
+    }
+
+    /// Returns that entry, and the one with a simulation's notations.
+    #[must_use]
+    pub fn to_entries(&self) -> Vec<(String, String)> {
+        let notations = self.notations.clone().map(|text| (NOTATIONS_KEY.to_owned(), text));
+        [self.to_entry()].into_iter().chain(notations).collect()
     }
 }
 

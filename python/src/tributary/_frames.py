@@ -18,6 +18,8 @@ from typing import Any
 CELLS_PER_CHUNK = 200_000
 #: Characters that Tributary's CSV parser could take for the end of a cell.
 SPECIAL = re.compile(r'[",;|\t\r\n]')
+#: The digits of a number whose point could separate thousands.
+GROUPED = re.compile(r"-?[1-9]\d{0,2}\.\d{3}(?!\d)")
 ONE_DAY = datetime.timedelta(days=1)
 ACCEPTED = (
     "a table must be a file name, a frame of pandas or polars, an Arrow table, a dictionary of columns, a list of rows or a "
@@ -45,7 +47,7 @@ class Column:
             # Python's floats have 64 bits: they would show a float32 with digits that it never had.
             is_short = dtype.kind == "f" and dtype.itemsize < 8
             texts = values.astype(str).tolist() if is_short else list(map(str, values.tolist()))
-            return ["" if text == "nan" else text for text in texts] if dtype.kind == "f" else texts
+            return ["" if text == "nan" else _unambiguous(text) for text in texts] if dtype.kind == "f" else texts
         return [_quoted(text) if SPECIAL.search(text) else text for text in map(cell_text, values)]
 
     def is_numeric(self) -> bool:
@@ -83,7 +85,9 @@ def cell_text(value: object) -> str:
     if is_missing(value):
         return ""
     if isinstance(value, datetime.timedelta):
-        return str(value / ONE_DAY)
+        return _unambiguous(str(value / ONE_DAY))
+    if isinstance(value, numbers.Number):
+        return _unambiguous(str(value))
     return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
 
 
@@ -281,6 +285,12 @@ def _list_text(values: Any) -> str:
     if is_array or all(item is None or isinstance(item, numbers.Real) for item in items):
         return f"[{', '.join(map(str, items))}]"
     return str(values)
+
+
+def _unambiguous(number: str) -> str:
+    """A number's text in a form that a model does not read as 1234, even if its training table had ``1.234,50``."""
+    found = GROUPED.match(number)
+    return f"{found[0]}0{number[found.end():]}" if found else number
 
 
 def _quoted(text: str) -> str:

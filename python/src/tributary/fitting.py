@@ -100,6 +100,8 @@ def fit(
     missing: Any = None,
     delimiter: Optional[str] = None,
     decimal: Optional[str] = None,
+    date: Optional[str] = None,
+    first_year: Optional[int] = None,
     encoding: Optional[str] = None,
     timezone: Optional[str] = None,
     sheet: Optional[str] = None,
@@ -166,6 +168,8 @@ def fit(
             dictionary such as ``{"smoker": [7, 9]}``.
         delimiter: The character between the cells of a CSV file.
         decimal: The decimal mark.
+        date: The pattern of dates whose format is ambiguous, such as ``"D/M/YYYY"`` or ``"M/D/YY"``.
+        first_year: The earliest year that a two-digit year can mean.
         encoding: The encoding of a text file that is not UTF-8.
         timezone: The time zone of timestamps.
         sheet: The worksheet of an Excel workbook that has several.
@@ -201,6 +205,7 @@ def fit(
     part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
     part.update(pattern=pattern, picture=picture)
     formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
+    formats.update(date=date, first_year=first_year)
     folder, program, network = _scenario.folder(out), None, None
     if model is not None:
         if text is not None or codes is not None or multilabel is not None:

@@ -220,8 +220,7 @@ fn with_source<T>(
     numbers: &NumberColumns,
     work: impl FnOnce(&Source<'_>) -> Result<T, SimulationError>,
 ) -> Result<T, SimulationError> {
-    let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
-    options.tables.check().map_err(to_option)?;
+    options.tables.check_options()?;
     let read = || {
         let file = options.tables.detect_file_format(&options.table, numbers)?;
         work(&Source::new(options, job.clone(), &file)?)

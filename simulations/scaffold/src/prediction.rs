@@ -3,7 +3,8 @@
 use toml::Table;
 use tributary_data::source::{LABEL, column_key};
 use tributary_drafting::{
-    Ask, ClassifierDraft, Decision, Draft, FAMILIES, JobOptions, Task, Topic,
+    Ask, ClassifierDraft, Decision, Draft, FAMILIES, JobOptions, LeftOut, Reading, Reason, Task,
+    Topic,
 };
 use tributary_federation::error::SimulationError;
 use tributary_profile::Ranges;
@@ -67,8 +68,11 @@ pub(super) fn propose(
     // A subfolder named `None` is a class, and no missing value.
     let mut strings = source.options.strings.clone();
     strings.extend(source.file.has_file_per_row().then(|| LABEL.to_owned()));
+    let unread_dates = find_unread_dates(source, options, columns)?;
+    let mut options = options.clone();
+    options.ignore.extend(unread_dates.iter().map(|(name, _)| name.clone()));
     let request = Request {
-        options,
+        options: &options,
         card: &source.card,
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
         strings: &strings,
@@ -78,7 +82,46 @@ pub(super) fn propose(
         // The first model family is boosted trees.
         is_for_trees: source.family() == FAMILIES[0],
     };
-    propose_for_prediction(columns, &request, ask).map_err(|problem| source.error(&problem))
+    let proposal = propose_for_prediction(columns, &request, ask);
+    let mut proposal = proposal.map_err(|problem| source.error(&problem))?;
+    for (name, problem) in unread_dates {
+        let text = format!("Column {name:?} has dates that cannot be read, because {problem}.");
+        proposal.hints.decisions.push(Decision::new(Topic::Kind, &name, text).warn_if(true));
+        proposal.hints.left_out.push(LeftOut::new(&name, Reason::Dates));
+    }
+    Ok(proposal)
+}
+
+/// Returns the candidate features that hold dates in an unknown format, each with the problem. Every day would otherwise
+/// become a category.
+fn find_unread_dates(
+    source: &Source<'_>,
+    options: &JobOptions,
+    columns: &Columns,
+) -> Result<Vec<(String, String)>, SimulationError> {
+    let mut unread = Vec::new();
+    for found in &source.file.unread_dates {
+        let mut names = columns.all.iter().map(|column| &column.name);
+        let Some(name) = names.find(|name| column_key(name) == column_key(&found.column)) else {
+            continue;
+        };
+        let card = source.card.columns.get(name);
+        let is_category = options.reading(name) == Reading::Category
+            || card.is_some_and(|card| card.category.is_some());
+        let has_role =
+            options.is_target(name) || options.is_text(name) || options.exclusion(name).is_some();
+        if is_category || has_role {
+            continue;
+        }
+        let problem = &found.problem_with_options;
+        if options.keeps(name) {
+            return Err(source.error(&format!(
+                "column {name:?}: {problem}. If its cells are codes, use --category {name:?}"
+            )));
+        }
+        unread.push((name.clone(), problem.clone()));
+    }
+    Ok(unread)
 }
 
 /// Drafts the job from a proposal, with a filter for the rows that have no usable label.

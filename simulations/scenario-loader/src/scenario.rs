@@ -235,9 +235,21 @@ impl Scenario {
         }
         let mut format = file.tables.unwrap_or_default();
         if file.data.is_some() || file.partition.is_some() {
-            format = format.in_periods_of(&job.outline()).map_err(refuse)?;
+            let mut tables =
+                Vec::from_iter(file.partition.iter().map(|one| folder.join(&one.table)));
+            if let Some(data) = &file.data {
+                let found = UserTables::new(folder.join(data), format.clone());
+                for table in found.with_dataset(&job.dataset).paths(&job.agencies) {
+                    tables.extend([table.with_file_name(format!("{}.csv", job.dataset)), table]);
+                }
+            }
+            format = format.in_periods_of(&job.outline(), &tables).map_err(refuse)?;
         }
         format.check().map_err(refuse)?;
+        let table = file.partition.as_ref().map(|one| &one.table).or(file.data.as_ref());
+        if let Some((start, table)) = start.as_ref().zip(table) {
+            format = format.with_notations_of(&start.folder, &folder.join(table))?;
+        }
         let resolve = |section: PartitionSection| {
             section.resolve(&job.outline(), folder, format.clone(), file.seed)
         };
@@ -351,7 +363,7 @@ impl Scenario {
                     on_note("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
                 // The tables are used in place, so return before any step that could modify the user's own folder.
-                if data == own_tables.original_dir() {
+                if data.root() == own_tables.original_dir().root() {
                     return Ok(data.with_assets(assets));
                 }
                 data
@@ -378,7 +390,7 @@ impl Scenario {
             DataSource::Partition(partition) => partition.format_with_card(),
             _ => return None,
         };
-        (format != TableFormat::default()).then_some(format)
+        Some(format.with_notations(Vec::new())).filter(|format| *format != TableFormat::default())
     }
 
     /// Returns the formats of the user's training tables, with their cards; empty if the data are synthetic.

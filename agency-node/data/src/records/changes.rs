@@ -11,7 +11,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec};
 use super::Records;
 use crate::DataError;
 use crate::source::column_format::ColumnFormat;
-use crate::source::survey::{Findings, Setting, survey};
+use crate::source::survey::{Expectation, Findings, Notation, Setting, survey, survey_expecting};
 use crate::source::{self, ColumnType, ColumnTypes, ReadOptions, Row, Table, column_key};
 
 /// Approximate number of cells that a quick comparison ([`Extent::FirstRows`]) reads.
@@ -97,6 +97,31 @@ impl Records {
             if 2 * unreadable > rows { changed.push(remark) } else { outliers.push(remark) }
         }
         FormatChanges { changed, outliers }
+    }
+
+    /// Returns a column whose ambiguous cells a model would probably misread, because other cells contradict the stored
+    /// format. This check is for a new file that the operator names, and never for the records of a job.
+    pub fn find_contradicted_column(&self, spec: &DataSpec) -> Option<String> {
+        let inputs = self.input_keys(&numeric_job_columns(spec));
+        if inputs.is_empty() || !self.has_inferred_formats() {
+            return None;
+        }
+        let options = ReadOptions { types: ColumnTypes::default(), ..self.read_options() };
+        let table = source::open(&self.path, options).ok()?;
+        let mut table = ReadableRows { table, limit: u64::MAX, rows: 0, unreadable: 0 };
+        let stored = self.mapping.declared_formats().into_iter();
+        let columns = stored.map(|(key, (_, format))| (key, format)).collect();
+        let trained = [Notation { decimal: Some('.'), columns }];
+        let expected = Expectation { trained: &trained, isolates_rows: true, ..Default::default() };
+        let is_input = |name: &str| inputs.contains(&column_key(name));
+        let found =
+            survey_expecting(&mut table, None, &self.mapping.missing(), &expected, &is_input);
+        found
+            .ok()?
+            .ambiguous
+            .into_iter()
+            .find(|found| found.is_unexpected)
+            .map(|found| found.column)
     }
 
     /// Describes the first column in which one file of a table in parts has another decimal mark. New parts often come

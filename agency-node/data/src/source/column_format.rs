@@ -6,7 +6,7 @@
 //! sensitivity bound.
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::Zone;
 use super::row::{Cell, Number, Row};
@@ -14,14 +14,17 @@ use tributary_value::calendar::Pattern;
 use tributary_value::number::{parse_amount, parse_with_decimal_comma, parse_with_decimal_point};
 
 /// The format of a column in the file.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnFormat {
     /// The decimal mark, `.` or `,`. Whichever of the two is not the decimal mark is accepted as a thousands separator.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub decimal: Option<char>,
     /// The date pattern, such as `M/D/YYYY` or `D-MON-YY`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub date: Option<String>,
     /// The first year of the 100-year window for two-digit years (`YY`): 1930 means 1930 to 2029.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub first_year: Option<u16>,
     /// Whether `t` and `f` mean true and false.
     #[serde(default)]
@@ -48,11 +51,19 @@ impl ColumnFormat {
     ///
     /// # Errors
     /// A description of the invalid setting.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
             return Err("decimal must be \".\" or \",\"".into());
         }
         check_date(self.date.as_deref(), self.first_year)
+    }
+
+    /// Returns whether the date pattern fixes the order of day and month in dates such as `3/4/2020`, which a survey would
+    /// otherwise infer.
+    pub(crate) fn orders_day_and_month(&self) -> bool {
+        let Some(pattern) = &self.date else { return false };
+        let has_order = pattern.starts_with(['D', 'M']) && pattern.contains(['/', '-']);
+        has_order && pattern.contains("YYYY") && !pattern.contains("MON")
     }
 
     /// Interprets a cell according to this format. A cell that does not match is unchanged.

@@ -21,10 +21,11 @@ use super::columns::{ColumnRequest, Described, UnusedLevels};
 use super::files::{Tables, map_agencies};
 use super::notes::omission_notes;
 use super::release::simulated_job;
-use super::table::{AgencyTable, FileSettings};
+use super::table::AgencyTable;
 use super::{accounting_error, agency_rng, exact_account};
 use crate::error::SimulationError;
 use crate::parallel;
+use crate::tables::user_tables::TableFormat;
 
 /// A folder with a subfolder for each agency, and how to read it.
 #[derive(Debug, Clone, clap::Args)]
@@ -37,7 +38,7 @@ pub struct LocalFiles {
     pub seed: Option<u64>,
     /// Format settings that cannot be detected from the files.
     #[command(flatten)]
-    pub files: FileSettings,
+    pub files: TableFormat,
 }
 
 impl LocalFiles {
@@ -54,7 +55,7 @@ impl LocalFiles {
         if let Some(report) = question.request.answer_without_data().map_err(with_causes)? {
             return Ok(AnalysisOutput::without_rounds(report, Vec::new()));
         }
-        self.files.check()?;
+        self.files.check_options()?;
         let no_data = || {
             SimulationError::settings("name the folder with the agencies' tables: --data DATADIR")
         };

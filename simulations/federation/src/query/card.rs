@@ -9,9 +9,9 @@ use tributary_value::terminal::printable;
 
 use super::columns::{ColumnRequest, UnusedLevels};
 use super::files::Tables;
-use super::table::FileSettings;
 use crate::error::SimulationError;
 use crate::tables::text_table::TextTable;
+use crate::tables::user_tables::TableFormat;
 use crate::tables::user_tables::with_options;
 
 /// The comment at the top of a proposed card.
@@ -43,9 +43,9 @@ pub struct WrittenCard {
 pub fn write_card(
     folder: &Path,
     table: &str,
-    settings: &FileSettings,
+    settings: &TableFormat,
 ) -> Result<WrittenCard, SimulationError> {
-    settings.check()?;
+    settings.check_options()?;
     let mut tables = Tables::find(folder, table, settings)?;
     let Some(first) = tables.agencies.first() else {
         return Err(SimulationError::Data(format!("no agency has a table {table}")));

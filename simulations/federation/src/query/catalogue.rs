@@ -14,10 +14,11 @@ use tributary_job::catalogue::ColumnCard;
 use super::card::write_pooled_card;
 use super::columns::{ColumnRequest, UnusedLevels};
 use super::files::{Tables, entries};
-use super::table::FileSettings;
 use crate::error::SimulationError;
 use crate::tables::text_table::{TextTable, add_line, cells};
-use crate::tables::user_tables::{NumberColumns, TableFile, has_table_name, with_options};
+use crate::tables::user_tables::{
+    NumberColumns, TableFile, TableFormat, has_table_name, with_options,
+};
 
 /// One agency's table.
 #[derive(Debug, Clone, Serialize)]
@@ -42,9 +43,9 @@ pub struct LocalTable {
 /// If the folder cannot be read, or has no tables.
 pub fn list(
     folder: &Path,
-    settings: &FileSettings,
+    settings: &TableFormat,
 ) -> Result<(Vec<LocalTable>, Vec<String>), SimulationError> {
-    settings.check()?;
+    settings.check_options()?;
     let mut names = BTreeSet::new();
     for agency in entries(folder)?.iter().filter(|path| path.is_dir()) {
         let files = entries(agency)?.into_iter().filter(|path| has_table_name(path));
@@ -76,16 +77,16 @@ pub fn list(
 pub fn describe(
     folder: &Path,
     table: &str,
-    settings: &FileSettings,
+    settings: &TableFormat,
 ) -> Result<Vec<LocalTable>, SimulationError> {
-    settings.check()?;
+    settings.check_options()?;
     read(folder, table, settings, true)
 }
 
 fn read(
     folder: &Path,
     table: &str,
-    settings: &FileSettings,
+    settings: &TableFormat,
     with_ranges: bool,
 ) -> Result<Vec<LocalTable>, SimulationError> {
     let mut tables = Tables::find(folder, table, settings)?;
@@ -160,7 +161,7 @@ pub struct PooledRoles<'a> {
 pub fn pool(
     folder: &Path,
     table: &str,
-    settings: &FileSettings,
+    settings: &TableFormat,
     numbers: &NumberColumns,
     out: &Path,
 ) -> Result<PooledTable, SimulationError> {
@@ -174,16 +175,16 @@ pub fn pool(
 pub fn pool_for_job(
     folder: &Path,
     table: &str,
-    settings: &FileSettings,
+    settings: &TableFormat,
     numbers: &NumberColumns,
     roles: PooledRoles<'_>,
     out: &Path,
 ) -> Result<PooledTable, SimulationError> {
-    settings.check()?;
+    settings.check_options()?;
     let mut files = Vec::new();
     let tables = Tables::find(folder, table, settings)?;
     for own in &tables.agencies {
-        let file = settings.tables.detect_file_format(own.path(), numbers);
+        let file = settings.detect_file_format(own.path(), numbers);
         files.push((own.agency.clone(), file.map_err(with_options)?));
     }
     let mut headers = Vec::new();
@@ -216,7 +217,7 @@ pub fn pool_for_job(
             // original error.
             let _ = std::fs::remove_file(out);
         })?;
-    settings.tables.record_sources(out, files.iter().map(|(_, file)| file.path()))?;
+    settings.record_sources(out, &Vec::from_iter(files.iter().map(|(_, file)| file)))?;
     Ok(PooledTable {
         site,
         left_out: left_out.into_iter().cloned().collect(),
@@ -278,7 +279,7 @@ mod tests {
 
     #[test]
     fn catalogue_lists_tables_by_agency_despite_a_broken_file() {
-        let (root, settings) = (folder(), FileSettings::default());
+        let (root, settings) = (folder(), TableFormat::default());
         let (tables, problems) = list(root.path(), &settings).unwrap();
         let rows: Vec<_> = tables.iter().map(|t| (t.agency.as_str(), t.records)).collect();
         assert_eq!(rows, [("east", 2), ("north", 1)]);
@@ -291,7 +292,7 @@ mod tests {
 
     #[test]
     fn an_optional_column_is_empty_at_the_agencies_that_lack_it() {
-        let (root, settings) = (folder(), FileSettings::default());
+        let (root, settings) = (folder(), TableFormat::default());
         let (out, optional) = (root.path().join("pooled.csv"), ["Extra".into(), "none".into()]);
         let roles = PooledRoles { optional: &optional, texts: &[] };
         let pooled =
@@ -303,7 +304,7 @@ mod tests {
 
     #[test]
     fn pooling_unifies_column_order_and_number_formats_and_overwrites_no_file() {
-        let (root, settings) = (folder(), FileSettings::default());
+        let (root, settings) = (folder(), TableFormat::default());
         let out = root.path().join("pooled.csv");
         let every = NumberColumns::every();
         let pooled = pool(root.path(), "visits", &settings, &every, &out).unwrap();

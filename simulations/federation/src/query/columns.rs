@@ -14,9 +14,10 @@ use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, Proposal, Rang
 
 use super::files::{Tables, map_agencies};
 use super::survey::ColumnSurvey;
-use super::table::{AgencyTable, FileSettings, column_label};
+use super::table::{AgencyTable, column_label};
 use crate::error::SimulationError;
 use crate::tables::site_differences::{self, Cells};
+use crate::tables::user_tables::TableFormat;
 
 /// The agencies' values of a column are compared only if no agency has more than this many.
 const MAX_COMPARED_VALUES: usize = 50;
@@ -26,7 +27,7 @@ pub(super) struct ColumnRequest<'a> {
     pub(super) columns: &'a [String],
     /// The limits on the values that are listed beyond those of a card, or `None` for descriptions that a card can hold.
     pub(super) lists: Option<DistinctLimits>,
-    pub(super) settings: &'a FileSettings,
+    pub(super) settings: &'a TableFormat,
     pub(super) unused_levels: UnusedLevels,
 }
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use tributary_data::source::table_name;
 use tributary_settings::nearest::nearest;
 
-use super::table::{AgencyTable, FileSettings};
+use super::table::AgencyTable;
 use crate::error::SimulationError;
 use crate::parallel;
-use crate::tables::user_tables::{has_table_name, tables_named};
+use crate::tables::user_tables::{TableFormat, has_table_name, tables_named};
 
 /// One table of each agency.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl Tables {
     pub(super) fn find(
         folder: &Path,
         table: &str,
-        settings: &FileSettings,
+        settings: &TableFormat,
     ) -> Result<Self, SimulationError> {
         let (mut agencies, mut without, mut table_names) =
             (Vec::new(), Vec::new(), BTreeSet::new());

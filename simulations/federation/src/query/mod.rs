@@ -33,9 +33,9 @@ use self::columns::{ColumnRequest, Described, UnusedLevels};
 use self::files::{Tables, map_agencies};
 use self::notes::{explain_refusal, omission_notes};
 use self::release::{calibrate, release};
-pub use self::table::FileSettings;
 use self::table::{AgencyCounts, AgencyTable};
 use crate::error::SimulationError;
+use crate::tables::user_tables::TableFormat;
 
 /// Limits on the number of distinct values per column in a query without noise.
 const EXACT_VALUE_LIMITS: DistinctLimits = DistinctLimits { numbers: 1 << 20, texts: 1 << 16 };
@@ -50,7 +50,7 @@ pub struct QueryRequest {
     /// Folder with one subfolder per agency.
     pub data: PathBuf,
     /// Format settings that cannot be detected from the files.
-    pub files: FileSettings,
+    pub files: TableFormat,
     /// Noise multiplier; 0 for the exact answer.
     pub noise: f64,
     /// The cost from which the noise multiplier is derived instead, unless `noise` is 0.
@@ -178,7 +178,7 @@ impl QueryRequest {
                 "--noise must be 0, or a noise multiplier from 0.1 to 1e6".to_owned(),
             ));
         }
-        self.files.check()?;
+        self.files.check_options()?;
         let query = SqlQuery::parse(&self.sql, &self.derive).map_err(with_causes)?;
         let mut tables = Tables::find(&self.data, query.parsed.table(), &self.files)?;
         let mut notes = tables.notes();

@@ -1,15 +1,11 @@
-//! Table adapters for simulated queries. The adapters report unreadable rows instead of skipping them, and detect
-//! column formats while reading.
+//! A table adapter for simulated queries, which reports unreadable rows instead of skipping them.
 //!
 //! Nodes tolerate unreadable rows and cells, because a query's success must not depend on one cell. In a simulation the
 //! user owns the files, so errors can be shown.
 
 use tributary_data::DataError;
 use tributary_data::mapping::CardRules;
-use tributary_data::source::survey::{ColumnSurvey, select_all};
 use tributary_data::source::{Batch, Cell, Number, Row, Table};
-
-use crate::tables::user_tables::columns_to_survey;
 
 /// A table in which an unreadable row is an error. Batches carry no line numbers, so after reading batches the caller
 /// must call [`StrictTable::finish`] to get that error.
@@ -119,100 +115,6 @@ impl Table for StrictTable<'_> {
         self.had_unreadable |= !batch.is_readable();
         batch.new_cells().for_each(|cells| self.apply_number_overrides(cells));
         Ok(true)
-    }
-}
-
-/// A table that detects its columns' formats while it is read.
-pub(super) struct SurveyingTable<'a> {
-    table: Box<dyn Table>,
-    missing: &'a [String],
-    survey: &'a mut Option<ColumnSurvey>,
-    /// Number of requested columns. Extra columns that help format detection follow them.
-    width: usize,
-}
-
-impl<'a> SurveyingTable<'a> {
-    /// `missing` lists the markers of missing values.
-    pub(super) fn new(
-        table: Box<dyn Table>,
-        missing: &'a [String],
-        survey: &'a mut Option<ColumnSurvey>,
-    ) -> Self {
-        Self { table, missing, survey, width: 0 }
-    }
-}
-
-impl Table for SurveyingTable<'_> {
-    fn wrapped(&self) -> Option<&dyn Table> {
-        Some(self.table.as_ref())
-    }
-
-    fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        self.table.select(columns)?;
-        self.width = columns.len();
-        let mut names = columns_to_survey(self.table.as_ref(), columns);
-        if names.len() > columns.len() {
-            let others = select_all(self.table.as_mut(), names.split_off(columns.len()))?;
-            names.extend(others);
-            self.table.select(&names)?;
-        }
-        *self.survey = Some(ColumnSurvey::new(names));
-        Ok(())
-    }
-
-    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        if !self.table.next(row)? {
-            return Ok(false);
-        }
-        if let Some(survey) = self.survey {
-            survey.add(row, self.missing)?;
-        }
-        if row.len() > self.width && !row.is_utf8() {
-            // Clear the cells of the columns that were not requested, so that invalid UTF-8 in them does not make the
-            // row unreadable.
-            (self.width..row.len()).for_each(|at| row.set_text(at, b""));
-        }
-        Ok(true)
-    }
-}
-
-/// The first rows of a table.
-pub(super) struct FirstRows {
-    table: Box<dyn Table>,
-    remaining_rows: usize,
-}
-
-impl FirstRows {
-    pub(super) fn new(table: Box<dyn Table>, rows: usize) -> Self {
-        Self { table, remaining_rows: rows }
-    }
-
-    /// Decrements `remaining_rows`. Returns false if it was already 0.
-    fn take(&mut self) -> bool {
-        let more = self.remaining_rows > 0;
-        self.remaining_rows = self.remaining_rows.saturating_sub(1);
-        more
-    }
-}
-
-impl Table for FirstRows {
-    fn wrapped(&self) -> Option<&dyn Table> {
-        Some(self.table.as_ref())
-    }
-
-    fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        self.table.select(columns)
-    }
-
-    fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        Ok(self.take() && self.table.next(row)?)
-    }
-
-    fn next_texts(
-        &mut self,
-        found: &mut dyn FnMut(&str, &[u8]),
-    ) -> Result<Option<bool>, DataError> {
-        if self.take() { self.table.next_texts(found) } else { Ok(None) }
     }
 }
 

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use tributary_data::language::preview::{Preview, preview};
+use tributary_data::source::survey::Notation;
 use tributary_data::{Assets, Dataset, Skipped, TokenizerCache};
 use tributary_dp::Unit;
 use tributary_job::JobSpec;
@@ -37,6 +38,8 @@ pub struct DataDir {
     pub(super) is_test_held_out: bool,
     /// Number of training rows that were dropped because the job does not list their label.
     unlisted_labels: u64,
+    /// How the user's training tables wrote their numbers and dates.
+    notations: Vec<Notation>,
 }
 
 /// The tables in memory.
@@ -65,6 +68,7 @@ impl DataDir {
             filter_columns: Vec::new(),
             is_test_held_out: false,
             unlisted_labels: 0,
+            notations: Vec::new(),
         }
     }
 
@@ -88,6 +92,7 @@ impl DataDir {
         if let Some(mapping) = table.map(TableFile::mapping) {
             filter_columns.extend_from_slice(mapping.filter_columns());
             filter_columns.extend(mapping.has_periods().then(|| "the period".to_owned()));
+            filter_columns.extend(mapping.has_versions().then(|| "a later version".to_owned()));
         }
         Self { dropped_rows, filter_columns, ..self }
     }
@@ -105,6 +110,16 @@ impl DataDir {
     /// Returns the number of rows that the agencies' tables lack because the job does not list their label.
     pub fn unlisted_labels(&self) -> u64 {
         self.unlisted_labels
+    }
+
+    /// Sets [`Self::notations`].
+    pub(crate) fn with_notations(self, notations: Vec<Notation>) -> Self {
+        Self { notations, ..self }
+    }
+
+    /// Returns how the user's training tables wrote their numbers and dates; empty if the data are synthetic.
+    pub fn notations(&self) -> &[Notation] {
+        &self.notations
     }
 
     /// Sets the root after the tables have been moved.

@@ -376,13 +376,14 @@ fn write_released_model(task: &FinishTask<'_>, replayed: &Replay) -> Result<(), 
     let description = ModelDescription::from_job(job, &replayed.state.normalisation);
     let mut metadata = description.to_metadata_of(job, &replayed.state).map_err(|e| refuse(&e))?;
     if let Some(scenario) = task.scenario {
-        let rules = TableFormat::to_reading_rules(&scenario.training_formats(), &description.data);
-        metadata.extend([rules.to_entry()]);
+        let (formats, notations) = (scenario.training_formats(), task.data.notations());
+        let rules = TableFormat::to_reading_rules(&formats, notations, &description.data);
+        metadata.extend(rules.to_entries());
         // Simulated agencies see only converted tables, so their personalised models lack the rules.
         let personalised = job.spec().agencies.iter().map(|agency| task.run.model(agency));
         for path in personalised.filter(|path| plan.personal.is_some() && path.is_file()) {
             let mut file = read_model(&path, plan.full_layout()).map_err(|e| refuse(&e))?;
-            file.metadata.extend([rules.to_entry()]);
+            file.metadata.extend(rules.to_entries());
             write_model(&path, plan.full_layout(), &file.parameters, &file.metadata)
                 .map_err(|e| refuse(&e))?;
         }

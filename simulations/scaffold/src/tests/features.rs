@@ -311,3 +311,39 @@ fn kept_dates_become_time_month_weekday_and_hour() {
     };
     assert_eq!(names(timestamp), format!("{parts} hour(x) z"));
 }
+
+#[test]
+fn dates_in_an_unknown_format_become_no_categories() {
+    for (year, days, options) in
+        [("24", 28, "--date D/M/YY --first-year 1950"), ("2024", 12, "--date D/M/YYYY")]
+    {
+        let rows = table_with_feature(2000, |row, _| {
+            format!("{}/{}/{year}", 1 + row % days, 1 + row % 11)
+        });
+        let drafted = run_new(&rows, "");
+        assert!(drafted.feature("x").is_none(), "{}", drafted.job_text);
+        assert!(drafted.decision(Topic::Kind, "x").text.contains("use --date"));
+        assert!(run_new_error(&rows, "--keep x").contains("use --date"));
+        let drafted = run_new(&rows, &format!("--keep x {options}"));
+        assert_eq!(
+            (&drafted.job.data.dates[..], drafted.rows_used()),
+            (&["x".to_owned()][..], 2000)
+        );
+        assert!(run_new(&rows, "--category x").values("x").len() > 100);
+    }
+}
+
+#[test]
+fn a_category_of_dates_is_read_in_the_run_as_in_the_draft() {
+    let rows = table_with_feature(300, |row, _| format!("{}/1/2024", 13 + row % 3));
+    let drafted = run_new(&rows, "--category x");
+    assert_eq!((drafted.values("x")[0].as_str(), drafted.rows_used()), ("2024-01-13", 300));
+    let test = std::fs::read_to_string(drafted.folder.path().join("out/data/test.csv")).unwrap();
+    assert!(test.contains("2024-01-13"), "{test}");
+}
+
+#[test]
+fn section_numbers_are_categories() {
+    let rows = table_with_feature(600, |row, _| format!("1.{}", 1 + row % 12));
+    assert_eq!(run_new(&rows, "").values("x").len(), 12);
+}

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use tributary_arguments::Output;
-use tributary_federation::query::FileSettings;
+use tributary_federation::tables::user_tables::TableFormat;
 
 /// Arguments of `tables`.
 #[derive(Debug, clap::Args)]
@@ -32,5 +32,5 @@ pub struct TablesArgs {
     pub output: Output,
     /// Format settings that cannot be detected from the files.
     #[command(flatten)]
-    pub files: FileSettings,
+    pub files: TableFormat,
 }

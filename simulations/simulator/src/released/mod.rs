@@ -4,6 +4,8 @@
 
 mod errors;
 mod host;
+#[cfg(test)]
+mod notation_tests;
 mod tables;
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ use tributary_data::card_file::find_card;
 use tributary_data::mapping::{CardRules, MappedTable};
 use tributary_data::records::{self, Records};
 use tributary_data::source::Description;
+use tributary_data::source::survey::Expectation;
 use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, read_in_any_format, rules_of, with_options,
@@ -53,9 +54,7 @@ impl TableOptions {
                 "--mapping cannot be combined with other format options: state the format in the mapping",
             ));
         }
-        // The errors name scenario settings, such as `tables.decimal`. Report the matching option instead.
-        let to_option = |text: String| SimulationError::Settings(text.replacen("tables.", "--", 1));
-        self.format.check().map_err(to_option)
+        self.format.check_options()
     }
 
     /// Returns a warning if the table at `path` is read through a mapping, and neither a card nor the file of the `model`
@@ -87,14 +86,19 @@ impl TableOptions {
         let of_run = TableFormat::from_reading_rules(rules, model_folder, path)
             .map_err(to_inference_error)?;
         if let Some(mapping) = &self.mapping {
-            return read(&mapped_records(path, mapping, card.as_ref(), rules)?);
+            let expected = Expectation {
+                trained: of_run.notations(),
+                isolates_rows: rows == Rows::All,
+                ..Expectation::default()
+            };
+            return read(&mapped_records(path, mapping, card.as_ref(), rules, (spec, &expected))?);
         }
         let of_run = card.iter().fold(of_run.with_picture_of(model), TableFormat::with_columns_of);
         let numbers = NumberColumns::from_spec(spec);
         let found = read_in_any_format(&self.format.candidates_from_run(&of_run), |format| {
             let file = match rows {
                 Rows::All => {
-                    let format = format.clone().tolerating_non_records();
+                    let format = format.clone().isolating_rows();
                     format.detect_file_format(path, &numbers)?.with_blank_rows()
                 }
                 Rows::Records => format.detect_file_format(path, &numbers)?,
@@ -147,6 +151,7 @@ fn mapped_records(
     mapping: &Path,
     card: Option<&Codebook>,
     of_model: Option<&ReadingRules>,
+    model: (&DataSpec, &Expectation<'_>),
 ) -> Result<Records, InferenceError> {
     let mapping = read_text(mapping).map_err(to_inference_error)?;
     let mut kind = records::Source::File;
@@ -163,7 +168,7 @@ fn mapped_records(
         found.as_ref().map(rules_of).unwrap_or_default()
     };
     let rules = of_model.iter().map(|rules| &rules.card).fold(own, CardRules::with_fallback);
-    records_with_detected_format(path, &kind, (&mapping, &rules))
+    records_with_detected_format(path, &kind, (&mapping, &rules), model)
 }
 
 fn read_card(path: &Path) -> Result<Codebook, InferenceError> {

@@ -548,7 +548,7 @@ fn parts_of_a_date_are_derived_from_its_column() {
     );
     let ambiguous = predict("seen\n1/7/2021\n").unwrap_err().to_string();
     assert!(
-        ambiguous.contains("line 2: column \"seen\"") && ambiguous.contains("YYYY-MM-DD"),
+        ambiguous.contains("column \"seen\"") && ambiguous.contains("use --date"),
         "{ambiguous}"
     );
 }
@@ -612,7 +612,7 @@ fn rules_in_the_file_apply_unless_the_tables_card_describes_the_column() {
     let shared = "rows = 'who != \"Ada\"'\ncolumns.nurse.missing = ['Bob']\ncard.columns.age.missing = ['99']\n";
     let formats = [shared.to_owned(), format!("{shared}card.columns.town.missing = ['?']")];
     let formats = formats.map(|text| toml::from_str::<TableFormat>(&text).unwrap());
-    let entry = TableFormat::to_reading_rules(&formats, &model.data).to_entry();
+    let entry = TableFormat::to_reading_rules(&formats, &[], &model.data).to_entry();
     assert!(!entry.1.contains("Ada") && !entry.1.contains("Bob"), "{entry:?}");
     let (layout, mut metadata) = (model.layout(), model.to_metadata().unwrap());
     metadata.extend([entry]);

@@ -5,19 +5,25 @@
 //! of the tables is refused. The survey guarantees this for each column's format. This module guarantees it for the
 //! file's structure, and gives declared settings precedence over inferred ones.
 
+mod detection;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_job::spec::DataSpec;
+
+pub use self::detection::detect_formats;
 use super::Records;
+use super::changes::numeric_job_columns;
 use super::non_records::{examine_rows, uncalculated_problem};
 use crate::DataError;
 use crate::error::UNCLOSED_QUOTE;
 use crate::mapping::{Mapping, MappingError};
 use crate::source::column_format::ColumnFormat;
 use crate::source::non_records::{Depth, NonRecords};
-use crate::source::survey::{Findings, MAX_KEYS, Setting};
+use crate::source::survey::{Expectation, Findings, MAX_KEYS, Setting};
 use crate::source::{
-    ColumnType, CsvDialect, Format, PositionEvidence, Positions, Quoting, column_key,
-    missing_key_warning, part_encoding_problem,
+    ColumnType, CsvDialect, Format, PositionEvidence, Positions, Quoting, TransactionLog,
+    column_key, missing_key_warning, part_encoding_problem,
 };
 
 /// Where the setting for rows that are not records belongs.
@@ -91,7 +97,22 @@ impl Records {
     /// # Errors
     /// If the table cannot be read, or needs settings.
     pub fn register(&self) -> Result<Registration, RegistrationError> {
-        self.register_findings(self.examine()?)
+        self.register_findings(self.examine(&Expectation::default(), &|_| false)?)
+    }
+
+    /// Like [`Records::register`], for a table to which a model is applied. What is `expected` settles the columns that the
+    /// model reads as numbers or dates, unless the mapping declares their formats.
+    ///
+    /// # Errors
+    /// If the table cannot be read, or needs settings.
+    pub fn register_for_model(
+        &self,
+        spec: &DataSpec,
+        expected: &Expectation<'_>,
+    ) -> Result<Registration, RegistrationError> {
+        let inputs = self.input_keys(&numeric_job_columns(spec));
+        let is_input = |name: &str| inputs.contains(&column_key(name));
+        self.register_findings(self.examine(expected, &is_input)?)
     }
 
     /// Like [`Records::register`], for a dataset whose privacy unit is a person. The inferred format must then be
@@ -100,7 +121,7 @@ impl Records {
     /// # Errors
     /// If the table cannot be read, or needs settings.
     pub fn register_for_persons(&self) -> Result<Registration, RegistrationError> {
-        let mut registration = self.examine()?;
+        let mut registration = self.examine(&Expectation::default(), &|_| false)?;
         let findings = &mut registration.findings;
         findings.ambiguous.append(&mut findings.ambiguous_for_persons);
         if findings.structure.positions == Some(Positions::Bytes) {
@@ -113,7 +134,12 @@ impl Records {
     }
 
     /// Refuses a table with rows that would be misread, and surveys any other. Nothing is stored yet.
-    fn examine(&self) -> Result<Registration, RegistrationError> {
+    fn examine(
+        &self,
+        expected: &Expectation<'_>,
+        is_settled: &dyn Fn(&str) -> bool,
+    ) -> Result<Registration, RegistrationError> {
+        TransactionLog::refuse(&self.path, self.mapping.part().pattern.as_ref())?;
         let (mut options, mut remarks, mut positions) = (self.survey_options(), Vec::new(), None);
         if self.has_inferred_formats() {
             if let Some(problem) = part_encoding_problem(&self.path, &options) {
@@ -153,8 +179,8 @@ impl Records {
                 "applies only to a table in a file: use `rows` to leave out other records";
             return Err(DataError::from(MappingError::new("file.skip_rows", problem)).into());
         }
-        let mut findings =
-            self.survey_with(options).map_err(|error| self.to_registration_error(error))?;
+        let findings = self.survey_with(options, expected, is_settled);
+        let mut findings = findings.map_err(|error| self.to_registration_error(error))?;
         findings.structure.positions = positions;
         remarks.extend(self.picture_depth_warning().map(|text| format!("warning: {text}")));
         Ok(Registration { stored: String::new(), findings, remarks })
@@ -342,7 +368,7 @@ fn resolve_columns(
             types.insert(name.clone(), ColumnType::Numbers);
         }
         // A format that one mapping rule declares also applies to the other rules that read the column.
-        let date = format.date.filter(|pattern| orders_day_and_month(pattern));
+        let date = format.date.clone().filter(|_| format.orders_day_and_month());
         let shared_format =
             ColumnFormat { decimal: format.decimal, date, ..ColumnFormat::default() };
         if !sections.contains(&key) && shared_format != ColumnFormat::default() {
@@ -361,13 +387,6 @@ fn resolve_columns(
             "infer_formats = false".to_owned(),
         );
     }
-}
-
-/// Returns whether a pattern fixes the order of day and month in dates such as `3/4/2020`, which a survey would
-/// otherwise infer.
-fn orders_day_and_month(pattern: &str) -> bool {
-    let has_order = pattern.starts_with(['D', 'M']) && pattern.contains(['/', '-']);
-    has_order && pattern.contains("YYYY") && !pattern.contains("MON")
 }
 
 #[cfg(test)]

@@ -277,3 +277,37 @@ fn file_signature_in_a_row_does_not_change_the_registered_format() {
         assert_eq!(numbers(&export.path, &mapping, "x").last(), Some(&Some(1.0)), "{name}");
     }
 }
+
+#[test]
+fn a_later_export_never_changes_the_stored_format() {
+    use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
+
+    let export = Export::new("t.csv", "x\ty\n1.234,5\t1\n2,5\t0\n8.500\t1\n");
+    let mapping = register(&export.path, "").unwrap();
+    let records = Records::new(export.path.clone(), Source::File, Some(&mapping)).unwrap();
+    let feature = FeatureSpec::numeric("x", 0.0, 9e3, Transform::Identity);
+    let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![feature]);
+    for (others, contradicted) in [("", None), ("2.5\t0\n3.5\t0\n", Some("x".to_owned()))] {
+        export.write(format!("x\ty\n8.500\t1\n{others}"));
+        let (snapshot, mut row) = (records.snapshot().unwrap(), Row::default());
+        let mut table = snapshot.open_mapped().unwrap();
+        table.select(&["x".to_owned()]).unwrap();
+        assert!(table.next(&mut row).unwrap());
+        assert_eq!(row.number(0), Number::Finite(8500.0));
+        assert_eq!(records.find_contradicted_column(&spec), contradicted);
+    }
+}
+
+#[test]
+fn a_pattern_of_digits_spares_numbers_that_are_dates_by_chance() {
+    let export = Export::new("t.csv", "day,income\n240131,120315\n000000,987654\n240201,456789\n");
+    let records = Records::new(export.path.clone(), Source::File, None).unwrap();
+    let stated = ColumnFormat {
+        date: Some("YYMMDD".into()),
+        first_year: Some(1950),
+        ..ColumnFormat::default()
+    };
+    let expected = Expectation { stated, ..Expectation::default() };
+    let found = detect_formats(&|| records.open(), records.mapping(), None, &expected).unwrap();
+    assert_eq!(Vec::from_iter(found.column_formats.keys()), ["day"]);
+}

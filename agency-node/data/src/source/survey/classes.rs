@@ -226,6 +226,18 @@ impl Counts {
         self[Class::AmbiguousPoint] + self[Class::AmbiguousComma]
     }
 
+    /// Counts the dates such as `3/4/2024` that have this order, with either separator.
+    pub(super) fn dates(&self, order: Order) -> u64 {
+        self[Class::OrderedDate(0, order)] + self[Class::OrderedDate(1, order)]
+    }
+
+    /// Returns the index in `DATE_ORDERS` of the separator that most such dates have.
+    pub(super) fn date_separator(&self) -> usize {
+        let dates_with =
+            |index| self.sum(|class| matches!(class, Class::OrderedDate(own, _) if own == index));
+        usize::from(dates_with(1) > dates_with(0))
+    }
+
     /// Counts the cells in all numeric classes together.
     pub(super) fn numbers(&self) -> u64 {
         let unmarked = self[Class::Typed] + self[Class::ShortInteger] + self[Class::NoDecimalMark];

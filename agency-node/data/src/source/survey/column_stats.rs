@@ -10,12 +10,17 @@ use super::inference::{
     FileEvidence, Inferred, UnresolvedSetting, consists_of, has_thousands, misreads_part,
 };
 use super::{Ambiguity, Setting};
+use crate::source::column_format::ColumnFormat;
 use crate::source::restored::DATE_ORDERS;
 use crate::source::{ColumnType, Zone};
 
 /// Maximum cells per `Class` (the apparent format of a cell's text) that are examined for UTC offsets and two-digit
 /// years. These checks only produce warnings and affect no inferred format, so they may stop early.
 const MAX_EXAMINED: u64 = 1000;
+
+/// Maximum number of distinct texts per `Class` on which a date pattern is tried, and their possible lengths in bytes.
+const MAX_EXAMPLES: usize = 32;
+const EXAMPLE_BYTES: std::ops::RangeInclusive<usize> = 4..=96;
 
 /// The statistics that the format survey collects for one column.
 #[derive(Debug, Clone, Default)]
@@ -35,6 +40,8 @@ pub(super) struct ColumnStats {
     pub(super) instants: bool,
     /// Whether any cell is read as negative because of a minus sign behind its digits.
     pub(super) has_trailing_minus: bool,
+    /// The first distinct texts of each class that could be dates.
+    examples: Vec<(Class, Vec<String>)>,
 }
 
 impl ColumnStats {
@@ -53,6 +60,9 @@ impl ColumnStats {
         self.has_trailing_minus |= class != Class::Word && has_trailing_minus(text);
         if self.counts[class] > MAX_EXAMINED {
             return;
+        }
+        if class != Class::Word {
+            self.keep_example(class, text);
         }
         if class == Class::StandardDate {
             self.instants = self.instants || Zone::default().localised(text).is_some();
@@ -80,10 +90,45 @@ impl ColumnStats {
         }
     }
 
-    /// Records a cell that the file stores with a numeric type.
-    pub(super) fn add_typed(&mut self, is_whole: bool) {
+    /// Records a cell that the file stores with a numeric type, with its value if that is a whole number.
+    pub(super) fn add_typed(&mut self, whole: Option<i64>) {
         self.count(Class::Typed);
-        self.has_reals |= !is_whole;
+        self.has_reals |= whole.is_none();
+        if let Some(number) = whole.filter(|_| self.counts[Class::Typed] <= MAX_EXAMINED) {
+            self.keep_example(Class::Typed, number.to_string().as_bytes());
+        }
+    }
+
+    fn keep_example(&mut self, class: Class, text: &[u8]) {
+        if !EXAMPLE_BYTES.contains(&text.len()) {
+            return;
+        }
+        let example = || String::from_utf8_lossy(text).into_owned();
+        match self.examples.iter_mut().find(|(own, _)| *own == class) {
+            None => self.examples.push((class, vec![example()])),
+            Some((_, texts)) => {
+                if texts.len() < MAX_EXAMPLES && texts.iter().all(|kept| kept.as_bytes() != text) {
+                    texts.push(example());
+                }
+            }
+        }
+    }
+
+    /// Returns the date pattern of `format`, with `/` or `-` as its separator, if it reads some of the column's cells.
+    pub(super) fn fit_dates(&self, format: &ColumnFormat) -> Option<ColumnFormat> {
+        let (text, first_year) = (format.date.as_ref()?, format.first_year);
+        let examples = || self.examples.iter().flat_map(|(_, texts)| texts);
+        let fits = |text: &String| {
+            let Ok(pattern) = Pattern::new(text, first_year) else { return false };
+            let dates = examples().filter(|example| pattern.read(example).is_some()).count();
+            // Some amounts and identifiers are valid as YYMMDD by chance.
+            let is_digits = text.bytes().all(|byte| b"YMDhms".contains(&byte));
+            let numbers = examples().filter(|example| is_digits && example.len() == text.len());
+            dates > 0 && 2 * dates >= numbers.count()
+        };
+        let date =
+            [text.clone(), text.replace('-', "/"), text.replace('/', "-")].into_iter().find(fits);
+        date.is_some().then(|| ColumnFormat { date, first_year, ..ColumnFormat::default() })
     }
 
     /// The column type to record when the dataset is registered.
@@ -229,6 +274,7 @@ impl ColumnStats {
             column: column.to_owned(),
             setting,
             asks_for_setting,
+            is_unexpected: false,
             problem,
             problem_with_options,
             line,
@@ -264,6 +310,7 @@ impl ColumnStats {
             column: column.to_owned(),
             setting: Setting::FirstYear,
             asks_for_setting: true,
+            is_unexpected: false,
             problem: describe("set date =", "first_year ="),
             problem_with_options: describe("use --date", "--first-year"),
             line: format!("date = {suggested_pattern:?}\nfirst_year = 1930"),

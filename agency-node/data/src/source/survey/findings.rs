@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Notation;
 use super::column_stats::ColumnStats;
 use super::inference::{
     FileEvidence, Inferred, UnresolvedSetting, infer, is_format_sensitive, own_decimal_mark,
@@ -61,6 +62,8 @@ pub struct Findings {
     pub is_dos_text: bool,
     /// What becomes of a folder's entries.
     pub files: Inventory,
+    /// The notation of the columns that were settled by an [`Expectation`](super::Expectation).
+    pub notation: Notation,
 }
 
 /// A column whose format cannot be inferred from its cells.
@@ -73,6 +76,8 @@ pub struct Ambiguity {
     /// Whether `problem` ends with advice to declare `setting`. It is false, for example, if cells contradict each
     /// other.
     pub asks_for_setting: bool,
+    /// Whether the cause is an [`Expectation`](super::Expectation) that the cells do not meet.
+    pub is_unexpected: bool,
     /// The problem, as a phrase that follows the column's name.
     pub problem: String,
     /// The same for a command that takes options instead of a mapping.
@@ -110,6 +115,11 @@ impl Ambiguity {
     pub(super) const SET_DATE_ORDER: [&'static str; 2] =
         ["set date = \"M/D/YYYY\" or \"D/M/YYYY\"", "use --date \"M/D/YYYY\" or \"D/M/YYYY\""];
 
+    /// Whether the column holds dates that cannot be read yet.
+    pub fn is_about_dates(&self) -> bool {
+        matches!(self.setting, Setting::Date | Setting::FirstYear)
+    }
+
     /// Returns a mapping section that resolves the ambiguity with the setting's likelier value.
     pub fn section(&self) -> String {
         format!("[written.{}]\n{}\n", toml_key(&self.column), self.line)
@@ -126,13 +136,12 @@ impl Findings {
     pub(crate) const PARTS_DIFFER: &'static str = "one of the folder's files seems to have another decimal mark than the \
         others, so that its 1.234 or 1,234 is read as 1234: export all files alike";
 
-    /// Infers the formats of the columns. `semicolons` is true if the file's delimiter is a semicolon.
+    /// Infers the formats of the columns.
     pub(super) fn from_columns(
         columns: &[ColumnStats],
         names: &[String],
-        semicolons: bool,
+        file: FileEvidence,
     ) -> Self {
-        let file = FileEvidence::new(columns.iter().map(|stats| &stats.counts), semicolons);
         // Names that normalise to the same `column_key` share one stored format, so their columns must agree on it.
         let mut formats_by_key: BTreeMap<String, Vec<Option<Inferred>>> = BTreeMap::new();
         let results: Vec<_> = columns.iter().map(|stats| infer(&stats.counts, file)).collect();
@@ -213,11 +222,6 @@ impl Findings {
         if let Inferred::Numbers(_) = inferred {
             self.decimals.extend(own_decimal_mark(&stats.counts).map(|mark| (name(), mark)));
         }
-    }
-
-    /// Returns the findings as mapping sections, or an empty text if there are none.
-    pub fn to_toml(&self) -> String {
-        self.structure_toml() + &self.types_toml() + &self.written_toml()
     }
 
     /// Returns the mapping section `[found]`, which stores the detected file structure, or an empty string if nothing

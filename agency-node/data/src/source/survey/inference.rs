@@ -78,6 +78,15 @@ impl FileEvidence {
         self.commas >= MIN_EVIDENCE
     }
 
+    /// Whether some column clearly has decimal points, and none has decimal commas.
+    pub(super) fn has_only_points(self) -> bool {
+        self.points >= MIN_EVIDENCE && self.commas == 0
+    }
+
+    pub(super) fn has_semicolons(self) -> bool {
+        self.semicolons
+    }
+
     /// Returns whether a comma is the likelier decimal mark for a column whose own cells are inconclusive.
     pub(super) fn suggests_comma(self) -> bool {
         self.semicolons && self.commas >= self.points
@@ -98,7 +107,7 @@ fn has_consensus(supporting: u64, contrary: u64) -> bool {
     supporting > 0 && is_rare(contrary, supporting)
 }
 
-fn is_rare(cells: u64, among: u64) -> bool {
+pub(super) fn is_rare(cells: u64, among: u64) -> bool {
     cells.saturating_mul(EVIDENCE_RATIO) <= among
 }
 
@@ -298,10 +307,7 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
 /// Returns the separator index and the order of day and month to store for a date column, if it needs any. `ordered` is
 /// the number of cells of class `OrderedDate`.
 fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, UnresolvedSetting> {
-    let dates_with_separator = |separator_index| {
-        counts.sum(|class| matches!(class, Class::OrderedDate(own, _) if own == separator_index))
-    };
-    let separator_index = usize::from(dates_with_separator(1) > dates_with_separator(0));
+    let separator_index = counts.date_separator();
     let count = |order| counts[Class::OrderedDate(separator_index, order)];
     let (day_first, month_first) = (count(Order::DayFirst), count(Order::MonthFirst));
     let ambiguous = count(Order::Ambiguous);

@@ -1,13 +1,15 @@
 //! A *survey* examines every cell of a table once and proposes the formats of its columns.
 //!
-//! A survey runs when a dataset is registered, and when a data file is checked for format changes. Reading data for a
-//! job never runs a survey. A survey always counts all cells, so that its result does not depend on the order of the
-//! rows.
+//! A survey runs when a dataset is registered, when a data file is checked for format changes, and when a local command
+//! opens a table. A node never runs one to read data for a job. A survey always counts all cells, so that the inferred
+//! formats do not depend on the order of the rows.
 
 mod classes;
 mod column_stats;
 mod findings;
 mod inference;
+mod notation;
+mod settling;
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +21,9 @@ use tributary_value::number::MAX_EXACT_INTEGER;
 use self::classes::Counts;
 use self::column_stats::ColumnStats;
 pub use self::findings::{Ambiguity, Findings, Setting};
-use self::inference::{is_format_sensitive, own_decimal_mark};
+use self::inference::{FileEvidence, is_format_sensitive, own_decimal_mark};
+pub use self::notation::Notation;
+pub use self::settling::Expectation;
 use super::decode::looks_like_dos;
 use super::row::{Cell, Row};
 use super::{LINES_PER_PART, Notes, Table};
@@ -55,27 +59,27 @@ pub fn select_all(table: &mut dyn Table, names: Vec<String>) -> Result<Vec<Strin
 /// # Errors
 /// If reading fails or a row is defective. An invalid JSON line is not an error here; strict reading reports it.
 pub fn survey(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
-    match table.names() {
-        Some(names) => survey_columns(table, names, missing),
-        None => survey_keys(table, missing),
-    }
+    survey_expecting(table, None, missing, &Expectation::default(), &|_| false)
 }
 
-/// Like [`survey`], but reads only the columns `names`, so other columns cannot help to infer their formats.
-///
-/// # Errors
-/// As [`survey`].
-pub fn survey_columns(
+/// Like [`survey`], but settles the columns that `is_settled` selects by what is `expected`. With `names`, only those columns
+/// are read, so others cannot help to infer their formats.
+pub(crate) fn survey_expecting(
     table: &mut dyn Table,
-    names: Vec<String>,
+    names: Option<Vec<String>>,
     missing: &[String],
+    expected: &Expectation<'_>,
+    is_settled: &dyn Fn(&str) -> bool,
 ) -> Result<Findings, DataError> {
+    let Some(names) = names.or_else(|| table.names()) else {
+        return survey_keys(table, missing, expected, is_settled);
+    };
     let mut survey = ColumnSurvey::new(select_all(table, names)?);
     let mut row = Row::default();
     while table.next(&mut row)? {
         survey.add(&row, missing)?;
     }
-    Ok(survey.finish(table.notes()))
+    Ok(survey.finish_expecting(table.notes(), expected, is_settled))
 }
 
 /// An incremental survey, for callers that are reading the rows anyway.
@@ -135,9 +139,9 @@ impl ColumnSurvey {
                 (Cell::Text(text), None) => stats.add(text, missing),
                 (Cell::Integer(number), _) => {
                     *is_long |= number.unsigned_abs() >= MAX_EXACT_INTEGER as u64;
-                    stats.add_typed(true);
+                    stats.add_typed(Some(number));
                 }
-                _ => stats.add_typed(false),
+                _ => stats.add_typed(None),
             }
         }
         Ok(())
@@ -154,12 +158,21 @@ impl ColumnSurvey {
 
     /// Derives the findings from all rows and the table's notes.
     pub fn finish(self, notes: Notes) -> Findings {
+        self.finish_expecting(notes, &Expectation::default(), &|_| false)
+    }
+
+    fn finish_expecting(
+        self,
+        notes: Notes,
+        expected: &Expectation<'_>,
+        is_settled: &dyn Fn(&str) -> bool,
+    ) -> Findings {
         let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text, .. } = self;
         let long_number_columns = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
         let long_numbers = long_number_columns.map(|(name, _)| name.clone()).collect();
         let Notes { dialect, mut structure, misread_multiline_rows, types, instants, .. } = notes;
         let semicolons = dialect.is_some_and(|dialect| dialect.delimiter == Some(b';'));
-        let mut findings = Findings::from_columns(&columns, &names, semicolons);
+        let mut findings = conclude((&names, &columns), semicolons, expected, is_settled);
         findings.instants.extend(instants);
         // Types from the schema override inferred ones.
         findings.typed = types.keys().cloned().collect();
@@ -180,7 +193,12 @@ impl ColumnSurvey {
 }
 
 /// Like [`survey`], for a format without fixed columns.
-fn survey_keys(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
+fn survey_keys(
+    table: &mut dyn Table,
+    missing: &[String],
+    expected: &Expectation<'_>,
+    is_settled: &dyn Fn(&str) -> bool,
+) -> Result<Findings, DataError> {
     let (mut keys, mut rows) = (KeySurvey::default(), Some(0));
     while let Some(is_valid_row) =
         table.next_texts(&mut |name, text| keys.add(name, text, missing))?
@@ -192,8 +210,21 @@ fn survey_keys(table: &mut dyn Table, missing: &[String]) -> Result<Findings, Da
         rows: rows.filter(|rows| *rows > 0),
         structure: table.notes().structure,
         has_untracked_columns: keys.has_untracked_columns,
-        ..Findings::from_columns(&keys.columns, &keys.names, false)
+        ..conclude((&keys.names, &keys.columns), false, expected, is_settled)
     })
+}
+
+/// Infers the formats of all columns, and settles the selected ones. `semicolons` is true if they delimit the cells.
+fn conclude(
+    (names, columns): (&[String], &[ColumnStats]),
+    semicolons: bool,
+    expected: &Expectation<'_>,
+    is_settled: &dyn Fn(&str) -> bool,
+) -> Findings {
+    let file = FileEvidence::new(columns.iter().map(|stats| &stats.counts), semicolons);
+    let mut findings = Findings::from_columns(columns, names, file);
+    findings.settle(names.iter().zip(columns).filter(|(name, _)| is_settled(name)), file, expected);
+    findings
 }
 
 /// The survey of a table without fixed columns.

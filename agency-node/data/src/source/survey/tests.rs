@@ -116,7 +116,10 @@ fn other_columns_settle_a_decimal_mark_only_with_enough_evidence() {
 fn findings_round_trip_through_a_mapping() {
     let found = from_csv("\"height\n(\"\"m\"\")\";born\n1,5;6/15/1960\n1,6;6/16/1960\n");
     assert_eq!(found.column_formats["height\n(\"m\")"].decimal, Some(','));
-    assert_eq!(Mapping::parse(&found.to_toml()).unwrap().column_formats(), &found.column_formats);
+    assert_eq!(
+        Mapping::parse(&found.written_toml()).unwrap().column_formats(),
+        &found.column_formats
+    );
     // Two rows are not UTF-8, and the first of them is on line 3.
     let non_utf8_table = CsvTable::new(&b"a,b\n1,x\n2,\xfc\n3,\xe4\n"[..], b',');
     assert_eq!(survey(&mut non_utf8_table.unwrap(), &[]).unwrap().non_utf8_rows, Some((2, 3)));

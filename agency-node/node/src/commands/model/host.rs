@@ -6,6 +6,7 @@ use std::sync::Once;
 use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
 use tributary_data::records::{self, Records};
+use tributary_data::source::survey::Expectation;
 use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{Job, period};
@@ -63,7 +64,12 @@ impl<'a> NodeHost<'a> {
         Self { job: Some(job), ..self }
     }
 
-    fn records(&self, dataset: &DatasetRow, path: &Path) -> Result<Records, InferenceError> {
+    fn records(
+        &self,
+        dataset: &DatasetRow,
+        path: &Path,
+        spec: &DataSpec,
+    ) -> Result<Records, InferenceError> {
         let source = &dataset.source;
         if path == Path::new(&dataset.path) {
             let records = match self.job {
@@ -75,9 +81,20 @@ impl<'a> NodeHost<'a> {
         if Kind::parse(&source.kind) == Ok(Kind::Postgres) {
             // A database has no file format, so that of its extract is detected.
             let mapping = (source.mapping.as_deref().unwrap_or_default(), &source.card_rules);
-            return records_with_detected_format(path, &records::Source::File, mapping);
+            let model = (spec, &Expectation::default());
+            return records_with_detected_format(path, &records::Source::File, mapping, model);
         }
-        source.records(path).map(Records::in_any_layout).map_err(InferenceError::Data)
+        let records = source.records(path).map(Records::in_any_layout);
+        let records = records.map_err(InferenceError::Data)?;
+        if let Some(column) = records.find_contradicted_column(spec) {
+            return Err(InferenceError::Data(format!(
+                "{}: column {column:?} has another decimal mark or order of day and month than the dataset {}, so cells such \
+                 as 1.234 or 3/4/2024 would be misread: export the file in the dataset's format",
+                path.display(),
+                dataset.name
+            )));
+        }
+        Ok(records)
     }
 }
 
@@ -106,11 +123,11 @@ impl Host for NodeHost<'_> {
     fn read_table(
         &self,
         path: &Path,
-        _: (&ModelSpec, &DataSpec),
+        (_, spec): (&ModelSpec, &DataSpec),
         _: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
         let no_dataset = || InferenceError::Settings("this command reads no dataset".to_owned());
-        read(&self.records(self.dataset.ok_or_else(no_dataset)?, path)?)
+        read(&self.records(self.dataset.ok_or_else(no_dataset)?, path, spec)?)
     }
 }

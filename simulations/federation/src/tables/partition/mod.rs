@@ -95,7 +95,8 @@ pub enum PartitionRule {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionSection {
-    table: PathBuf,
+    /// The table to split, relative to the scenario's folder.
+    pub table: PathBuf,
     test: Option<PathBuf>,
     test_share: Option<f64>,
     agencies: Option<usize>,
@@ -275,10 +276,7 @@ impl Partition {
         let test_output = match &self.test {
             TestRecords::Share(_) => vec![root.test()],
             TestRecords::Table(path) => {
-                write_plain(
-                    &self.format_with_card().detect_file_format(path, &numbers)?,
-                    &root.test(),
-                )?;
+                write_plain(&self.detect_test_table(path, &table, &numbers)?, &root.test())?;
                 Vec::new()
             }
         };
@@ -316,6 +314,7 @@ impl Partition {
         let root = root.with_held_out_test(matches!(self.test, TestRecords::Share(_)));
         Ok(root
             .with_unlisted_labels(unlisted_labels)
+            .with_notations(table.source_notations())
             .with_dropped_rows(reader.dropped_rows(), Some(&table))
             .with_person_column(self.keep_together.clone()))
     }
@@ -339,15 +338,25 @@ impl Partition {
     /// Looks for an error in the source tables. Call this when the partitioned files fail to load, so that the error
     /// cites the user's own file and line.
     pub fn find_error(&self, spec: &DataSpec, assets: &Assets) -> Option<SimulationError> {
-        let (format, scored) = (self.format_with_card(), spec.for_scoring());
-        self.tables().iter().find_map(|path| {
-            let is_strict = *path == self.table && !self.skip_unlisted_labels;
-            format.find_error(
-                std::slice::from_ref(path),
-                if is_strict { spec } else { &scored },
-                assets,
-            )
-        })
+        let (numbers, scored) = (NumberColumns::from_spec(spec), spec.for_scoring());
+        let check = || {
+            let table = self.format.detect_file_format(&self.table, &numbers)?;
+            table.check(if self.skip_unlisted_labels { &scored } else { spec }, assets)?;
+            let TestRecords::Table(path) = &self.test else { return Ok(()) };
+            self.detect_test_table(path, &table, &numbers)?.check(&scored, assets)
+        };
+        check().err()
+    }
+
+    /// Detects the format of the test table at `path`. The `training` table settles what it leaves ambiguous.
+    fn detect_test_table(
+        &self,
+        path: &Path,
+        training: &TableFile,
+        numbers: &NumberColumns,
+    ) -> Result<TableFile, SimulationError> {
+        let format = self.format_with_card().with_notations(training.source_notations());
+        format.detect_file_format(path, numbers)
     }
 
     /// Returns the format of a test table, which is read with the source table's card unless it has its own.

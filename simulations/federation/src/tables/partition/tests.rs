@@ -65,6 +65,7 @@ fn partitioned_as(
     data.check(&job.agencies).unwrap();
     let expected_dir = DataDir::new(dir.path().join("data"))
         .with_person_column(partition.keep_together.clone())
+        .with_notations(vec![Default::default()])
         .with_held_out_test(matches!(partition.test, TestRecords::Share(_)));
     assert_eq!(data, expected_dir, "the person column is passed on for the baselines");
     let read = |path: PathBuf| {

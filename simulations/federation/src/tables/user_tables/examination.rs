@@ -34,10 +34,10 @@ struct Adjustments {
 
 impl TableFormat {
     /// Returns the format for a command that treats each row on its own, and so warns of totals and notes instead of
-    /// refusing the table.
+    /// refusing the table. No row then decides against a model's notations how another is read.
     #[must_use]
-    pub fn tolerating_non_records(self) -> Self {
-        Self { tolerates_non_records: true, ..self }
+    pub fn isolating_rows(self) -> Self {
+        Self { isolates_rows: true, ..self }
     }
 
     /// Returns the format of a list in which every row is an entry, even one that looks like a header or a total.
@@ -61,7 +61,7 @@ impl TableFormat {
             "{path:?} {version:?} {:?} {:?} {:?}",
             (&options.part, &options.listed),
             options.encoding,
-            (self.delimiter, &self.rows, self.tolerates_non_records)
+            (self.delimiter, &self.rows, self.isolates_rows)
         );
         let verdicts = || VERDICTS.lock().unwrap_or_else(PoisonError::into_inner);
         let known = verdicts().get(&key).cloned();
@@ -85,7 +85,7 @@ fn judge(
     format: &TableFormat,
 ) -> Result<Adjustments, String> {
     // A prediction names the unusable pictures as it reads them, which saves decoding all of them twice.
-    let is_deferred = format.tolerates_non_records && options.format == Format::Images;
+    let is_deferred = format.isolates_rows && options.format == Format::Images;
     let files = if is_deferred {
         Inventory::from_names(path, &options)
     } else {
@@ -137,7 +137,7 @@ fn judge(
         warning!("table_layout", "{}: {warning}", path.display()).emit();
     }
     // A table for predictions may lack columns of the run whose settings it is read with.
-    if !format.tolerates_non_records && !format.missing.is_empty() {
+    if !format.isolates_rows && !format.missing.is_empty() {
         let header =
             open(path, options.clone()).ok().and_then(|table| table.names()).unwrap_or_default();
         for warning in mapping.missing_column_warnings(&header) {
@@ -145,7 +145,7 @@ fn judge(
         }
     }
     match rows.found {
-        Some(found) if !format.tolerates_non_records => {
+        Some(found) if !format.isolates_rows => {
             return Err(found.message(SECTION));
         }
         Some(found) => {

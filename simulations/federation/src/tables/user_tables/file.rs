@@ -1,26 +1,27 @@
 //! One table file and how it is read.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
-use tributary_data::source::survey::Findings;
+use tributary_data::source::survey::{Ambiguity, Findings, Notation};
 use tributary_data::source::{
     self, Container, CsvDialect, Format, Pattern, ReadOptions, Table, column_key,
 };
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::catalogue::{Codebook, PICTURE, pixel_index};
 use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape, LabelSpec};
+use tributary_value::calendar::Moment;
 
 use crate::error::SimulationError;
 
 /// The numeric columns of a job, or all columns if there is no job yet.
 #[derive(Debug)]
 pub struct NumberColumns {
-    keys: Option<HashSet<String>>,
+    keys: Option<BTreeSet<String>>,
     /// The size in which the job reads a folder's pictures as arrays.
     pub(super) picture: Option<ImageShape>,
     /// The job's targets that may hold lists of codes.
@@ -35,13 +36,14 @@ impl NumberColumns {
 
     /// Selects no column.
     pub fn none() -> Self {
-        Self { keys: Some(HashSet::new()), picture: None, lists: Vec::new() }
+        Self { keys: Some(BTreeSet::new()), picture: None, lists: Vec::new() }
     }
 
-    /// Selects a job's numeric columns.
+    /// Selects the columns that a job reads as numbers or dates.
     pub fn from_spec(spec: &DataSpec) -> Self {
         let is_number = |feature: &&FeatureSpec| {
-            feature.has_numeric_cells() && !spec.class_names.contains_key(feature.name())
+            (feature.has_numeric_cells() && !spec.class_names.contains_key(feature.name()))
+                || lists_dates(feature)
         };
         let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
         // A fairness group column is numeric if its groups are defined by bin edges.
@@ -84,6 +86,19 @@ impl NumberColumns {
     pub(super) fn has(&self, name: &str) -> bool {
         self.keys.as_ref().is_none_or(|all| all.contains(&column_key(name)))
     }
+
+    /// Returns the selected columns and `date` among those of a `header`, or `None` if every column is selected. Without a
+    /// header, any of them may occur.
+    pub(super) fn select(
+        &self,
+        header: Option<&[String]>,
+        date: Option<&str>,
+    ) -> Option<Vec<String>> {
+        let mut keys = self.keys.clone()?;
+        keys.extend(date.map(column_key));
+        let Some(header) = header else { return Some(Vec::from_iter(keys)) };
+        Some(header.iter().filter(|name| keys.contains(&column_key(name))).cloned().collect())
+    }
 }
 
 /// A file, and how it is read.
@@ -98,6 +113,10 @@ pub struct TableFile {
     pub(super) has_pixel_columns: bool,
     /// The keys of the nested fields that are columns, because they may hold lists of codes.
     pub(crate) list_fields: Vec<String>,
+    /// How the file writes the numbers and dates whose formats were detected.
+    pub(crate) notation: Notation,
+    /// The columns of dates that remain texts until a setting gives their format.
+    pub unread_dates: Vec<Ambiguity>,
 }
 
 impl TableFile {
@@ -119,6 +138,8 @@ impl TableFile {
             is_plain: false,
             has_pixel_columns: false,
             list_fields: Vec::new(),
+            notation: Notation::default(),
+            unread_dates: Vec::new(),
         }
     }
 
@@ -178,17 +199,24 @@ impl TableFile {
         has_rules || !mapping.missing().is_empty()
     }
 
-    /// Describes each of `columns` that has numbers with a trailing minus, unless the card gives it a type. The card's
-    /// bounds then either admit negative numbers, or have them reported.
-    pub(crate) fn undeclared_signs(&self, found: &Findings, columns: &[String]) -> Vec<String> {
+    /// Describes each column that has numbers with a trailing minus, unless the card gives it a type. The card's bounds
+    /// then either admit negative numbers, or have them reported.
+    pub(crate) fn undeclared_signs(&self, found: &Findings) -> Vec<String> {
         let is_undeclared = |name: &&String| {
             let card = self.card().and_then(|card| card.codebook.column(name));
-            found.trailing_minus.iter().any(|other| column_key(other) == column_key(name))
-                && card.is_none_or(|(_, card)| !card.has_type())
+            card.is_none_or(|(_, card)| !card.has_type())
         };
         let describe =
             |name| format!("{}: column {name:?} {}", self.path.display(), Findings::TRAILING_MINUS);
-        columns.iter().filter(is_undeclared).map(describe).collect()
+        found.trailing_minus.iter().filter(is_undeclared).map(describe).collect()
+    }
+
+    /// Returns a warning for each column whose points may separate thousands.
+    pub(crate) fn thousands_warnings(&self, found: &Findings) -> Vec<String> {
+        let describe = |(name, doubt)| {
+            format!("{}: column {name:?}: {doubt}, use --decimal ,", self.path.display())
+        };
+        found.possible_thousands.iter().map(describe).collect()
     }
 
     /// Returns whether the table is a folder in which each file is a row.
@@ -253,7 +281,7 @@ impl TableFile {
     ///
     /// # Errors
     /// If a row does not match the job's data specification.
-    pub(super) fn check(&self, spec: &DataSpec, assets: &Assets) -> Result<(), SimulationError> {
+    pub(crate) fn check(&self, spec: &DataSpec, assets: &Assets) -> Result<(), SimulationError> {
         // A test table needs no key.
         let spec = &DataSpec { key_column: None, ..spec.clone() };
         let read = |table: Box<dyn Table>| {
@@ -288,6 +316,12 @@ impl TableFile {
             if is_number { deciles(&labels) } else { labels.iter().map(|v| *v as u32).collect() };
         Ok(lines.into_iter().zip(classes).collect())
     }
+}
+
+/// Whether a category lists dates in the form to which other formats are converted.
+fn lists_dates(feature: &FeatureSpec) -> bool {
+    let is_date = |text: &String| Moment::parse(text).is_some_and(|date| date.to_string() == *text);
+    matches!(feature, FeatureSpec::Category { values, .. } if values.iter().any(is_date))
 }
 
 /// Returns each value's decile, counted from 0. Equal values share a decile.

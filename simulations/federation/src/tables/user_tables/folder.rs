@@ -8,10 +8,12 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::slice;
 
 use tributary_data::Assets;
 use tributary_data::card_file::is_card_file;
 use tributary_data::source::parquet_parts;
+use tributary_data::source::survey::Notation;
 use tributary_job::JobSpec;
 use tributary_job::spec::DataSpec;
 
@@ -108,16 +110,29 @@ impl UserTables {
     /// Returns whether all tables can be read in place, without conversion. Also returns true if tables are missing,
     /// because they may be on another machine.
     pub fn are_plain(&self, job: &JobSpec) -> bool {
-        let numbers = NumberColumns::from_spec(&job.data);
-        let is_plain = |path: &Path| {
-            self.format_of(path, &job.agencies)
-                .detect_file_format(path, &numbers)
-                .is_ok_and(|file| file.is_plain())
-        };
-        let files = self.copy_paths(&job.agencies, &self.original_dir());
+        let is_plain = |files: Vec<TableFile>| files.iter().all(TableFile::is_plain);
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         self.check(&job.agencies).is_err()
-            || (is_split && files.iter().all(|(from, _)| is_plain(from)))
+            || (is_split && self.detect_files(&job.agencies, &job.data).is_ok_and(is_plain))
+    }
+
+    /// Detects the formats of all tables, in the order of [`Self::copy_paths`]. What a test table leaves ambiguous is settled
+    /// by its agency's training table, or else by all training tables.
+    fn detect_files(
+        &self,
+        agencies: &[String],
+        spec: &DataSpec,
+    ) -> Result<Vec<TableFile>, SimulationError> {
+        let (numbers, mut files) = (NumberColumns::from_spec(spec), Vec::<TableFile>::new());
+        for (path, _) in self.copy_paths(agencies, &self.original_dir()) {
+            let mut format = self.format_of(&path, agencies);
+            if let Some(training) = files.get(..agencies.len()) {
+                let own = training.iter().find(|file| file.path().parent() == path.parent());
+                format = format.with_notations(notations(own.map_or(training, slice::from_ref)));
+            }
+            files.push(format.detect_file_format(&path, &numbers)?);
+        }
+        Ok(files)
     }
 
     /// Returns the tables as plain CSV. They are used in place unless they need conversion or a simulated attack will
@@ -132,15 +147,12 @@ impl UserTables {
         will_be_poisoned: bool,
     ) -> Result<DataDir, SimulationError> {
         self.check(&job.agencies)?;
-        let (numbers, copies) =
-            (NumberColumns::from_spec(&job.data), self.copy_paths(&job.agencies, &to));
-        let files = copies.iter().map(|(from, _)| {
-            self.format_of(from, &job.agencies).detect_file_format(from, &numbers)
-        });
-        let files = files.collect::<Result<Vec<TableFile>, _>>()?;
+        let copies = self.copy_paths(&job.agencies, &to);
+        let files = self.detect_files(&job.agencies, &job.data)?;
+        let training = files.get(..job.agencies.len()).unwrap_or_default();
         let is_split = self.unsplit_tables(&job.agencies).is_none();
         if is_split && !will_be_poisoned && files.iter().all(TableFile::is_plain) {
-            return Ok(self.original_dir());
+            return Ok(self.original_dir().with_notations(notations(training)));
         }
         make_folder(to.root())?;
         let absolute = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
@@ -166,7 +178,7 @@ impl UserTables {
             }
             to.with_dropped_rows(dropped_rows, files.first())
         } else {
-            hold_out(files.get(..job.agencies.len()).unwrap_or_default(), job, to)?
+            hold_out(training, job, to)?
         };
         if let (assets, Some(folder)) = (self.original_dir().assets(), to.assets().folder()) {
             let entries = assets.folder().and_then(|folder| std::fs::read_dir(folder).ok());
@@ -175,7 +187,7 @@ impl UserTables {
                 copy(&file.path(), &folder.join(file.file_name()))?;
             }
         }
-        Ok(to)
+        Ok(to.with_notations(notations(training)))
     }
 
     /// Reads the user's original tables, and returns the first error that occurs. Use this if their copies fail to
@@ -186,10 +198,11 @@ impl UserTables {
         spec: &DataSpec,
         assets: &Assets,
     ) -> Option<SimulationError> {
-        let error_in = |path: &PathBuf| {
-            self.format_of(path, agencies).find_error(std::slice::from_ref(path), spec, assets)
+        let check = |files: Vec<TableFile>| {
+            let mut tables = files.iter().take(self.paths(agencies).len());
+            tables.try_for_each(|file| file.check(spec, assets))
         };
-        self.paths(agencies).iter().find_map(error_in)
+        self.detect_files(agencies, spec).and_then(check).err()
     }
 
     /// Returns the path of every table and the path of its copy. Test tables in the agencies' own folders are included.
@@ -202,6 +215,10 @@ impl UserTables {
         let all = self.paths(agencies).into_iter().zip(destinations);
         all.chain(agencies.iter().filter_map(agency_test_copy)).collect()
     }
+}
+
+fn notations(files: &[TableFile]) -> Vec<Notation> {
+    files.iter().map(|file| file.notation.clone()).collect()
 }
 
 /// Returns the path of the table `name` in `folder`. Prefers CSV, then Parquet, and then a file in another format if

@@ -3,6 +3,7 @@
 //!
 //! This module uses only the files and a job's columns. It is independent of how rows are partitioned.
 
+mod detection;
 mod encoding;
 mod errors;
 mod examination;
@@ -12,25 +13,22 @@ mod lookup;
 mod model_rules;
 mod pictures;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use toml::Value;
 use tributary_data::card_file::{CardFile, find_card, is_card_file};
+use tributary_data::mapping::identities::{KeyRule, UnitSource};
 use tributary_data::mapping::{CardRules, Mapping, MappingError, MissingOption};
 use tributary_data::periods::{DateRule, DateSource, PeriodFilter};
-use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::non_records::SkipRows;
-use tributary_data::source::survey::{Ambiguity, Findings, Setting, survey_columns};
+use tributary_data::source::survey::Notation;
 use tributary_data::source::{
-    CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, Table, column_key,
-    open_unpacked, table_files, unpacked_name,
+    CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, open_unpacked,
+    table_files, unpacked_name,
 };
-use tributary_data::{Assets, DataError};
 use tributary_job::catalogue::{Codebook, ColumnCard};
-use tributary_job::spec::{DataSpec, JobSpec, PrivacyMode};
-use tributary_messages::warning;
+use tributary_job::spec::{JobSpec, PrivacyMode};
 
 use self::encoding::is_utf8;
 pub use self::errors::with_options;
@@ -55,6 +53,15 @@ pub struct TableFormat {
     /// The decimal mark, `.` or `,`. The other of these two characters is accepted as a thousands separator.
     #[arg(long, value_name = "MARK")]
     decimal: Option<char>,
+    /// Date pattern for columns whose date format is ambiguous or not recognised, such as "M/D/YYYY", "D-MON-YY" or
+    /// "YYYYMMDD".
+    #[arg(long, value_name = "PATTERN")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    date: Option<String>,
+    /// Earliest year that a two-digit year (YY in --date) can mean. With 1930, such years are read as 1930 to 2029.
+    #[arg(long, value_name = "YEAR")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_year: Option<u16>,
     /// Cell contents that are read as missing values: `-999` in every column, or `smoker=7,9` in one. Repeatable.
     #[arg(long, value_name = "[COLUMN=]TEXT,..", value_parser = MissingOption::parse, allow_hyphen_values = true)]
     #[serde(serialize_with = "MissingOption::serialize_all")]
@@ -105,6 +112,11 @@ pub struct TableFormat {
     #[arg(skip)]
     #[serde(skip_serializing_if = "Option::is_none")]
     first_entry: Option<DateSource>,
+    /// What rows with the same key are, as in an agency's mapping. Results and models do not store it, because a prediction
+    /// is made for every row.
+    #[arg(skip)]
+    #[serde(skip_serializing)]
+    key: Option<Box<KeyRule>>,
     /// The periods that the job names.
     #[arg(skip)]
     #[serde(skip)]
@@ -115,10 +127,15 @@ pub struct TableFormat {
     /// The descriptions of the columns that no card beside a table describes.
     #[arg(skip)]
     card: Option<Codebook>,
-    /// Whether a total or a note is only warned about. It spoils a sum or a model, but no other row's prediction.
+    /// The notations of a model's training tables.
     #[arg(skip)]
     #[serde(skip)]
-    tolerates_non_records: bool,
+    trained: Vec<Notation>,
+    /// Whether each row is treated on its own, as in a prediction. A total or a note is then only warned about, and other
+    /// rows cannot overrule `trained`.
+    #[arg(skip)]
+    #[serde(skip)]
+    isolates_rows: bool,
 }
 
 impl TableFormat {
@@ -130,6 +147,7 @@ impl TableFormat {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
             return Err("tables.decimal: must be \".\" or \",\"".into());
         }
+        self.stated_format().check().map_err(|problem| format!("tables: {problem}"))?;
         if let Some(Err(problem)) = self.picture.map(Shape::check) {
             return Err(format!("tables.picture: {problem}"));
         }
@@ -152,21 +170,34 @@ impl TableFormat {
         Self { rows: (!conditions.is_empty()).then(|| conditions.join(" and ")), ..self }
     }
 
-    /// Confines the tables to the periods that a job names, as a node would.
+    /// Confines the tables to the periods that a job names, as a node would. The date defaults to that on the cards of
+    /// `tables`.
     ///
     /// # Errors
-    /// If the job names periods, and the settings do not say where the date is.
-    pub fn in_periods_of(mut self, job: &JobSpec) -> Result<Self, String> {
+    /// If the job names periods, and neither the settings nor the cards name one date.
+    pub fn in_periods_of(mut self, job: &JobSpec, tables: &[PathBuf]) -> Result<Self, String> {
         // The date is no rule for reading new tables, so results and models do not store it.
-        let date = self.first_entry.take();
+        let inline = self.card.as_mut().and_then(|card| {
+            card.calendar = None;
+            card.first_entry.take()
+        });
+        let stated = self.first_entry.take();
         if !job.periods.is_empty() {
-            let date = date.ok_or(
-                "tables.first_entry: the job names periods, so give the column with each row's date of first entry",
+            // An invalid card is reported when its table is read.
+            let cards = tables.iter().filter_map(|table| find_card(table).ok().flatten());
+            let mut dates = cards.filter_map(|card| card.codebook.first_entry).chain(inline);
+            let common = || dates.next().filter(|first| dates.all(|other| other.matches(first)));
+            let date = stated.or_else(common).ok_or(
+                "tables.first_entry: the job names periods, so give the column with each row's date of first entry, here \
+                 or alike on the tables' cards",
             )?;
             let person =
                 job.data.person_column.clone().filter(|_| job.privacy.mode != PrivacyMode::Record);
-            let filter =
-                PeriodFilter { rule: DateRule { date, person }, periods: job.periods.clone() };
+            let filter = PeriodFilter {
+                rule: DateRule { date, person },
+                periods: job.periods.clone(),
+                budget: Default::default(),
+            };
             self.period_filter = Some(Box::new(filter));
         }
         Ok(self)
@@ -219,8 +250,9 @@ impl TableFormat {
     }
 
     /// Returns the formats to try, in order, for a new table that is used with a run's model. Derived columns come from
-    /// `run_format`. So do missing-value codes, the time zone and the card, unless the table has its own. The other
-    /// file settings of `run_format` apply only in the second candidate, and only where `self` leaves them unset.
+    /// `run_format`, like the notations. So do missing-value codes, the time zone and the card, unless the table has its
+    /// own. The other file settings of `run_format` apply only in the second candidate, and only where `self` leaves them
+    /// unset.
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
         let timezone = self.timezone.as_ref().or(run_format.timezone.as_ref());
@@ -229,13 +261,15 @@ impl TableFormat {
             timezone: timezone.cloned(),
             picture: self.picture.or(run_format.picture),
             card: run_format.card.clone(),
+            trained: run_format.trained.clone(),
             ..self.clone()
         };
         let with_derived = Self { columns: run_format.columns.clone(), ..without_derived.clone() };
         let with_run_settings = Self {
             encoding: self.encoding.as_ref().or(run_format.encoding.as_ref()).cloned(),
             delimiter: self.delimiter.or(run_format.delimiter),
-            decimal: self.decimal.or(run_format.decimal),
+            // The notations say to which columns the run has applied its decimal mark.
+            decimal: self.decimal.or(run_format.decimal.filter(|_| run_format.trained.is_empty())),
             sheet: self.sheet.as_ref().or(run_format.sheet.as_ref()).cloned(),
             member: self.member.as_ref().or(run_format.member.as_ref()).cloned(),
             layout: self.layout.as_ref().or(run_format.layout.as_ref()).cloned(),
@@ -256,6 +290,9 @@ impl TableFormat {
             Value::Table(self.columns.clone()),
         );
         let mut text = format!("missing = {missing}\ncolumns = {columns}\n");
+        if let Some(key) = self.key.as_ref().and_then(|key| Value::try_from(key).ok()) {
+            text += &format!("key = {key}\n");
+        }
         let rows = self.rows.as_deref().map(|rows| format!("rows = {}\n", Value::from(rows)));
         text += &(rows.unwrap_or_default() + "[file]\n");
         for (name, setting) in [
@@ -343,9 +380,13 @@ impl TableFormat {
     ) -> Result<TableFile, SimulationError> {
         let mut file = self.detect_formats(path, numbers)?;
         file.list_fields.clone_from(&numbers.lists);
-        let Some(filter) = &self.period_filter else { return Ok(file) };
-        let mapping =
-            file.mapping.in_periods(filter, || file.open()).map_err(|e| file.explain_error(&e))?;
+        if self.period_filter.is_none() && !file.mapping.has_versions() {
+            return Ok(file);
+        }
+        let mapping = file
+            .mapping
+            .select_units(self.period_filter.as_deref(), UnitSource::from_file(&|| file.open()))
+            .map_err(|e| file.explain_error(&e))?;
         Ok(file.with_mapping(mapping))
     }
 
@@ -360,130 +401,8 @@ impl TableFormat {
             // Pixels have no number format to detect.
             return file.check_pixel_count(shape, numbers).map(|()| file);
         }
-        let found =
-            self.detect_number_formats(&file, numbers).map_err(|e| file.explain_error(&e))?;
-        if let Some(ambiguous) =
-            found.ambiguous.iter().find(|unresolved| is_about_decimals(unresolved))
-        {
-            return Err(file.ambiguity_error(ambiguous));
-        }
-        let has_rules =
-            !file.mapping.card_rules().is_empty() || !file.read_options.uncalculated.is_empty();
-        if found.column_formats.is_empty()
-            && (Self { picture: None, ..self.clone() }) == Self::default()
-            && !has_rules
-            && !path.is_dir()
-        {
-            return Ok(TableFile::plain(path).with_card(file.card().cloned()));
-        }
-        self.apply_findings(file, &found)
+        self.apply_detected(file, numbers)
     }
-
-    /// Applies detected settings to a file.
-    ///
-    /// # Errors
-    /// If a column's name is not valid in a mapping.
-    pub fn apply_findings(
-        &self,
-        file: TableFile,
-        found: &Findings,
-    ) -> Result<TableFile, SimulationError> {
-        let mapping = self.mapping(&found.to_toml()).map_err(|e| file.explain_error(&e.into()))?;
-        Ok(file.with_mapping(mapping))
-    }
-
-    /// Detects the formats of a file's numeric columns.
-    fn detect_number_formats(
-        &self,
-        file: &TableFile,
-        numbers: &NumberColumns,
-    ) -> Result<Findings, DataError> {
-        let mut table = file.open()?;
-        let names = table.names().unwrap_or_default();
-        let date = self.period_filter.as_ref().and_then(|filter| filter.rule.column());
-        let wanted_columns: Vec<String> =
-            names.into_iter().filter(|name| numbers.has(name) || Some(name) == date).collect();
-        if wanted_columns.is_empty() {
-            return Ok(Findings::default());
-        }
-        let surveyed = columns_to_survey(table.as_ref(), &wanted_columns);
-        let found = survey_columns(table.as_mut(), surveyed, &file.mapping.missing())?;
-        for warning in self.thousands_warnings(&found, &wanted_columns) {
-            warning!("thousands_separator", "{}: {warning}", file.path().display()).emit();
-        }
-        for problem in file.undeclared_signs(&found, &wanted_columns) {
-            warning!("trailing_minus", "{problem}. Until then, they are read as negative").emit();
-        }
-        Ok(self.resolve_findings(found, &wanted_columns))
-    }
-
-    /// Returns a warning for each of the given columns whose points may separate thousands, unless `--decimal` decides.
-    pub fn thousands_warnings(&self, found: &Findings, wanted_columns: &[String]) -> Vec<String> {
-        let is_wanted =
-            |name: &str| wanted_columns.iter().any(|wanted| column_key(wanted) == column_key(name));
-        let doubts = found.possible_thousands.iter();
-        doubts
-            .filter(|(name, _)| self.decimal.is_none() && is_wanted(name))
-            .map(|(name, doubt)| format!("column {name:?}: {doubt}, use --decimal ,"))
-            .collect()
-    }
-
-    /// Restricts the findings to the given columns, and resolves their ambiguities from the settings.
-    pub fn resolve_findings(&self, found: Findings, wanted_columns: &[String]) -> Findings {
-        let Findings { column_formats: formats, mut ambiguous, decimals, .. } = found;
-        let keys: HashMap<String, &String> =
-            wanted_columns.iter().map(|name| (column_key(name), name)).collect();
-        let formats = formats.into_iter();
-        let formats = formats.filter_map(|(n, column_format)| {
-            Some(((*keys.get(&column_key(&n))?).clone(), column_format))
-        });
-        let mut formats: BTreeMap<String, ColumnFormat> = formats.collect();
-        // A simulation has settings only for decimal marks and dates. Other ambiguous columns remain text, which a job
-        // rejects where it expects numbers.
-        ambiguous.retain(|unresolved| {
-            keys.contains_key(&column_key(&unresolved.column))
-                && matches!(unresolved.setting, Setting::Decimal | Setting::Date)
-        });
-        if let Some(mark) = self.decimal {
-            let with_detected_mark: HashSet<String> =
-                decimals.keys().map(|name| column_key(name)).collect();
-            let unresolved = wanted_columns
-                .iter()
-                .filter(|name| !with_detected_mark.contains(&column_key(name)));
-            unresolved
-                .for_each(|name| formats.entry(name.clone()).or_default().decimal = Some(mark));
-            ambiguous.retain(|unresolved| unresolved.setting != Setting::Decimal);
-        }
-        Findings { column_formats: formats, ambiguous, ..Findings::default() }
-    }
-
-    /// Returns the error in the first file that the job cannot use, with that file's own line numbers.
-    pub fn find_error(
-        &self,
-        paths: &[PathBuf],
-        spec: &DataSpec,
-        assets: &Assets,
-    ) -> Option<SimulationError> {
-        let numbers = NumberColumns::from_spec(spec);
-        let check = |path: &PathBuf| self.detect_file_format(path, &numbers)?.check(spec, assets);
-        paths.iter().find_map(|path| check(path).err())
-    }
-}
-
-/// Returns the columns from which the number format of `wanted_columns` is inferred. If the file's delimiter is not a
-/// comma, the result is all of the file's columns. Otherwise only `wanted_columns` are used, because `"1,5"` in another
-/// column may be a list of two codes instead of a decimal number.
-pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) -> Vec<String> {
-    let separator = table.notes().dialect.and_then(|form| form.delimiter);
-    let (mut names, mut others) = (wanted_columns.to_vec(), Vec::new());
-    if !wanted_columns.is_empty() && separator.is_some_and(|separator| separator != b',') {
-        let wanted_columns: HashSet<String> =
-            wanted_columns.iter().map(|name| column_key(name)).collect();
-        others = table.names().unwrap_or_default();
-        others.retain(|name| !wanted_columns.contains(&column_key(name)));
-    }
-    names.extend(others);
-    names
 }
 
 /// Returns the rules of a table's card. A program wrote an embedded card, so that counts as a proposal.
@@ -493,11 +412,6 @@ pub fn rules_of(card: &CardFile) -> CardRules {
     } else {
         CardRules::new(&card.codebook)
     }
-}
-
-/// Returns whether the ambiguity must be resolved by setting the decimal mark.
-fn is_about_decimals(unresolved: &Ambiguity) -> bool {
-    unresolved.setting == Setting::Decimal && unresolved.asks_for_setting
 }
 
 #[cfg(test)]

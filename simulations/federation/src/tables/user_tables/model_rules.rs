@@ -5,24 +5,31 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use serde_json::json;
 use tributary_data::mapping::CardRules;
 use tributary_data::source::column_key;
+use tributary_data::source::survey::Notation;
 use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::DataSpec;
 use tributary_model_files::export::read_metadata;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::reading::{ReadingRules, column_names};
 
-use super::TableFormat;
+use super::{TableFile, TableFormat};
 use crate::error::{SimulationError, write_file};
 
 /// The summary of a run. Up to release 0.6.0, only this file had the format of the run's tables.
 const SUMMARY: &str = "summary.json";
 
 impl TableFormat {
-    /// Returns the rules for a model that reads `data`. `formats` are those of its training tables, with their cards. The row
-    /// filter and the rules of other columns are left out, because they may quote cells and change no prediction.
-    pub fn to_reading_rules(formats: &[Self], data: &DataSpec) -> ReadingRules {
+    /// Returns the rules for a model that reads `data`. `formats` and `notations` are those of its training tables, with
+    /// their cards. The row filter and the rules of other columns are left out, because they may quote cells and change no
+    /// prediction.
+    pub fn to_reading_rules(
+        formats: &[Self],
+        notations: &[Notation],
+        data: &DataSpec,
+    ) -> ReadingRules {
         let cards: Vec<Codebook> =
             formats.iter().map(|format| format.card.clone().unwrap_or_default()).collect();
         let keys: BTreeSet<String> =
@@ -30,6 +37,10 @@ impl TableFormat {
         let mut settings = Self {
             rows: None,
             period_filter: None,
+            // The notations hold these, under a key that earlier releases ignore.
+            date: None,
+            first_year: None,
+            trained: Vec::new(),
             ..formats.first().cloned().unwrap_or_default()
         };
         settings.columns.retain(|name, _| keys.contains(&column_key(name)));
@@ -41,8 +52,14 @@ impl TableFormat {
                 settings.card.get_or_insert_default().columns.insert(name, listed);
             }
         }
-        let tables = (settings != Self::default()).then(|| serde_json::json!(settings));
-        ReadingRules { tables, ..ReadingRules::from_cards(data, &cards) }
+        let tables = (settings != Self::default()).then(|| json!(settings));
+        let notations =
+            notations.iter().map(|table| table.clone().retaining(|key| keys.contains(key)));
+        // The model does not say which agency has which notation.
+        let notations: BTreeSet<String> = notations.map(|table| json!(table).to_string()).collect();
+        let notations =
+            (!notations.is_empty()).then(|| format!("[{}]", Vec::from_iter(notations).join(",")));
+        ReadingRules { tables, notations, ..ReadingRules::from_cards(data, &cards) }
     }
 
     /// Returns the format in which a model with these `rules` expects `table`. If the model's file has none, the summary in
@@ -73,7 +90,12 @@ impl TableFormat {
         let settings = rules.tables.clone().map(serde_json::from_value::<Self>).transpose();
         let settings = settings.map_err(|error| refuse(error.to_string()))?.unwrap_or_default();
         settings.check().map_err(refuse)?;
-        Ok(settings.with_columns_of(&rules.card))
+        // The numbers and dates of a pooled table are already converted.
+        let notations = rules.notations.as_deref().filter(|_| !notations_path(table).exists());
+        let notations = notations.map(serde_json::from_str::<Vec<Notation>>).transpose();
+        let notations = notations.map_err(|error| refuse(error.to_string()))?.unwrap_or_default();
+        notations.iter().try_for_each(Notation::check).map_err(refuse)?;
+        Ok(settings.with_columns_of(&rules.card).with_notations(notations))
     }
 
     /// Like [`Self::from_reading_rules`], for the model in `folder`. A pretrained model has the default format.
@@ -85,6 +107,14 @@ impl TableFormat {
         let rules = ReadingRules::from_metadata(&metadata)
             .map_err(|error| SimulationError::results(folder, error))?;
         Self::from_reading_rules(rules.as_ref(), folder, table)
+    }
+
+    /// Lets the notations of the model in `folder` settle what `table` leaves ambiguous.
+    ///
+    /// # Errors
+    /// If the model's rules are invalid.
+    pub fn with_notations_of(self, folder: &Path, table: &Path) -> Result<Self, SimulationError> {
+        Ok(self.with_notations(Self::from_model_folder(folder, table)?.trained))
     }
 
     /// Adds the columns of `card` to the descriptions, in place of those that it describes.
@@ -105,18 +135,22 @@ impl TableFormat {
     }
 
     /// Notes beside a `pooled` table, whose cells are already converted, how its `sources` were read.
-    pub(crate) fn record_sources<'a>(
+    pub(crate) fn record_sources(
         &self,
         pooled: &Path,
-        sources: impl Iterator<Item = &'a Path>,
+        sources: &[&TableFile],
     ) -> Result<(), SimulationError> {
-        let formats: Vec<Self> =
-            sources.map(|table| self.clone().with_card_of(&[table.to_owned()])).collect();
+        let notations = Vec::from_iter(sources.iter().map(|file| &file.notation));
+        write_file(&notations_path(pooled), json!(notations).to_string().as_bytes())?;
+        let settings = self.clone().with_notations(Vec::new());
+        let with_card =
+            |file: &&TableFile| settings.clone().with_card_of(std::slice::from_ref(&file.path));
+        let formats: Vec<Self> = sources.iter().map(with_card).collect();
         let path = sources_path(pooled);
         if !path.exists() && formats.iter().all(|format| *format == Self::default()) {
             return Ok(());
         }
-        write_file(&path, serde_json::json!(formats).to_string().as_bytes())
+        write_file(&path, json!(formats).to_string().as_bytes())
     }
 
     /// Returns the formats of the files from which `table` was pooled, with this format's further rules. For any other table,
@@ -139,6 +173,17 @@ impl TableFormat {
             }
         }
         formats
+    }
+}
+
+impl TableFile {
+    /// Returns the notations of the files from which this table was pooled, or else its own.
+    pub fn source_notations(&self) -> Vec<Notation> {
+        let recorded = read_json(&notations_path(&self.path))
+            .and_then(|list| serde_json::from_value::<Vec<Notation>>(list).ok());
+        // Tables that were pooled as texts have no notation.
+        let is_known = |list: &Vec<Notation>| list.iter().any(|one| *one != Notation::default());
+        recorded.filter(is_known).unwrap_or_else(|| vec![self.notation.clone()])
     }
 }
 
@@ -169,6 +214,10 @@ pub fn read_in_any_format<T>(
 
 fn sources_path(pooled: &Path) -> PathBuf {
     pooled.with_extension("sources.json")
+}
+
+fn notations_path(pooled: &Path) -> PathBuf {
+    pooled.with_extension("notations.json")
 }
 
 fn read_json(path: &Path) -> Option<serde_json::Value> {

@@ -5,6 +5,7 @@ use std::fs;
 use parquet::data_type::{ByteArray, ByteArrayType};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
+use tributary_data::Assets;
 use tributary_job::JobSpec;
 use tributary_job::spec::LabelSpec;
 
@@ -78,7 +79,7 @@ fn read(extension: &str, content: &[u8], settings: &str) -> Result<String, Strin
     let user_tables = folder(&dir.path().join("own"), extension, content, settings);
     let data = user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false);
     let data = data.map_err(|e| e.to_string())?;
-    assert_eq!(data == user_tables.original_dir(), user_tables.are_plain(&job));
+    assert_eq!(data.root() == user_tables.original_dir().root(), user_tables.are_plain(&job));
     let source_error = user_tables.find_error(&job.agencies, &job.data, &Assets::none());
     match data.load(&job.agencies, &job.data) {
         Ok(_) => assert!(source_error.is_none()),
@@ -166,6 +167,19 @@ fn settings_resolve_formats_that_cannot_be_detected() {
         let problem = toml::from_str::<TableFormat>(settings).unwrap().check().unwrap_err();
         assert!(problem.starts_with(expected), "{problem}");
     }
+}
+
+#[test]
+fn training_tables_settle_what_the_test_table_leaves_ambiguous() {
+    let (dir, job) = (tempfile::tempdir().unwrap(), job());
+    let training = spreadsheet_export("\t", ",", "");
+    let user_tables = folder(&dir.path().join("own"), "csv", training.as_bytes(), "");
+    let test = "größe\tstadt\tzahl\tereignis\ttage\n8.500\tUlm\t1.204\t1\t3\n";
+    fs::write(dir.path().join("own/test.csv"), test).unwrap();
+    let data =
+        user_tables.prepare_data(&job, DataDir::new(dir.path().join("data")), false).unwrap();
+    assert!(fs::read_to_string(data.test()).unwrap().ends_with("\n8500,Ulm,1204,1,3\n"));
+    assert_eq!(serde_json::json!(data.notations()[0]).to_string(), r#"{"decimal":","}"#);
 }
 
 #[test]
@@ -331,15 +345,36 @@ fn a_folder_of_parts_is_found_and_each_part_keeps_its_encoding() {
 }
 
 #[test]
+fn a_scenario_counts_only_the_last_versions_and_its_model_does_not_store_that() {
+    let dir = tempfile::tempdir().unwrap();
+    let (from, to) = (dir.path().join("from.csv"), dir.path().join("to.csv"));
+    fs::write(&from, "x,id\na,1\nb,2\nc,1\n").unwrap();
+    let format: TableFormat =
+        toml::from_str("key = { column = 'id', repeats = 'versions' }").unwrap();
+    assert_eq!(format.section(), None);
+    let file = format.detect_file_format(&from, &NumberColumns::none());
+    let dropped = crate::tables::partition::write_plain(&file.unwrap(), &to).unwrap();
+    assert_eq!(
+        (fs::read_to_string(to).unwrap().as_str(), dropped.filtered),
+        ("x,id\nb,2\nc,1\n", 1)
+    );
+}
+
+#[test]
 fn a_job_that_names_periods_reads_only_their_rows() {
     let (dir, mut job) = (tempfile::tempdir().unwrap(), job());
     job.periods = vec!["2026-Q1".parse().unwrap()];
-    assert!(TableFormat::default().in_periods_of(&job).unwrap_err().contains("first_entry"));
+    assert!(TableFormat::default().in_periods_of(&job, &[]).unwrap_err().contains("first_entry"));
     let (from, to) = (dir.path().join("from.csv"), dir.path().join("to.csv"));
     fs::write(&from, "x,entered\na,2025-12-31\nb,2026-03-31\nc,2026-04-01\nd,\n").unwrap();
     let format: TableFormat = toml::from_str("first_entry = 'entered'").unwrap();
-    let file =
-        format.in_periods_of(&job).unwrap().detect_file_format(&from, &NumberColumns::none());
+    let format = format.in_periods_of(&job, &[]).unwrap();
+    let tables = [from.clone(), dir.path().join("other.csv")];
+    fs::write(dir.path().join("from.card.toml"), "first_entry = 'entered'").unwrap();
+    assert_eq!(TableFormat::default().in_periods_of(&job, &tables).unwrap(), format);
+    fs::write(dir.path().join("other.card.toml"), "first_entry = 'seen'").unwrap();
+    assert!(TableFormat::default().in_periods_of(&job, &tables).is_err());
+    let file = format.detect_file_format(&from, &NumberColumns::none());
     let dropped = crate::tables::partition::write_plain(&file.unwrap(), &to).unwrap();
     assert_eq!(
         (fs::read_to_string(to).unwrap().as_str(), dropped.filtered),

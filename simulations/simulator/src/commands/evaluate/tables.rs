@@ -10,7 +10,7 @@ use tributary_analysis_client::evaluation::{Candidate, EvaluateArgs, PlannedJob}
 use tributary_data::source::table_name;
 use tributary_drafting::sanitise_name;
 use tributary_federation::SimulationError;
-use tributary_federation::query::{FileSettings, LocalFiles, catalogue};
+use tributary_federation::query::{LocalFiles, catalogue};
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, read_in_any_format,
@@ -36,7 +36,7 @@ pub(super) struct Tables<'a> {
     format: TableFormat,
     /// The folder with the agencies' own tables, if `table` pools them.
     agency_folders: Option<&'a Path>,
-    settings: &'a FileSettings,
+    settings: &'a TableFormat,
     scratch: &'a Path,
 }
 
@@ -79,7 +79,7 @@ impl<'a> Tables<'a> {
         let of_run = trained
             .map(|model| TableFormat::from_model_folder(Path::new(&model.base), &table))
             .transpose()?;
-        let formats = settings.tables.candidates_from_run(&of_run.unwrap_or_default());
+        let formats = settings.candidates_from_run(&of_run.unwrap_or_default());
         let options = Options { site: args.site.clone(), ..options_of_new(args, &table)? };
         let (split, format) = read_in_any_format(&formats, |format| {
             let options = Options { tables: format.clone(), ..options.clone() };
@@ -126,17 +126,16 @@ impl<'a> Tables<'a> {
         let source = self.agency_folders.unwrap_or(&self.table);
         let of_run = TableFormat::from_model_folder(Path::new(&job.candidate.base), source)?;
         let numbers = NumberColumns::from_spec(&job.data);
-        read_in_any_format(&self.settings.tables.candidates_from_run(&of_run), |format| {
+        read_in_any_format(&self.settings.candidates_from_run(&of_run), |format| {
             let Some(folder) = self.agency_folders else {
                 TextTable::open(&format.detect_file_format(source, &numbers)?)?;
                 return scenario_text(source, out, self.split.site.as_deref(), format, true);
             };
-            let settings = FileSettings { tables: format.clone(), ..self.settings.clone() };
             let table = out.join(POOLED_TABLE);
             let optional = Vec::from_iter(job.data.optional_columns().map(str::to_owned));
             let roles = catalogue::PooledRoles { optional: &optional, texts: &[] };
             let pooled =
-                catalogue::pool_for_job(folder, &self.name, &settings, &numbers, roles, &table)?;
+                catalogue::pool_for_job(folder, &self.name, format, &numbers, roles, &table)?;
             scenario_text(&table, out, Some(&pooled.site), &TableFormat::default(), true)
         })
     }
