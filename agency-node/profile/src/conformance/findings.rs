@@ -17,9 +17,28 @@ const SERIOUS_SHARE_OUT_OF_BOUNDS: f64 = 0.25;
 /// From this share of the rows on, very frequent person identifiers are serious. A few real persons may have many rows.
 const SERIOUS_SHARE_OF_PLACEHOLDERS: f64 = 0.25;
 
+/// What a finding is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FindingKind {
+    /// Entries of a folder that jobs cannot use.
+    UnusableFiles,
+    /// Malformed rows.
+    UnreadableRows,
+    /// A table without rows.
+    NoRows,
+    /// A column that the table lacks.
+    AbsentColumn,
+    /// Person identifiers that differ only in spelling.
+    IdentifierVariants,
+    /// The values of cells.
+    Values,
+}
+
 /// A way in which a table does not fit its codebook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
+    /// What the finding is about.
+    pub kind: FindingKind,
     /// The column, unless only another export of the table can resolve the finding.
     pub column: Option<String>,
     /// Whether results are probably wrong until the table, its mapping or its card is corrected.
@@ -37,6 +56,7 @@ impl Finding {
         let all = files.used + unusable;
         let folder = if has_folder { ", including a whole subfolder" } else { "" };
         Some(Self {
+            kind: FindingKind::UnusableFiles,
             column: None,
             is_serious: has_folder || reaches(unusable, all, SERIOUS_SHARE),
             text: format!(
@@ -73,22 +93,35 @@ impl Conformance {
                 describe_part(self.unreadable_rows, all_rows)
             );
             let is_serious = reaches(self.unreadable_rows, all_rows, SERIOUS_SHARE);
-            findings.push(Finding { column: None, is_serious, text });
+            findings.push(Finding {
+                kind: FindingKind::UnreadableRows,
+                column: None,
+                is_serious,
+                text,
+            });
         } else if self.rows == 0 {
             let text = "the table has no rows, so it adds only noise to every result".to_owned();
-            findings.push(Finding { column: None, is_serious: true, text });
+            findings.push(Finding {
+                kind: FindingKind::NoRows,
+                column: None,
+                is_serious: true,
+                text,
+            });
         }
+        let remark =
+            |text| Finding { kind: FindingKind::Values, column: None, is_serious: false, text };
         findings.extend(self.non_records.map(|skipped| {
             let share = format_share(skipped.rows, self.rows + self.unreadable_rows + skipped.rows);
             let text = format!(
                 "{skipped} ({share} of the table). Researchers cannot see this: check that none is a record, and that \
                  no other totals remain"
             );
-            Finding { column: None, is_serious: false, text }
+            remark(text)
         }));
         let warnings = self.excluded_values.iter().chain(&self.picture_depth).cloned();
-        findings.extend(warnings.map(|text| Finding { column: None, is_serious: false, text }));
+        findings.extend(warnings.map(remark));
         findings.extend(self.absent.iter().map(|name| Finding {
+            kind: FindingKind::AbsentColumn,
             column: Some(name.clone()),
             is_serious: true,
             text: format!("{name}: the table has no such column"),
@@ -96,6 +129,7 @@ impl Conformance {
         if let Some(person) = codebook.person.as_ref().filter(|_| self.persons.placeholder_rows > 0)
         {
             findings.push(Finding {
+                kind: FindingKind::Values,
                 column: Some(person.clone()),
                 is_serious: reaches(self.persons.placeholder_rows, self.rows, SERIOUS_SHARE_OF_PLACEHOLDERS),
                 text: format!(
@@ -121,6 +155,7 @@ impl PersonCounts {
     #[must_use]
     pub fn find_variants(&self, person: &str) -> Option<Finding> {
         (self.variants > 0).then(|| Finding {
+            kind: FindingKind::IdentifierVariants,
             column: None,
             is_serious: reaches(self.variants, self.identifiers, SERIOUS_SHARE),
             text: format!(
@@ -144,7 +179,12 @@ impl ColumnCounts {
         let mut findings = Vec::new();
         let mut add = |is_serious: bool, problem: String| {
             let text = format!("{}: {problem}", self.name);
-            findings.push(Finding { column: Some(self.name.clone()), is_serious, text });
+            findings.push(Finding {
+                kind: FindingKind::Values,
+                column: Some(self.name.clone()),
+                is_serious,
+                text,
+            });
         };
         if self.missing == self.rows && self.rows > 0 {
             add(true, "every value is missing".to_owned());
@@ -240,6 +280,7 @@ impl ColumnCounts {
         let (_, card) = codebook.column(&self.name)?;
         let is_absent = card.date.as_ref()?.time && self.range.is_some() && !self.has_times;
         is_absent.then(|| Finding {
+            kind: FindingKind::Values,
             column: Some(self.name.clone()),
             is_serious: false,
             text: format!(

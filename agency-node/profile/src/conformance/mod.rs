@@ -22,7 +22,7 @@ use tributary_data::source::{
 use tributary_job::catalogue::{Codebook, ColumnCard, PICTURE, pixel_index};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
-pub use self::findings::{Finding, format_share};
+pub use self::findings::{Finding, FindingKind, format_share};
 use self::persons::PersonCounter;
 pub use self::persons::{PersonCounts, count_persons};
 pub use self::renames::{Renames, propose_renames};
