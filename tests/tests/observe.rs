@@ -242,6 +242,11 @@ fn status_and_health_report_a_stopped_daemon_a_lost_session_and_a_missing_file()
     assert_eq!(status["daemon"]["connected"], true, "{status}");
     let problem = status["datasets"][0]["problem"].as_str().unwrap();
     assert!(problem.contains("toy.csv cannot be read"), "{problem}");
+    assert_eq!(status["open_problems"][0]["code"], "unreadable_source", "{status}");
+    tributary_tests::eventually("the daemon notices it without a job", SHORT_TIMEOUT, || {
+        let is_notified = node.audit().iter().any(|entry| entry.kind == "problem-opened");
+        is_notified.then_some(()).ok_or("no event")
+    });
 
     federation.aggregator.kill();
     let deadline = Instant::now() + SHORT_TIMEOUT;

@@ -11,6 +11,7 @@ use tributary_daemon::keys::signing_key;
 use tributary_data::Assets;
 use tributary_dp::SecretRng;
 use tributary_model_files::merged::job_of_weights;
+use tributary_model_files::release_list::ReleaseList;
 use tributary_secagg::{Identity, VerifyingKey};
 use tributary_training::TrainerKind;
 use tributary_training::remote::{Library, Program};
@@ -244,6 +245,20 @@ impl DataDir {
     /// The signed releases that this agency has received.
     pub fn releases(&self) -> ReleaseStore {
         ReleaseStore::in_dir(&self.0)
+    }
+
+    /// Reads the list of releases that the daemon has stored.
+    pub(crate) fn release_list(&self) -> anyhow::Result<ReleaseList> {
+        let path = self.releases().list_path();
+        let remedy =
+            || format!("cannot use {}: restart the daemon, which fetches it again", path.display());
+        let Some(signed) = tributary_files::if_exists(std::fs::read(&path)).with_context(remedy)?
+        else {
+            return Ok(ReleaseList::default());
+        };
+        let config = self.config()?;
+        let aggregator = VerifyingKey::from_hex(&config.aggregator_key)?;
+        ReleaseList::from_signed(&signed, aggregator, &config.agency).with_context(remedy)
     }
 
     /// Returns this node's trainer configuration.

@@ -16,6 +16,7 @@ mod fixtures;
 pub mod monitoring;
 pub mod policy_file;
 mod prepared;
+mod problems;
 pub mod program;
 pub mod renewal;
 #[warn(clippy::indexing_slicing)]

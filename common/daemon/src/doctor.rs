@@ -59,9 +59,13 @@ pub struct Finding {
     pub check: &'static str,
     /// The dataset, agency or operation that the finding concerns, if any.
     pub subject: Option<String>,
+    /// The code of the node's open problem that the finding reports, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
     /// Description of the finding.
     pub message: String,
-    /// The shell command that fixes the problem. Words in capitals are placeholders for the operator to fill in.
+    /// The shell command that fixes the problem, or an instruction if the operator has to choose. Words in capitals are
+    /// placeholders for the operator to fill in.
     pub fix: Option<String>,
 }
 
@@ -174,8 +178,9 @@ impl Report {
         for (label, findings) in [("problem", &self.problems), ("note", &self.notes)] {
             for finding in findings {
                 let message = finding.message.replace('\n', "\n    ");
+                let code = finding.code.as_ref().map(|code| format!(" {code}")).unwrap_or_default();
                 // Writing to a string does not fail.
-                let _ = writeln!(text, "{label} [{}]: {message}", finding.name());
+                let _ = writeln!(text, "{label} [{}]{code}: {message}", finding.name());
                 if let Some(fix) = &finding.fix {
                     let _ = writeln!(text, "  fix: {fix}");
                 }
@@ -214,7 +219,11 @@ impl Report {
 
     fn ignore(&mut self, names: &[String]) {
         let is_ignored = |finding: &mut Finding| {
-            names.iter().any(|name| name == finding.check || *name == finding.name())
+            names.iter().any(|name| {
+                name == finding.check
+                    || *name == finding.name()
+                    || Some(name) == finding.code.as_ref()
+            })
         };
         self.notes.extend(self.problems.extract_if(.., is_ignored));
     }
@@ -227,7 +236,8 @@ fn push<'a>(
 ) -> &'a mut Finding {
     let index = list.len();
     // The alternate format (`{:#}`) of an error includes its causes.
-    list.push(Finding { check, subject: None, message: format!("{message:#}"), fix: None });
+    let message = format!("{message:#}");
+    list.push(Finding { check, subject: None, code: None, message, fix: None });
     &mut list[index]
 }
 
@@ -240,7 +250,8 @@ mod tests {
         let report = || {
             let mut report = Report::default();
             report.problem("card", "a has no card", "write one").with_subject("a");
-            report.problem("card", "b has no card", "write one").with_subject("b");
+            report.problem("card", "b has no card", "write one").with_subject("b").code =
+                Some("no_card".to_owned());
             report.note("mode", "a sample note");
             report
         };
@@ -256,5 +267,6 @@ mod tests {
         assert_eq!(outcome(&["mode", "car"]).unwrap_err(), "2 blocking problems found");
         assert_eq!(outcome(&["card:a"]).unwrap_err(), "1 blocking problem found");
         assert_eq!(outcome(&["card"]), Ok(()));
+        assert_eq!(outcome(&["card:a", "no_card"]), Ok(()));
     }
 }

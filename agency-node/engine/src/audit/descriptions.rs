@@ -37,6 +37,9 @@ impl Event {
                 "the export of the dataset {dataset} may be broken, and job {} is spending budget on it: see `tributary node status`",
                 short_hash(job)
             ),
+            Self::ProblemOpened { code, subject, .. } => {
+                format!("{subject} has the open problem {code}: see `tributary node status`")
+            }
             Self::JobResumed { job, grounds, .. } => {
                 format!("job {} resumed: {grounds}", short_hash(job))
             }

@@ -1,6 +1,8 @@
 //! Compares a folder of converted texts with its documents. The result is exact, so it must never affect a job.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -20,12 +22,18 @@ pub(crate) struct Conversion {
 impl Conversion {
     /// Reads the log in `texts`, if there is one. The folder's inventory reports a log that cannot be read.
     pub(crate) fn find(texts: &Path) -> Option<Self> {
+        let documents = Self::find_documents(texts)?;
         let log = std::fs::read_to_string(texts.join(CONVERSION_LOG)).ok()?;
-        let header: serde_json::Value = serde_json::from_str(log.lines().next()?).ok()?;
-        let documents = PathBuf::from(header.get("folder")?.as_str()?);
         let entries = log.lines().filter_map(|line| serde_json::from_str::<LogEntry>(line).ok());
         let hashes = entries.map(|entry| (entry.file_hex, entry.file_sha256)).collect();
         Some(Self { documents, texts: texts.to_owned(), hashes })
+    }
+
+    /// Returns the folder from which `texts` was converted, if it was.
+    pub(crate) fn find_documents(texts: &Path) -> Option<PathBuf> {
+        let log = BufReader::new(File::open(texts.join(CONVERSION_LOG)).ok()?);
+        let header: serde_json::Value = serde_json::from_str(&log.lines().next()?.ok()?).ok()?;
+        Some(PathBuf::from(header.get("folder")?.as_str()?))
     }
 
     /// Returns the command that repeats the conversion.
@@ -97,20 +105,6 @@ impl Conversion {
 /// Returns the command that converts `documents` into `texts`.
 pub(crate) fn convert_command(documents: &Path, texts: &Path) -> String {
     format!("tributary node dataset convert {} --out {}", quoted(documents), quoted(texts))
-}
-
-/// Logs a warning if `texts` is out of date. It uses a thread, so that a large or hanging folder holds up no job.
-pub(crate) fn log_changes(texts: &Path) {
-    let Some(conversion) = Conversion::find(texts) else { return };
-    let compare = move || {
-        let changes = conversion.describe_changes().unwrap_or_else(|error| Some(error.to_string()));
-        if let Some(changes) = changes {
-            tracing::warn!("{changes}: run `{}`", conversion.command());
-        }
-    };
-    if let Err(error) = std::thread::Builder::new().spawn(compare) {
-        tracing::warn!(%error, "the texts could not be compared with their documents");
-    }
 }
 
 /// The fields of the converter's `Entry` that identify a document.

@@ -1,15 +1,7 @@
 //! Compares a table's size with its declared number of records, for the agency's own staff only.
 //!
 //! All parties choose the integer range of their sums from the declared number, and larger totals are clamped. Other
-//! parties must not learn whether a total was clamped, because that reveals something about the row count. Counting
-//! requires reading the table, so the daemon saves the table's row count in a small file for the `status` command
-//! whenever a query reads all rows.
-
-use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
-
-use crate::state::storage::DatasetRow;
+//! parties must not learn whether a total was clamped, because that reveals something about the row count.
 
 /// The smallest default declared count.
 const MIN_DEFAULT_RECORDS: u64 = 100;
@@ -35,86 +27,46 @@ pub fn default_for(rows: u64) -> u64 {
     numbers.find(|number| *number >= with_headroom).unwrap_or(with_headroom)
 }
 
-/// File in the data directory with the daemon's latest row count of each dataset.
-const ROW_COUNTS_FILE: &str = "rows.json";
-
-/// Returns a warning if a table has more rows than declared.
-pub fn excess_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
+/// Describes a table that has more rows than declared.
+pub(crate) fn describe_excess(declared: u64, rows: u64) -> Option<String> {
     (rows > declared).then(|| {
         format!(
             "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: in query \
              answers, counts may be clipped, which also makes sums and means wrong. Training may leave rows out or \
-             take steps that are too large. Declare more, with room for growth: `tributary node dataset declare \
-             {dataset} --declared-records N`"
+             take steps that are too large"
         )
     })
 }
 
-/// Returns a warning if a table has more, or far fewer, rows than declared.
-pub fn size_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
-    let shortfall_warning = || {
+/// Returns the remedy for such a table.
+pub(crate) fn excess_remedy(dataset: &str) -> String {
+    format!(
+        "Declare more, with room for growth: `tributary node dataset declare {dataset} --declared-records N`"
+    )
+}
+
+/// Returns a warning with its remedy if a table has more rows than declared.
+pub fn excess_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
+    describe_excess(declared, rows).map(|excess| format!("{excess}. {}", excess_remedy(dataset)))
+}
+
+/// Returns a warning if a table has far fewer rows than declared. Even the smallest tables get the smallest default.
+pub fn shortfall_warning(declared: u64, rows: u64) -> Option<String> {
+    (declared != MIN_DEFAULT_RECORDS && rows < declared / 2).then(|| {
         format!(
             "the table has {rows} rows, less than half of the {declared} that are declared: was the file copied \
              completely?"
         )
-    };
-    // Do not warn if the declared count is the smallest default, because even the smallest tables get that count.
-    let is_far_below = declared != MIN_DEFAULT_RECORDS && rows < declared / 2;
-    excess_warning(dataset, declared, rows).or_else(|| is_far_below.then(shortfall_warning))
-}
-
-/// Returns the daemon's latest row count of each dataset.
-pub fn recorded_counts(data_dir: &Path) -> BTreeMap<String, u64> {
-    let text = std::fs::read(data_dir.join(ROW_COUNTS_FILE)).unwrap_or_default();
-    serde_json::from_slice(&text).unwrap_or_default()
-}
-
-/// Reports a dataset's row count to the log and to `status`.
-#[derive(Debug)]
-pub struct RowCountWatch {
-    data_dir: PathBuf,
-    dataset: String,
-    declared: u64,
-}
-
-impl RowCountWatch {
-    /// Creates the watch for a registered dataset.
-    pub fn new(data_dir: &Path, row: &DatasetRow) -> Self {
-        let (data_dir, dataset) = (data_dir.to_owned(), row.name.clone());
-        Self { data_dir, dataset, declared: row.declared_records }
-    }
-
-    /// Records the rows that a query has read. Those of some periods can show an excess, but no shortfall.
-    pub fn record_read(&self, rows: u64, is_partial: bool) {
-        self.record_count(if is_partial { rows.max(self.declared) } else { rows });
-    }
-
-    /// Records the table's current row count.
-    pub fn record_count(&self, rows: u64) {
-        if let Some(remark) = size_warning(&self.dataset, self.declared, rows) {
-            tracing::warn!("dataset {}: {remark}", self.dataset);
-        }
-        let mut counts = recorded_counts(&self.data_dir);
-        counts.insert(self.dataset.clone(), rows);
-        let text = serde_json::to_vec(&counts).unwrap_or_default();
-        // Always write the file, so that a query's duration does not reveal whether the count changed. On a full disk,
-        // only `status` is affected.
-        let _ = replace_without_sync(&self.data_dir.join(ROW_COUNTS_FILE), &text);
-    }
-}
-
-/// Replaces a file that only its owner may read, without making a query wait for the disk. If a power failure empties
-/// the file, `status` shows no row count until the next query.
-pub(super) fn replace_without_sync(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    let pending = tributary_files::with_suffix(path, ".new");
-    tributary_files::if_exists(std::fs::remove_file(&pending))?;
-    tributary_files::create_new(&pending, 0o600)?.write_all(content)?;
-    std::fs::rename(&pending, path)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn size_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
+        excess_warning(dataset, declared, rows).or(shortfall_warning(declared, rows))
+    }
 
     #[test]
     fn row_count_mismatch_warning_gives_the_remedy() {
@@ -147,25 +99,5 @@ mod tests {
         }
         // No warning if the difference arises only because the table is small.
         assert_eq!(size_warning("d", default_for(3), 3), None);
-    }
-
-    #[test]
-    fn latest_row_count_is_recorded_per_dataset() {
-        let dir = tempfile::tempdir().unwrap();
-        assert!(recorded_counts(dir.path()).is_empty());
-        let watch = |dataset: &str| RowCountWatch {
-            data_dir: dir.path().to_owned(),
-            dataset: dataset.to_owned(),
-            declared: 10,
-        };
-        for (dataset, rows) in [("a", 4), ("b", 5), ("a", 12)] {
-            watch(dataset).record_count(rows);
-        }
-        assert_eq!(
-            recorded_counts(dir.path()),
-            BTreeMap::from([("a".to_owned(), 12), ("b".to_owned(), 5)])
-        );
-        std::fs::write(dir.path().join(ROW_COUNTS_FILE), "{").unwrap();
-        assert!(recorded_counts(dir.path()).is_empty());
     }
 }

@@ -4,7 +4,7 @@
 //! editing or by a new export, may go undetected, so the agency's staff must still check for themselves whether two
 //! tables contain the same people.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;
@@ -12,7 +12,7 @@ use std::path::Path;
 
 use aws_lc_rs::digest;
 
-use crate::state::storage::DatasetRow;
+use crate::state::storage::{DatasetRow, Source};
 
 /// The way in which a file duplicates a registered one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum DuplicateKind {
     Path,
     /// Another path to the same file (a hard link).
     Link,
-    /// A byte-for-byte copy of the registered file's current content, or of its content at registration.
+    /// A byte-for-byte copy of the registered records, as they are now or were at registration.
     Copy,
 }
 
@@ -32,6 +32,48 @@ impl std::fmt::Display for DuplicateKind {
             Self::Link => "is another path to a file that is already registered",
             Self::Copy => "is a copy of a file that is already registered",
         })
+    }
+}
+
+/// The hashes by which a copy of a file or folder is recognised. For a file, they are equal.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Content {
+    /// The [`content_hash`]. Earlier releases stored it at registration.
+    pub whole: String,
+    /// The hash of the files that hold records, without their names. A conversion's log, for example, differs in every copy.
+    pub records: String,
+}
+
+impl Content {
+    /// Reads each file once.
+    ///
+    /// # Errors
+    /// As [`content_hash`].
+    pub fn read(path: &Path, source: &Source) -> io::Result<Self> {
+        let files = source.records(path).map(|records| records.files()).unwrap_or_default();
+        let (files, mut hashes) = (HashSet::<_>::from_iter(files), Vec::new());
+        let whole = content_hash_by(path, &mut |file, _| {
+            let hash = file_hash(file)?;
+            hashes.extend(files.contains(file).then(|| hash.clone()));
+            Ok(hash)
+        })?;
+        hashes.sort_unstable();
+        let records = match hashes.as_slice() {
+            [] => whole.clone(),
+            [only] => only.clone(),
+            _ => hex::encode(digest::digest(&digest::SHA256, hashes.concat().as_bytes())),
+        };
+        Ok(Self { whole, records })
+    }
+
+    /// Whether both have the same files, or the same records.
+    pub fn is_copy_of(&self, other: &Self) -> bool {
+        self.whole == other.whole || self.records == other.records
+    }
+
+    /// Whether a dataset had this content at its registration.
+    pub fn was_registered_as(&self, row: &DatasetRow) -> bool {
+        row.content.as_ref().is_some_and(|stored| [&self.whole, &self.records].contains(&stored))
     }
 }
 
@@ -91,28 +133,16 @@ pub fn file_hash(path: &Path) -> io::Result<String> {
     }
 }
 
-/// Returns every registered dataset whose file is the one at `path` or a copy of it. `content` is that file's
-/// `content_hash`. A registered file that cannot be read any more is compared by the hash that was stored at
+/// Returns every registered dataset whose file is the one at `path` or a copy of it. `content` is that file's.
+/// A registered file that cannot be read any more is compared by the hash that was stored at
 /// registration.
 pub fn duplicates_of<'a>(
     path: &Path,
-    content: &str,
+    content: &Content,
     registered: &'a [DatasetRow],
-) -> Vec<(&'a DatasetRow, DuplicateKind)> {
-    duplicates_by(path, content, registered, &mut |registered_path| {
-        content_hash(registered_path).ok()
-    })
-}
-
-/// Like `duplicates_of`, with a callback that supplies the registered datasets' hashes.
-fn duplicates_by<'a>(
-    path: &Path,
-    content: &str,
-    registered: &'a [DatasetRow],
-    hash: &mut dyn FnMut(&Path) -> Option<String>,
 ) -> Vec<(&'a DatasetRow, DuplicateKind)> {
     let metadata = std::fs::metadata(path).ok();
-    let mut duplicate_kind_of = |row: &DatasetRow| {
+    let duplicate_kind_of = |row: &DatasetRow| {
         let registered_path = Path::new(&row.path);
         if registered_path == path {
             return Some(DuplicateKind::Path);
@@ -123,41 +153,13 @@ fn duplicates_by<'a>(
         }
         let sizes_differ =
             both_metadata.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
-        let copy = row.content.as_deref() == Some(content)
+        let copy = content.was_registered_as(row)
             || (!sizes_differ
-                && hash(registered_path).is_some_and(|current_hash| current_hash == content));
+                && Content::read(registered_path, &row.source)
+                    .is_ok_and(|now| content.is_copy_of(&now)));
         copy.then_some(DuplicateKind::Copy)
     };
     registered.iter().filter_map(|row| Some((row, duplicate_kind_of(row)?))).collect()
-}
-
-/// Returns the pairs of registered datasets that are now duplicates, except those that `allowed` permits.
-pub fn conflicts(
-    registered: &[DatasetRow],
-    allowed: impl Fn(&str, &str) -> bool,
-) -> Vec<(&str, &str, DuplicateKind)> {
-    conflicts_by(registered, allowed, |path| content_hash(path).ok())
-}
-
-/// Like `conflicts`, with a callback `read` that returns a path's content hash. It is called at most once per path.
-fn conflicts_by(
-    registered: &[DatasetRow],
-    allowed: impl Fn(&str, &str) -> bool,
-    mut read: impl FnMut(&Path) -> Option<String>,
-) -> Vec<(&str, &str, DuplicateKind)> {
-    let (mut found, mut hashes) = (Vec::new(), HashMap::new());
-    let mut hash =
-        |path: &Path| hashes.entry(path.to_owned()).or_insert_with(|| read(path)).clone();
-    for (i, row) in registered.iter().enumerate() {
-        let (path, others) = (Path::new(&row.path), registered.get(i + 1..).unwrap_or_default());
-        let Some(content) = (!others.is_empty()).then(|| hash(path)).flatten() else { continue };
-        for (other, duplicate_kind) in duplicates_by(path, &content, others, &mut hash) {
-            if !allowed(&row.name, &other.name) {
-                found.push((row.name.as_str(), other.name.as_str(), duplicate_kind));
-            }
-        }
-    }
-    found
 }
 
 #[cfg(test)]
@@ -179,7 +181,7 @@ mod tests {
         };
         let registered = [row];
         let kind_of = |name: &str| {
-            let content = content_hash(&path(name)).unwrap();
+            let content = Content::read(&path(name), &Source::default()).unwrap();
             duplicates_of(&path(name), &content, &registered)
                 .first()
                 .map(|(_, duplicate_kind)| *duplicate_kind)
@@ -201,29 +203,33 @@ mod tests {
     }
 
     #[test]
-    fn files_that_became_copies_after_registration_are_found() {
+    fn a_copied_folder_is_recognised_by_the_files_that_are_read() {
         let dir = tempfile::tempdir().unwrap();
-        let row = |name: &str, text: &str| {
-            let path = dir.path().join(name);
-            std::fs::write(&path, text).unwrap();
-            let content = content_hash(&path).ok();
-            let path = path.to_str().unwrap().into();
-            let source = Default::default();
-            DatasetRow { name: name.into(), path, declared_records: 1, content, source }
+        let mapping = Some("file.pattern = '*.html !README'".to_owned());
+        let source = Source { kind: "texts".into(), mapping, ..Source::default() };
+        let make = |name: &str, text: &str| {
+            let folder = dir.path().join(name);
+            std::fs::create_dir(&folder).unwrap();
+            let own = format!("{name}.html.txt");
+            for (file, text) in
+                [("a.html.txt", "A"), (&own, text), (".conversion.jsonl", name), ("README", name)]
+            {
+                std::fs::write(folder.join(file), text).unwrap();
+            }
+            (Content::read(&folder, &source).unwrap(), folder)
         };
-        let registered = [row("a", "x\n1\n"), row("b", "x\n2\n"), row("c", "x\n3\n")];
-        assert_eq!(conflicts(&registered, |_, _| false), []);
-        std::fs::copy(&registered[2].path, &registered[0].path).unwrap();
-        assert_eq!(conflicts(&registered, |_, _| false), [("a", "c", DuplicateKind::Copy)]);
-        assert_eq!(conflicts(&registered, |a, b| (a, b) == ("a", "c")), []);
-        // Each file is hashed at most once. The last is not hashed, because its size differs from all others.
-        let (more, mut read) = ([&registered[..], &[row("d", "x\n44\n")]].concat(), 0);
-        let counting_hash = |path: &Path| {
-            read += 1;
-            content_hash(path).ok()
+        let ((first, path), copy, other) = (make("one", "B"), make("two", "B"), make("3", "C"));
+        let is_copy = |(content, folder): &(Content, std::path::PathBuf), stored: &str| {
+            let (name, path) = ("one".into(), path.to_str().unwrap().into());
+            let (stored, source) = (Some(stored.to_owned()), source.clone());
+            let row = DatasetRow { name, path, declared_records: 1, content: stored, source };
+            !duplicates_of(folder, content, &[row]).is_empty()
         };
-        assert_eq!(conflicts_by(&more, |_, _| false, counting_hash).len(), 1);
-        assert_eq!(read, 3);
+        assert!(is_copy(&copy, &first.whole) && !is_copy(&other, &first.whole));
+        let moved = dir.path().join("moved");
+        std::fs::rename(&path, &moved).unwrap();
+        assert!(is_copy(&copy, &first.records) && !is_copy(&other, &first.records));
+        assert!(is_copy(&(first.clone(), moved), &first.whole));
     }
 
     #[test]

@@ -16,6 +16,14 @@ use crate::state::storage::DatasetRow;
 /// Number of rows that are examined in a table without a header.
 const FIRST_ROWS: usize = 1000;
 
+/// How a file differs from its registration, with a description.
+pub enum Mismatch {
+    /// It cannot be opened with the stored settings.
+    Settings(String),
+    /// It lacks a column of its mapping or its card.
+    Columns(String),
+}
+
 /// Returns a message with the path and the cause if a registered file or folder cannot be opened.
 pub fn unreadable(row: &DatasetRow) -> Option<String> {
     File::open(&row.path).err().map(|error| format!("{} cannot be read: {error}", row.path))
@@ -35,9 +43,9 @@ pub fn can_read(row: &DatasetRow, columns: &[String]) -> bool {
     read().is_some()
 }
 
-/// Describes a mismatch between the table's columns and its mapping or dataset card, with the remedy. `card` is the
-/// published card's canonical text. Missing files, folders of texts or images, and databases are not checked.
-pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
+/// Finds a mismatch between the table and its mapping or dataset card. `card` is the published card's canonical text.
+/// Missing files, folders of texts or images, and databases are not checked.
+pub fn find_mismatch(row: &DatasetRow, card: Option<&str>) -> Option<Mismatch> {
     let kind = Kind::parse(&row.source.kind).ok()?;
     let is_file = !Path::new(&row.path).is_dir();
     let may_be_table_folder = !matches!(kind, Kind::Format(Format::Texts | Format::Images));
@@ -57,19 +65,12 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
             Ok(()) => empty_columns_problem(&mut table, columns),
         }
     };
-    let name = &row.name;
     if let Err(problem @ (DataError::Unsupported(_) | DataError::Unconverted(_))) = records.open() {
-        return Some(format!(
-            "the file cannot be read any more: {problem}. `tributary node dataset map {name} --mapping FILE` stores \
-             new settings"
-        ));
+        return Some(Mismatch::Settings(format!("the file cannot be read any more: {problem}")));
     }
     let mapped: Vec<String> = mapping.columns().map(str::to_owned).collect();
     if let Some(problem) = missing_columns_problem(&mapped) {
-        return Some(format!(
-            "the file no longer fits its mapping: {problem}. Correct the file, or the mapping: `tributary node dataset \
-             map {name} --mapping FILE`"
-        ));
+        return Some(Mismatch::Columns(format!("the file no longer fits its mapping: {problem}")));
     }
     let card = DatasetCard::from_canonical(card?).ok()?;
     let columns: Vec<String> = card.columns.keys().cloned().collect();
@@ -87,10 +88,7 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
             missing_hidden.join(", ")
         )
     };
-    Some(format!(
-        "the file does not match its card: {problem}{exposure_note}. Correct the file, map the column, or publish another \
-         card: `tributary node dataset card {name}`"
-    ))
+    Some(Mismatch::Columns(format!("the file does not match its card: {problem}{exposure_note}")))
 }
 
 /// Reports the columns whose value is missing in all of the first `FIRST_ROWS` rows.
@@ -143,14 +141,15 @@ mod tests {
             let path = path.to_str().unwrap().to_owned();
             let row =
                 DatasetRow { name: "d".into(), path, declared_records: 100, content: None, source };
-            column_problem(&row, Some(&card))
+            let (Mismatch::Settings(text) | Mismatch::Columns(text)) =
+                find_mismatch(&row, Some(&card))?;
+            Some(text)
         };
         assert_eq!(problem_for("t.csv", "ward,Readmit 30d\na,1\n", Some(MAPPING)), None);
         // The rows below the header do not matter.
         assert_eq!(problem_for("t.csv", "ward,Readmit 30d\n\"a,1,,,,\n", Some(MAPPING)), None);
         let mapped = problem_for("t.csv", "ward,Readmitted 30d\na,1\n", Some(MAPPING)).unwrap();
         assert!(mapped.contains("columns.back") && mapped.contains("Readmitted 30d"), "{mapped}");
-        assert!(mapped.contains("dataset map d"), "{mapped}");
         let card_problem = problem_for("t.csv", "wards,x\na,1\n", None).unwrap();
         assert!(
             card_problem.contains("card") && card_problem.contains("\"wards\""),
@@ -164,7 +163,7 @@ mod tests {
         assert!(renamed.contains("none of the first 1 rows has a value for \"ward\""), "{renamed}");
         assert_eq!(problem_for("t.csv", "", None), None);
         let broken = problem_for("t.zip", "PK\x03\x04", None).unwrap();
-        assert!(broken.contains("truncated") && broken.contains("dataset map"), "{broken}");
+        assert!(broken.contains("truncated"), "{broken}");
     }
 
     #[test]

@@ -2,9 +2,10 @@
 //! that job began.
 //!
 //! The findings are exact, so they are only for the agency's own staff, and the engine never learns them. Each job's
-//! counts are kept in a file that outlasts restarts. Commands and notifications read that file.
+//! counts are kept in a file that outlasts restarts. The list of open problems reads that file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use tributary_job::Job;
 use tributary_job::spec::{DataSpec, FeatureSpec, Scaling};
 use tributary_process::shell::quoted;
 
-use super::declared::replace_without_sync;
 use crate::clock::timestamp;
 
 /// The folder in the data directory with a file for each job.
@@ -39,11 +39,20 @@ pub(crate) struct Finding {
     pub(crate) dataset: String,
     /// When the job first loaded a table with a finding, since the last one without.
     pub(crate) since: String,
-    /// The problem and its remedy.
     pub(crate) message: String,
+    /// Empty in a file of an earlier release, whose message includes the remedy.
+    #[serde(default)]
+    pub(crate) remedy: String,
 }
 
-/// Compares a table that a job has loaded with the job's first sound table, and logs and stores the result.
+impl Finding {
+    /// Returns the message with its remedy.
+    pub(crate) fn describe(&self) -> String {
+        format!("{}. {}", self.message, self.remedy)
+    }
+}
+
+/// Compares a table that a job has loaded with the job's first sound table, and stores the result.
 pub(crate) fn observe(data_dir: &Path, job: &Job, data: &Dataset) {
     let (spec, path) = (job.spec(), path_of(data_dir, &job.hash().to_string()));
     let (earlier, counts) = (Stored::read(&path), Counts::new(&spec.data, data));
@@ -55,11 +64,14 @@ pub(crate) fn observe(data_dir: &Path, job: &Job, data: &Dataset) {
         let (dataset, job) = (spec.dataset.clone(), job.manifest().identifier());
         let message = format!(
             "the export of the dataset {dataset} may be broken: {problem}. Job {job} continues on this table and spends \
-             budget. Correct the export, which the node then reads by itself. If the table is right, delete {}",
+             budget"
+        );
+        let remedy = format!(
+            "Correct the export, which the node then reads by itself. If the table is right, delete {}",
             quoted(&path)
         );
-        tracing::warn!("{message}");
-        Finding { dataset, since: earlier.finding.map_or_else(timestamp, |finding| finding.since), message }
+        let since = earlier.finding.map_or_else(timestamp, |finding| finding.since);
+        Finding { dataset, since, message, remedy }
     });
     // The file is always written, so that the duration of a load hardly depends on the finding.
     if let Err(error) = (Stored { baseline, finding }).write(&path) {
@@ -100,11 +112,15 @@ impl Stored {
         serde_json::from_slice(&std::fs::read(path).unwrap_or_default()).unwrap_or_default()
     }
 
+    /// Replaces the file without making the job wait for the disk.
     fn write(&self, path: &Path) -> anyhow::Result<()> {
         if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
             create_private_dir(folder)?;
         }
-        Ok(replace_without_sync(path, &serde_json::to_vec(self)?)?)
+        let pending = tributary_files::with_suffix(path, ".new");
+        tributary_files::if_exists(std::fs::remove_file(&pending))?;
+        tributary_files::create_new(&pending, 0o600)?.write_all(&serde_json::to_vec(self)?)?;
+        Ok(std::fs::rename(&pending, path)?)
     }
 }
 

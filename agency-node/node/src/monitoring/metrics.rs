@@ -1,9 +1,9 @@
 //! A node's metrics in OpenMetrics format, for the agency itself. The listener is local, and is off unless configured.
 //!
-//! Metrics are counts, times and the public numbers of the budget ledger. None may depend on private data: dataset
-//! records, contributions or the sizes of sampled batches.
+//! Metrics are counts, times and the public numbers of the budget ledger. None may depend on contributions or the
+//! sizes of sampled batches. Only the open problems depend on records, and they have no count of rows and no file name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
@@ -24,6 +24,7 @@ use tributary_wire::summary::JobProgress;
 
 use crate::engine::{Engine, Output, StateChange};
 use crate::monitoring::status_file::StatusFile;
+use crate::problems::{Effect, Problem};
 
 /// The certificate chain in a node's data directory.
 pub(crate) const CHAIN_FILE: &str = "chain.pem";
@@ -34,11 +35,30 @@ struct Dataset {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct DatasetPeriod {
+    dataset: String,
+    period: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Job {
     // Prometheus uses the label `job` for the scrape itself, and renames this one to `exported_job`.
     job: String,
     // The same value under a label that Prometheus does not rename.
     job_name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ProblemEffect {
+    effect: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OpenProblem {
+    code: String,
+    /// Empty for a problem of a model.
+    dataset: String,
+    effect: &'static str,
 }
 
 type FloatGauge = Gauge<f64, std::sync::atomic::AtomicU64>;
@@ -67,6 +87,7 @@ pub struct Metrics {
     received: Counter,
     sent: Counter,
     share_left: Family<Dataset, FloatGauge>,
+    period_share_left: Family<DatasetPeriod, FloatGauge>,
     epsilon_left: Family<Dataset, FloatGauge>,
     epsilon_spent: Family<Dataset, FloatGauge>,
     not_after: Gauge,
@@ -75,6 +96,8 @@ pub struct Metrics {
     requests_waiting: Gauge,
     job_status: JobGauges,
     jobs_blocked: Gauge,
+    open_problems: Family<ProblemEffect, Gauge>,
+    open_problem: Family<OpenProblem, Gauge>,
     /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
 }
@@ -83,6 +106,7 @@ pub struct Metrics {
 #[derive(Debug, Default)]
 struct LastObserved {
     jobs: Vec<String>,
+    problems: HashSet<OpenProblem>,
     /// One more than the budget ledger's length when the budgets were last read; 0 before the first reading.
     entries: u64,
     /// Why there is no session.
@@ -142,7 +166,11 @@ impl Metrics {
             sent: set.register_bytes("sent", "Protocol frames handed to the connection"),
             share_left: set.register(
                 "budget_share_left",
-                "Share of the budget that is neither spent nor reserved",
+                "Share of the budget, or of its most used period, that is neither spent nor reserved",
+            ),
+            period_share_left: set.register(
+                "budget_period_share_left",
+                "Share of an open period's budget that is neither spent nor reserved",
             ),
             epsilon_left: set.register(
                 "budget_epsilon_left",
@@ -167,6 +195,9 @@ impl Metrics {
                 "jobs_blocked_here",
                 "Training jobs that stand still until this agency's steward or operator acts",
             ),
+            open_problems: set.register("open_problems", "Open problems, by their effect on jobs"),
+            open_problem: set
+                .register("open_problem", "An open problem; no sample if there is none"),
             follow: FollowMetrics::new(&mut set),
             set,
         }
@@ -201,6 +232,30 @@ impl Metrics {
         self.jobs_blocked.set(gauge_value(Some(blocked.count() as u64)));
         self.job_status.set(&jobs);
         self.status_file.jobs(jobs);
+    }
+
+    /// Records the open problems.
+    pub(crate) fn set_open_problems(&self, problems: &[Problem]) {
+        let label = |problem: &Problem| OpenProblem {
+            code: problem.code.clone(),
+            dataset: problem.dataset.clone().unwrap_or_default(),
+            effect: problem.effect.name(),
+        };
+        let (labels, mut observed) =
+            (problems.iter().map(label).collect::<HashSet<_>>(), self.lock_observed());
+        for closed in observed.problems.difference(&labels) {
+            self.open_problem.remove(closed);
+        }
+        for open in &labels {
+            self.open_problem.get_or_create(open).set(1);
+        }
+        for effect in Effect::ALL.map(Effect::name) {
+            let count = labels.iter().filter(|label| label.effect == effect).count() as u64;
+            self.open_problems
+                .get_or_create(&ProblemEffect { effect })
+                .set(gauge_value(Some(count)));
+        }
+        observed.problems = labels;
     }
 
     /// Records the state of the download of a pretrained model, if a job waits for one.
@@ -312,6 +367,10 @@ impl Metrics {
             self.share_left.get_or_create(&dataset).set(status.share_left);
             self.epsilon_left.get_or_create(&dataset).set(status.left);
             self.epsilon_spent.get_or_create(&dataset).set(status.spent);
+            for (period, status) in engine.ledger().period_budgets(name) {
+                let labels = DatasetPeriod { dataset: name.to_owned(), period: period.to_string() };
+                self.period_share_left.get_or_create(&labels).set(status.share_left);
+            }
         }
     }
 

@@ -2,4 +2,5 @@
 
 pub mod metrics;
 pub(crate) mod notifications;
+pub(crate) mod problems;
 pub mod status_file;

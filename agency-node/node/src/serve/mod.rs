@@ -26,6 +26,7 @@ use crate::data_dir::DataDir;
 use crate::engine::Engine;
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::notifications::NotificationTasks;
+use crate::monitoring::problems::ProblemWatch;
 use crate::renewal::CertificateRenewal;
 use crate::session::{self, OperatorState, SessionEnd, SessionResources};
 use crate::state::disk;
@@ -160,6 +161,8 @@ async fn maintain_session(
     (metrics, stop): (&Arc<Metrics>, &mut ShutdownSignal),
 ) -> anyhow::Result<LoopExit> {
     let _notifications = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
+    let mut problems = tokio::task::JoinSet::new();
+    problems.spawn(ProblemWatch::new(config, storage, metrics, operator.reads()).run());
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
     let max_backoff = Duration::from_secs(config.max_backoff_seconds);
     let mut backoff = Backoff::new(Duration::from_millis(200), max_backoff);

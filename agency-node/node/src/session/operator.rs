@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates::content_hash;
 use crate::datasets::retired_datasets::RetiredDatasets;
-use crate::datasets::sources::Sources;
+use crate::datasets::sources::{Reads, Sources};
 use crate::engine::{DatasetSource, Engine, Now, Spawner};
 use crate::policy_file::PolicyWatcher;
 use crate::state::audit::Event;
@@ -107,6 +107,11 @@ impl OperatorState {
         self.sources.as_ref().map(|sources| sources.open(datasets, salt)).unwrap_or_default()
     }
 
+    /// Returns the counts of the reads of these sources.
+    pub(crate) fn reads(&self) -> Reads {
+        self.sources.as_ref().map(|sources| sources.reads.clone()).unwrap_or_default()
+    }
+
     /// Returns the spawner whose work wakes this node's sessions.
     pub(crate) fn spawner(&self) -> Spawner {
         super::background::spawner(self.work_ended.clone())
@@ -194,7 +199,7 @@ impl OperatorState {
         self.downloader.as_ref()?.status()
     }
 
-    /// Gives the engine a new reader for each dataset whose card now reads cells differently. Running jobs keep the
+    /// Gives the engine a new reader for each dataset whose card now reads cells differently or has another key. Running jobs keep the
     /// records that they have loaded, as after a change of the mapping.
     async fn apply_card_rules(
         &mut self,
@@ -205,8 +210,11 @@ impl OperatorState {
         for stored in storage.datasets().await? {
             let known = self.datasets.iter_mut().find(|known| known.name == stored.name);
             let Some(row) = known else { continue };
-            let source = Source { card_rules: stored.source.card_rules, ..row.source.clone() };
-            if crate::datasets::version::read_alike(&row.source, &source) {
+            let Source { card_rules, key, .. } = stored.source;
+            let source = Source { card_rules, key, ..row.source.clone() };
+            if crate::datasets::version::read_alike(&row.source, &source)
+                && row.source.key == source.key
+            {
                 continue;
             }
             row.source = source;

@@ -7,12 +7,11 @@ use anyhow::{Context, bail};
 use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
 use tributary_data::periods::PeriodFilter;
-use tributary_data::records::{Extent, RegistrationError};
+use tributary_data::records::RegistrationError;
 use tributary_job::WrittenJob;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PLACEHOLDER_RECORDS;
 use tributary_messages::warning;
-use tributary_profile::conformance::Finding;
 
 use super::new_version::NewReading;
 use super::table_location::inherit_table_location;
@@ -20,18 +19,14 @@ use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
-use crate::datasets::converted::Conversion;
 use crate::datasets::{duplicates, format_changes};
 use crate::state::storage::{Change, DatasetRow, Source};
 
 /// The options of a dataset check.
 pub(super) struct CheckOptions<'a> {
-    pub(super) name: &'a str,
     pub(super) job: &'a Path,
-    /// A mapping to use instead of the stored one.
-    pub(super) mapping: Option<&'a Path>,
-    /// The privacy unit of the dataset's budget.
-    pub(super) unit: ProtectedUnit,
+    /// The person column whose identifiers the pass has checked.
+    pub(super) person: Option<&'a str>,
     /// Whether to show cell values that match no category, label or code table.
     pub(super) codes: bool,
     /// The node's store of tokenizers and base models.
@@ -40,27 +35,9 @@ pub(super) struct CheckOptions<'a> {
     pub(super) periods: Option<PeriodFilter>,
 }
 
-/// Fails if a dataset consists of converted texts whose documents have changed.
-pub(super) fn check_conversion(row: &DatasetRow) -> anyhow::Result<()> {
-    let Some(conversion) = Conversion::find(Path::new(&row.path)) else { return Ok(()) };
-    match conversion.describe_changes() {
-        Ok(None) => {}
-        Ok(Some(changes)) => bail!("{}: {changes}: run `{}`", row.name, conversion.command()),
-        Err(error) => {
-            warning!("dataset_check", "{error}: run `{}` where they can", conversion.command())
-                .emit()
-        }
-    }
-    Ok(())
-}
-
-/// Reads the table as the job specifies and prints a report.
-pub(super) fn check_dataset(
-    datasets: &[DatasetRow],
-    check: &CheckOptions<'_>,
-) -> anyhow::Result<()> {
-    let name = check.name;
-    let mut row = find_dataset(datasets, name)?.clone();
+/// Reads the table as the job specifies and prints a report. Returns the sentence that says that the table fits.
+pub(super) fn check_dataset(row: &DatasetRow, check: &CheckOptions<'_>) -> anyhow::Result<String> {
+    let name = row.name.as_str();
     let text = std::fs::read_to_string(check.job)
         .with_context(|| format!("reading the job file {}", check.job.display()))?;
     let written = WrittenJob::from_toml(&text)?;
@@ -72,20 +49,10 @@ pub(super) fn check_dataset(
     }
     let path = row.path.clone();
     let error_context = || format!("{path}, read as job {} describes it", spec.name);
-    if let Some(file) = check.mapping {
-        try_mapping(&mut row, file, check.unit).with_context(error_context)?;
-    }
     let records = row.records().map_err(anyhow::Error::msg).with_context(error_context)?;
     let files = records.inventory().with_context(error_context)?;
     super::folder::print_inventory(&files);
-    if let Some(finding) = Finding::from_files(&files).filter(|finding| finding.is_serious) {
-        bail!("{name} does not fit job {}: {}", spec.name, finding.text);
-    }
     let records = records.without_unusable(&files);
-    let warnings = format_changes::warnings(name, &records, Extent::Full);
-    for warning in warnings.into_iter().chain(records.picture_depth_warning()) {
-        println!("warning: {warning}");
-    }
     let mut filter = check.periods.clone();
     if let Some(filter) = &mut filter {
         filter
@@ -95,18 +62,15 @@ pub(super) fn check_dataset(
     // The check covers both sides of the split, so it needs no secret.
     let records = records.for_job(filter.as_ref(), &[]).with_context(error_context)?;
     let person = spec.query.as_ref().and_then(|query| Some(query.person.as_ref()?.column.as_str()));
-    super::identifiers::warn_of_person_variants(
-        &row,
-        person.or(spec.data.person_column.as_deref()),
-    );
+    let person = person.or(spec.data.person_column.as_deref());
+    super::identifiers::warn_of_person_variants(row, person.filter(|_| person != check.person));
     if let Some(query) = &spec.query {
         let report = records.report_for_query(query).with_context(error_context)?;
         report.remarks().iter().for_each(|remark| println!("warning: {remark}"));
         if report.non_records > 0 {
             println!("rows skipped as totals, notes or headers: {}", report.non_records);
         }
-        println!("{name} has the columns that query {} reads", spec.name);
-        return Ok(());
+        return Ok(format!("{name} has the columns that query {} reads", spec.name));
     }
     if let Some(warning) = spec.data.bounds_from.warning_with_remedy() {
         warning!("dataset_check", "{warning}").emit();
@@ -114,7 +78,6 @@ pub(super) fn check_dataset(
     let start = Instant::now();
     if spec.data.text.is_some() && !spec.data.has_text_and_features() {
         let data = records.load_strict(&spec.data, &check.assets).with_context(error_context)?;
-        println!("{name} fits job {}: {} windows of text", spec.name, data.len());
         for (attribute_index, groups) in spec.data.groups.iter().enumerate() {
             // A group index equal to the number of groups means that the row is in none of them.
             let is_ungrouped =
@@ -123,7 +86,7 @@ pub(super) fn check_dataset(
             println!("{}: {ungrouped} windows are in none of the job's groups", groups.column);
         }
         println!("{}", describe_usage(start.elapsed().as_secs_f64()));
-        return Ok(());
+        return Ok(format!("{name} fits job {}: {} windows of text", spec.name, data.len()));
     }
     let report = records.report(&spec.data).with_context(error_context)?.with_job_targets(&spec);
     println!("{name} ({}), read as job {} describes it", records.description(), spec.name);
@@ -137,8 +100,7 @@ pub(super) fn check_dataset(
     }
     let used_rows = report.used;
     report.verdict().with_context(error_context)?;
-    println!("\n{name} fits job {}: {used_rows} rows", spec.name);
-    Ok(())
+    Ok(format!("\n{name} fits job {}: {used_rows} rows", spec.name))
 }
 
 /// Gives `row` the mapping in `file` with the detected file format, as `dataset map` would. Nothing is stored.
@@ -147,8 +109,14 @@ pub(super) fn try_mapping(
     file: &Path,
     unit: ProtectedUnit,
 ) -> anyhow::Result<()> {
+    let before = row.source.clone();
     row.source.mapping =
-        inherit_table_location(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
+        inherit_table_location(Some(read_mapping(file)?), before.mapping.as_deref())?;
+    super::format_detection::store_sql_settings(
+        Path::new(&row.path),
+        &mut row.source,
+        Some(&before),
+    )?;
     super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source).map(drop)
 }
 
@@ -208,6 +176,12 @@ pub(super) async fn store_mapping(
     row.source.mapping = inherit_table_location(mapping, before.source.mapping.as_deref())?;
     let unchanged_context = || format!("the mapping of {name} was not changed");
     let unit = super::format_detection::protected_unit(dir, name).await?;
+    super::format_detection::store_sql_settings(
+        Path::new(&row.path),
+        &mut row.source,
+        Some(&before.source),
+    )
+    .with_context(unchanged_context)?;
     let detected_rows =
         super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source);
     let detected_rows = detected_rows.with_context(unchanged_context)?;
@@ -217,9 +191,15 @@ pub(super) async fn store_mapping(
         .with_context(unchanged_context)?;
     if row.source != before.source {
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-        if let Some((filter, old)) =
-            crate::datasets::periods::open_filter(&ledger, name).zip(before.records().ok())
-        {
+        crate::datasets::sql_settings::check_change(
+            before,
+            &records,
+            ledger.open_filter(name).as_ref(),
+        )
+        .with_context(unchanged_context)?;
+        if let Some((filter, old)) = ledger.open_filter(name).zip(before.records().ok()) {
+            super::confirmed_key::check_identifiers(before, (&old, &records), &filter)
+                .with_context(unchanged_context)?;
             let moved = old.count_moved_rows(&records, &filter).with_context(unchanged_context)?;
             anyhow::ensure!(
                 moved == 0,
@@ -323,24 +303,20 @@ mod tests {
         [DatasetRow { name: "d".into(), path, declared_records: 10, content: None, source }]
     }
 
+    fn options_for(job: &Path) -> CheckOptions<'_> {
+        CheckOptions { job, person: None, codes: true, assets: Assets::none(), periods: None }
+    }
+
     #[test]
     fn check_reports_line_and_column_of_unusable_cells() {
         let dir = tempfile::tempdir().unwrap();
         let (table, job) = (dir.path().join("t.csv"), dir.path().join("job.toml"));
         std::fs::write(&job, crate::fixtures::JOB).unwrap();
         let rows = registered(&table, Source::default());
-        let options_for = |name| CheckOptions {
-            name,
-            job: &job,
-            mapping: None,
-            unit: ProtectedUnit::Record,
-            codes: false,
-            assets: Assets::none(),
-            periods: None,
-        };
+        let options = options_for(&job);
         let verdict = |text: &str| {
             std::fs::write(&table, text).unwrap();
-            check_dataset(&rows, &options_for("d")).map_err(|e| format!("{e:#}"))
+            check_dataset(&rows[0], &options).map_err(|e| format!("{e:#}"))
         };
         verdict("x,y\n1,0\n2,1\n").unwrap();
         for (text, expected_parts) in [
@@ -352,7 +328,10 @@ mod tests {
             let error = verdict(text).unwrap_err();
             assert!(expected_parts.iter().all(|w| error.contains(w)), "{error}");
         }
-        assert!(check_dataset(&rows, &options_for("e")).is_err());
+        verdict("x,y\n1,0\n2,1\n").unwrap();
+        assert!(
+            check_dataset(&DatasetRow { name: "e".into(), ..rows[0].clone() }, &options).is_err()
+        );
     }
 
     #[test]
@@ -366,24 +345,20 @@ mod tests {
         std::fs::write(path("m.toml"), mapping).unwrap();
         let rows = registered(&path("t.csv"), Source::default());
         let (job, file) = (path("job.toml"), path("m.toml"));
-        let options_with = |mapping| CheckOptions {
-            name: "d",
-            job: &job,
-            mapping,
-            unit: ProtectedUnit::Record,
-            codes: true,
-            assets: Assets::none(),
-            periods: None,
+        let check_with_mapping = || {
+            let mut row = rows[0].clone();
+            try_mapping(&mut row, &file, ProtectedUnit::Record)?;
+            check_dataset(&row, &options_for(&job))
         };
-        assert!(check_dataset(&rows, &options_with(None)).is_err());
-        check_dataset(&rows, &options_with(Some(&file))).unwrap();
+        assert!(check_dataset(&rows[0], &options_for(&job)).is_err());
+        check_with_mapping().unwrap();
         std::fs::write(path("m.toml"), mapping.replace("wert", "wirt")).unwrap();
-        let error = format!("{:#}", check_dataset(&rows, &options_with(Some(&file))).unwrap_err());
+        let error = format!("{:#}", check_with_mapping().unwrap_err());
         assert!(error.contains("columns.x") && error.contains("did you mean \"wert\"?"), "{error}");
         // The mapping does not declare the number format, so it is detected as it would be when storing the mapping.
         std::fs::write(path("m.toml"), mapping).unwrap();
         std::fs::write(path("t.csv"), "wert;krank\n2,5;ja\n1,0;nein\n").unwrap();
-        check_dataset(&rows, &options_with(Some(&file))).unwrap();
+        check_with_mapping().unwrap();
     }
 
     #[tokio::test]
@@ -438,7 +413,8 @@ mod tests {
             let row = dir.storage().await.unwrap().datasets().await.unwrap().remove(0);
             let records = row.records().unwrap();
             let range = records.column_contents(&["x".to_owned()]).unwrap()[0].range;
-            (range, format_changes::warnings("d", &records, Extent::FirstRows).concat())
+            let list = crate::problems::OpenProblems::load(&dir.storage().await.unwrap()).await;
+            (range, list.unwrap().problems.iter().map(ToString::to_string).collect::<String>())
         };
         // The file changes to decimal commas. `1.234` is read as 1234 only after the format is detected again.
         std::fs::write(&table, "wert;y\n1,5;0\n2,5;0\n1.234;0\n").unwrap();

@@ -6,14 +6,13 @@ use tributary_profile::conformance::{self, Finding};
 use crate::state::storage::DatasetRow;
 
 /// Looks for several spellings of an identifier in a person column. Other checks report an unreadable table.
-pub(crate) fn find_person_variants(row: &DatasetRow, person: &str) -> Option<Finding> {
+fn find_person_variants(row: &DatasetRow, person: &str) -> Option<Finding> {
     conformance::count_persons(&row.records().ok()?, person).ok()?.find_variants(person)
 }
 
-/// Prints the result of [`find_person_variants`], and returns whether it is serious.
-pub(crate) fn warn_of_person_variants(row: &DatasetRow, person: Option<&str>) -> bool {
-    let finding = person.and_then(|person| find_person_variants(row, person));
-    finding
-        .inspect(|found| warning!("identifier_column", "{}", found.text).emit())
-        .is_some_and(|found| found.is_serious)
+/// Prints the result of [`find_person_variants`].
+pub(crate) fn warn_of_person_variants(row: &DatasetRow, person: Option<&str>) {
+    if let Some(finding) = person.and_then(|person| find_person_variants(row, person)) {
+        warning!("identifier_column", "{}", finding.text).emit();
+    }
 }

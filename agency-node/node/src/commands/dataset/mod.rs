@@ -15,7 +15,7 @@ pub(crate) mod identifiers;
 pub(super) mod key;
 mod list;
 mod new_version;
-mod period;
+pub(super) mod period;
 mod retire;
 pub(crate) mod share;
 pub(super) mod table_location;
@@ -28,8 +28,7 @@ use clap::Subcommand;
 
 use self::fit::Confirmation;
 use super::{DataDirArg, ListingArgs};
-use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
-use crate::commands::support::context::find_dataset;
+use crate::budget_ledger::ProtectedUnit;
 use crate::commands::support::names::DatasetArgument;
 use crate::commands::support::terminal::Terminal;
 
@@ -59,8 +58,10 @@ pub enum Dataset {
     Convert(tributary_convert::Options),
     /// Check a registered table against its card or a job file, cell by cell. Nothing is sent.
     ///
-    /// Without --job, prints each column's shares of missing, unlisted and out-of-bounds values, and fails if they make
-    /// results wrong. Run it after each refresh of the table.
+    /// Prints the dataset's open problems, each with its code and remedy. Fails if the source is unreadable, a stated
+    /// epsilon is false, or jobs lose 5 % of the rows unintentionally. Run it after each refresh of the table.
+    ///
+    /// Without --job, also prints each column's shares of missing, unlisted and out-of-bounds values.
     ///
     /// With --job, prints a confidential report, without noise, of how many cells in each column were read, missing, not numeric,
     /// out of bounds or not among the values that the job lists, and which rows would be skipped. It then gives the
@@ -136,8 +137,8 @@ pub enum Dataset {
     },
     /// Open a period of a growing dataset, so that its new records have their own budget. The daemon may keep running.
     ///
-    /// The first time, name the date of first entry and confirm that it never changes. From then on, jobs use no undated
-    /// row and no row of an unopened period. Without --open and --confirm, the command only counts each period's rows.
+    /// The first time, confirm that the date of first entry never changes. From then on, jobs use no undated row and no row
+    /// of an unopened period. Without --open, --open-due and --confirm, the command only counts each period's rows.
     Period {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -236,33 +237,8 @@ impl Dataset {
             Self::Add(args) => args.run().await,
             Self::Convert(options) => Ok(tributary_convert::run(&options)?),
             Self::Check { dataset: DatasetArgs { dir, name }, job, mapping, codes } => {
-                let dir = dir.open()?;
-                let (storage, assets) = (dir.storage().await?, dir.assets());
-                let (name, mapping) = (name.as_str(), mapping.as_deref());
-                let unit = format_detection::protected_unit(&dir, name).await?;
-                check::check_conversion(find_dataset(&storage.datasets().await?, name)?)?;
-                let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-                let periods = crate::datasets::periods::open_filter(&ledger, name);
-                if mapping.is_none() {
-                    if let Some(filter) = &periods {
-                        period::print_counts(
-                            find_dataset(&storage.datasets().await?, name)?,
-                            filter,
-                        )?;
-                    }
-                    key::KeyedDataset::load(&dir, name).await?.print_counts(None);
-                }
-                let Some(job) = job else {
-                    let mut row = find_dataset(&storage.datasets().await?, name)?.clone();
-                    if let Some(file) = mapping {
-                        check::try_mapping(&mut row, file, unit)?;
-                    }
-                    let person = unit::person_column(&dir, &row.name).await?;
-                    return fit::check_card(&dir, &row, person, codes).await;
-                };
-                let check =
-                    check::CheckOptions { name, job: &job, mapping, unit, codes, assets, periods };
-                check::check_dataset(&storage.datasets().await?, &check)
+                let (job, mapping) = (job.as_deref(), mapping.as_deref());
+                fit::check(&dir.open()?, name.as_str(), job, mapping, codes).await
             }
             Self::Map { dataset: DatasetArgs { dir, name }, redetect: true, .. } => {
                 check::redetect(&dir.open()?, name.as_str()).await

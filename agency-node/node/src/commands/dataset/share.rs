@@ -1,49 +1,22 @@
 //! The commands `dataset share-budget` and `dataset separate-budget`, by which an agency says whether two datasets are about
-//! the same people. No comparison of rows could tell, so this module reads none.
-
-use std::collections::BTreeMap;
+//! the same people. A comparison of identifiers can refute that they are new, but never prove it.
 
 use anyhow::ensure;
+use tributary_messages::warning;
 
-use crate::budget_ledger::{BudgetEntry, BudgetLedger, BudgetStatus};
+use crate::budget_ledger::{BudgetLedger, BudgetStatus};
 use crate::clock::timestamp;
 use crate::commands::budget::ledger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
+use crate::problems::units;
 use crate::state::audit;
 use crate::state::ledger_handover::lock_ledger;
-use crate::state::storage::Storage;
-
-/// Returns a warning for each dataset that got a further budget at this node without the statement that its records are new.
-pub(crate) async fn unstated_budgets(
-    storage: &Storage,
-) -> anyhow::Result<BTreeMap<String, String>> {
-    let entries = storage.ledger_entries().await?;
-    let ledger = BudgetLedger::replay(&entries)?;
-    let mut registered =
-        entries.iter().filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
-            Ok(BudgetEntry::Registered { dataset, .. }) => Some(dataset),
-            _ => None,
-        });
-    let first = registered.next().unwrap_or_default();
-    let is_unstated = |name: &String| {
-        ledger.account_name(name) != ledger.account_name(&first) && !ledger.is_stated_separate(name)
-    };
-    let with_warning = |name: String| {
-        let warning = format!(
-            "{name} has its own budget, so the same people or records in another dataset, such as {first}, would have two. If \
-             there may be any, merge the budgets (`tributary node dataset share-budget {name} --with OTHER`). Otherwise state \
-             that all are new (`tributary node dataset separate-budget {name}`)"
-        );
-        (name, warning)
-    };
-    Ok(registered.filter(is_unstated).map(with_warning).collect())
-}
 
 /// Records the statement that a dataset's people and records are in no other budget of this node.
 pub(super) async fn state_separate(dir: &DataDir, name: &str) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let _ledger_lock = lock_ledger(dir.path(), "dataset separate-budget").await?;
+    let ledger_lock = lock_ledger(dir.path(), "dataset separate-budget").await?;
     let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let outcome =
         format!("{name}: the agency states that its people and records are in no other budget");
@@ -58,6 +31,13 @@ pub(super) async fn state_separate(dir: &DataDir, name: &str) -> anyhow::Result<
         context::audit_command(&storage, "dataset separate-budget", &outcome).await?;
     }
     println!("{outcome}");
+    drop(ledger_lock);
+    let rows = storage.datasets().await?;
+    let row = context::find_dataset(&rows, name)?;
+    let records = row.records().map_err(anyhow::Error::msg)?;
+    for problem in units::find_known(dir.path(), (row, &records), &rows, &ledger) {
+        warning!("dataset_registration", "{}: {}", problem.message, problem.remedy).emit();
+    }
     Ok(())
 }
 
@@ -124,9 +104,11 @@ mod tests {
             register(&dir, root.path(), name, 2.0).await;
         }
         let storage = dir.storage().await.unwrap();
-        let unstated =
-            async || Vec::from_iter(unstated_budgets(&storage).await.unwrap().into_keys());
-        assert_eq!(unstated().await, ["a", "b"]);
+        let unstated = async || {
+            let problems = crate::problems::Inputs::load(&storage).await.unwrap().unstated;
+            Vec::from_iter(problems.into_iter().filter_map(|problem| problem.dataset))
+        };
+        assert_eq!(unstated().await, ["b", "a"]);
         share_budget(&dir, ("c", "b"), false).await.unwrap();
         assert_eq!(unstated().await, ["a"]);
         state_separate(&dir, "a").await.unwrap();

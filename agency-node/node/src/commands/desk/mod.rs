@@ -13,7 +13,7 @@ mod pages;
 pub(crate) mod service;
 mod table_cache;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -32,9 +32,7 @@ use tributary_daemon::web::{
     self, IdleTimeout, NOTICE_PATH, Notice, PageContent, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH,
     Session, Sessions, Tls,
 };
-use tributary_data::periods::{PeriodCounts, PeriodFilter};
-use tributary_job::catalogue::{Codebook, MAX_CARD_BYTES};
-use tributary_profile::conformance::Conformance;
+use tributary_job::catalogue::MAX_CARD_BYTES;
 use tributary_render::{SITE_STYLE, STYLE_PATH};
 use zeroize::Zeroizing;
 
@@ -63,8 +61,6 @@ struct Desk {
     authentication: Authentication,
     /// The verified prefix of the audit log.
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
-    /// How the tables fit their cards and their periods.
-    fits: TableCache<(Codebook, Option<PeriodFilter>), (Conformance, Option<PeriodCounts>)>,
     /// What jobs mean for the tables' texts, by the job's hash and the dataset's card.
     texts: TableCache<(String, Option<String>), TextFacts>,
     /// The sections on the texts that studies may read.
@@ -103,7 +99,6 @@ impl Desk {
             notice: config.desk_notice.map(|text| Notice::new(&text, cookie, is_secure)),
             authentication,
             audit_verifier: Default::default(),
-            fits: Default::default(),
             texts: Default::default(),
             study_texts: Default::default(),
             signed_forms: Default::default(),

@@ -108,7 +108,7 @@ fn job_json(dir: &DataDir, job: &StoredJob, ledger: &BudgetLedger, daemon: &Daem
         "hash": hash, "identifier": identifier, "name": spec.as_ref().map(|spec| &spec.name),
         "purpose": spec.as_ref().map(|spec| spec.purpose()), "budgets": budgets,
         "summary": daemon.job_summary(job),
-        "table_warning": usable::finding(dir.path(), &hash).map(|finding| finding.message),
+        "table_warning": usable::finding(dir.path(), &hash).map(|finding| finding.describe()),
     })
 }
 
@@ -120,7 +120,7 @@ fn show_job(dir: &DataDir, job: &StoredJob, ledger: &BudgetLedger, daemon: &Daem
         println!("  {}", summary.describe());
     }
     if let Some(finding) = usable::finding(dir.path(), &hex) {
-        println!("  warning: {}", finding.message);
+        println!("  warning: {}", finding.describe());
     }
     for (dataset, account) in ledger.accounts() {
         let Some(open) = account.open.get(&hex) else { continue };

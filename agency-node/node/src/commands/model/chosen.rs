@@ -18,7 +18,7 @@ use crate::commands::support::context::CommandContext;
 use crate::consent::studies::read_card;
 use crate::data_dir::DataDir;
 use crate::datasets::records::Kind;
-use crate::datasets::sources::hash_split_origin;
+use crate::datasets::split_origin;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// The argument that names a model.
@@ -71,7 +71,7 @@ impl ChosenModel {
             if file.is_file()
                 && let Some(hash) = read_description(&file).ok().and_then(|model| model.job)
             {
-                recall.check(held::load_list(dir)?.find(&hash))?;
+                recall.check(dir.release_list()?.find(&hash))?;
             }
             let description = "the model in a local file".to_owned();
             return Ok(Self { file, personalised: None, job: None, description });
@@ -134,7 +134,7 @@ impl ChosenModel {
         }
         Ok(match (&data.key_column, &data.person_column) {
             (Some(key), _) => Err(format!(
-                "the confirmation of the key {key}, the dataset's SQL statement or the node's secret has changed since \
+                "the confirmation of the key {key}, the SQL that selects it or the node's secret has changed since \
                  the training, so other records may be held out"
             )),
             (None, Some(person)) => {
@@ -165,13 +165,15 @@ async fn has_same_split(
     jobs: &[String],
 ) -> anyhow::Result<bool> {
     let card = read_card(&context.cards, &dataset.name).ok().flatten();
-    let Some(card) = card.filter(|card| card.key.is_some()) else { return Ok(false) };
-    let origin = hash_split_origin(dataset, salt);
-    let present = (card.key_confirmation.as_str(), origin.as_str());
+    let Some((Some(key), confirmation)) = card.map(|card| (card.key, card.key_confirmation)) else {
+        return Ok(false);
+    };
+    let origin = split_origin::find(context.storage.dir(), dataset, salt, &key);
+    let is_present = |(own, digest): (&str, &str)| own == confirmation && origin.matches(digest);
     let entries = context.storage.ledger_entries().await?;
     Ok(entries.iter().all(|entry| match BudgetEntry::from_body(&entry.body) {
         Ok(BudgetEntry::Charged { charge, .. }) if jobs.contains(&charge.job) => {
-            charge.table.split_once(':').is_none_or(|named| named == present)
+            charge.table.split_once(':').is_none_or(is_present)
         }
         _ => true,
     }))

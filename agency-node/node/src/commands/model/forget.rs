@@ -15,7 +15,8 @@ pub struct Forget {
     dir: DataDirArg,
     #[command(flatten)]
     job: JobArgument,
-    /// Delete the job's signed release instead. The daemon does not collect it again.
+    /// Delete the job's signed release instead. The daemon does not collect it again. This also closes the open
+    /// problem of a recalled model.
     #[arg(long)]
     release: bool,
 }
@@ -27,10 +28,14 @@ impl Forget {
         let held = held::find(&dir, &storage, self.job.as_str()).await?;
         let (hash, identifier) = (&held.hash, &held.identifier);
         if self.release {
-            ensure!(held.has_release(), "{}", held.describe_missing_release());
+            let is_recalled = held.listed.as_ref().is_some_and(|release| release.recall.is_some());
+            ensure!(held.has_release() || is_recalled, "{}", held.describe_missing_release());
             let outcome = format!("the signed release of job {hash}");
             context::audit_command(&storage, "model forget", &outcome).await?;
             dir.releases().delete(hash)?;
+            if is_recalled {
+                dir.releases().mark_recall_handled(hash)?;
+            }
             println!(
                 "the release of job {identifier} is deleted; to receive it again, delete the folder {}",
                 dir.releases().job_folder(hash).display()

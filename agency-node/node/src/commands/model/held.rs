@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
-use tributary_files::if_exists;
 use tributary_job::{Job, Manifest};
 use tributary_messages::{Diagnostic, Level};
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::provenance::MODEL;
-use tributary_model_files::release_list::{Release, ReleaseList};
+use tributary_model_files::release_list::Release;
 use tributary_secagg::VerifyingKey;
 
 use crate::commands::status::daemon::Daemon;
@@ -208,7 +207,7 @@ pub(crate) async fn find(dir: &DataDir, storage: &Storage, job: &str) -> anyhow:
 /// and the others follow in the order of their acceptance. Listed releases that have not arrived come last.
 pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<HeldJob>> {
     let (rows, releases) = (storage.models().await?, dir.releases());
-    let list = load_list(dir)?;
+    let list = dir.release_list()?;
     let mut received = releases.manifests()?;
     received.retain(|(hash, _)| rows.iter().all(|row| row.job != *hash));
     let received = received.into_iter().map(|(hash, manifest)| (hash, manifest, false));
@@ -243,19 +242,6 @@ pub(crate) async fn all(dir: &DataDir, storage: &Storage) -> anyhow::Result<Vec<
         }
     }
     Ok(jobs)
-}
-
-/// Reads the list of releases that the daemon has stored.
-pub(crate) fn load_list(dir: &DataDir) -> anyhow::Result<ReleaseList> {
-    let path = dir.releases().list_path();
-    let remedy =
-        || format!("cannot use {}: restart the daemon, which fetches it again", path.display());
-    let Some(signed) = if_exists(std::fs::read(&path)).with_context(remedy)? else {
-        return Ok(ReleaseList::default());
-    };
-    let config = dir.config()?;
-    let aggregator = VerifyingKey::from_hex(&config.aggregator_key)?;
-    ReleaseList::from_signed(&signed, aggregator, &config.agency).with_context(remedy)
 }
 
 fn format_list<'a>(jobs: impl IntoIterator<Item = &'a HeldJob>) -> String {

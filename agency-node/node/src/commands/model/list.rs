@@ -1,12 +1,14 @@
 //! The `tributary node model list` command, and the figures that it shares with the desk.
 
 use serde_json::json;
+use tributary_messages::say;
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::release_list::Release;
 use tributary_value::terminal::align_columns;
 
 use super::held::{self, HeldJob};
 use crate::commands::ListingArgs;
+use crate::commands::status::daemon::Daemon;
 use crate::commands::support::io::print_json;
 
 pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Result<()> {
@@ -50,6 +52,9 @@ pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Res
         ]);
     }
     align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
+    if let Daemon::Down(_) = Daemon::probe(&dir)? {
+        say!("the daemon is not running, so this list lacks any recall since it last ran");
+    }
     Ok(())
 }
 

@@ -31,6 +31,7 @@ use crate::commands::support::context::{CommandContext, Passphrase};
 use crate::commands::support::io::print_json;
 use crate::consent::{RequestRow, Verdict};
 use crate::datasets::declared;
+use crate::problems::{OpenProblems, Problem};
 use crate::state::audit;
 
 /// Review and decide on the jobs and studies that need a data steward's approval.
@@ -384,15 +385,17 @@ async fn show(
 ) -> anyhow::Result<()> {
     let request = context.request(job).await?;
     let job = context.parse_job(&request)?;
+    let problems = OpenProblems::load(&context.storage).await?;
     if json {
         let mut brief = context.brief(&job);
         if options.read_texts {
             let measured = texts::measure_needs(context, &job).map_err(anyhow::Error::msg)?;
             brief.work.needs = measured.or(brief.work.needs);
         }
-        return print_json(&brief);
+        return print_brief(&brief, &problems, &job.spec().dataset);
     }
-    let TableInspection { rows, warnings } = inspect_table(context, &job);
+    let TableInspection { rows, mut warnings } = inspect_table(context, &job);
+    warnings.splice(..0, describe_problems(&problems, &job.spec().dataset));
     let brief = context.brief_with(&job, rows);
     let RequestStatus { state, why, .. } = request_status(context, &request);
     println!("{}: {}", job.manifest().identifier(), brief.purpose);
@@ -403,6 +406,24 @@ async fn show(
         texts::print(context, &job, options);
     }
     Ok(())
+}
+
+/// Prints a brief as JSON, with the open problems of its dataset.
+fn print_brief(brief: &impl Serialize, list: &OpenProblems, dataset: &str) -> anyhow::Result<()> {
+    #[derive(Serialize)]
+    struct Shown<'a, Brief> {
+        #[serde(flatten)]
+        brief: &'a Brief,
+        open_problems: Vec<&'a Problem>,
+    }
+    print_json(&Shown { brief, open_problems: list.of(dataset).collect() })
+}
+
+/// Returns a request's warnings about its dataset: the open problems, and whether they may be incomplete.
+pub(crate) fn describe_problems(list: &OpenProblems, dataset: &str) -> Vec<String> {
+    let outdated = list.datasets.get(dataset).filter(|findings| findings.is_outdated);
+    let age = outdated.map(|findings| findings.describe_age(dataset));
+    list.of(dataset).map(ToString::to_string).chain(age).collect()
 }
 
 /// The result of inspecting a table for a job.
@@ -437,24 +458,14 @@ pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspect
         None => (records.inspect(&spec.data), "be used for this job"),
     };
     match inspection {
-        Ok(Inspection { rows, report, changed_columns: changed_formats }) => {
+        Ok(Inspection { rows, report, .. }) => {
             let report = if spec.query.is_some() { report } else { report.with_job_targets(spec) };
             // Some periods may have far fewer rows than the whole dataset declares.
-            let compare = if records.mapping().has_periods() {
-                declared::excess_warning
-            } else {
-                declared::size_warning
-            };
-            let size_warning = compare(&row.name, row.declared_records, report.rows);
-            let format_warning =
-                crate::datasets::format_changes::warning(&row.name, &changed_formats);
+            let shortfall = declared::shortfall_warning(row.declared_records, report.rows)
+                .filter(|_| !records.mapping().has_periods());
             TableInspection {
                 rows,
-                warnings: size_warning
-                    .into_iter()
-                    .chain(report.remarks())
-                    .chain(format_warning)
-                    .collect(),
+                warnings: shortfall.into_iter().chain(report.remarks()).collect(),
             }
         }
         Err(error) => with_row_count(vec![format!("the table cannot {purpose}: {error}")]),

@@ -292,8 +292,9 @@ async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
     assert!(inspect_table(&context, &job).warnings.is_empty());
     write("x;y\n".to_owned() + &"1,5;0\n2,5;1\n".repeat(3));
     let warnings = inspect_table(&context, &job).warnings;
-    let [share, remedy] = &warnings[..] else { panic!("{warnings:?}") };
-    assert_eq!(share, "x: 100 % not numbers");
+    assert_eq!(warnings, ["x: 100 % not numbers"]);
+    let list = OpenProblems::load(&context.storage).await.unwrap();
+    let remedy = describe_problems(&list, "d").concat();
     assert!(
         remedy.contains("x: the cells now imply the setting decimal")
             && remedy.contains("--redetect"),
@@ -312,7 +313,9 @@ async fn steward_is_warned_if_row_count_does_not_fit_the_declared_records() {
         for (pairs, snippet) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
             let table = "x,y\n".to_owned() + &"1,0\n2,1\n".repeat(pairs);
             std::fs::write(root.path().join("t.csv"), table).unwrap();
-            let warnings = inspect_table(&context, &job).warnings;
+            let mut warnings = inspect_table(&context, &job).warnings;
+            let list = OpenProblems::load(&context.storage).await.unwrap();
+            warnings.extend(describe_problems(&list, "d"));
             assert!(warnings.len() == 1 && warnings[0].contains(snippet), "{warnings:?}");
         }
     }

@@ -17,6 +17,7 @@ use crate::commands::status::daemon::Daemon;
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, postgres};
+use crate::problems::OpenProblems;
 use crate::state::storage::DatasetRow;
 
 /// Checks a data directory.
@@ -28,24 +29,16 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     storage.check_audit().await?;
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let share_budget = |a: &str, b: &str| ledger.account_name(a) == ledger.account_name(b);
-    let datasets = storage.datasets().await?;
-    for (a, b, relation) in crate::datasets::duplicates::conflicts(&datasets, share_budget) {
-        warning!(
-            "settings_check",
-            "the file of {a} {relation} as dataset {b}, but the datasets have two budgets: no budget limits \
-             their combined privacy loss. `tributary node dataset share-budget {b} --with {a}` merges the budgets"
-        ).emit();
-    }
-    // Do not read the tables in full, which could exceed the service manager's start timeout.
-    let states = DatasetState::load_all(dir, &storage, &ledger).await?;
+    let states = DatasetState::load_all(&storage, &ledger).await?;
     for warning in states.iter().filter_map(|dataset| dataset.unlisted_warning(&policy.datasets)) {
         warning!("settings_check", "{warning}").emit();
     }
-    for DatasetState { row, problem, excess_rows: excess_warning, .. } in
-        states.into_iter().filter(DatasetState::is_offered)
-    {
-        for problem in problem.into_iter().chain(excess_warning).chain(exposed_key(&row)) {
+    // Do not read large tables, which could exceed the service manager's start timeout.
+    for problem in OpenProblems::load(&storage).await?.problems {
+        warning!("settings_check", "{problem}").emit();
+    }
+    for DatasetState { row, .. } in states.into_iter().filter(DatasetState::is_offered) {
+        if let Some(problem) = exposed_key(&row) {
             warning!("settings_check", "dataset {}: {problem}", row.name).emit();
         }
     }

@@ -13,6 +13,9 @@ use crate::commands::status::daemon::Daemon;
 use crate::commands::support::context;
 use crate::config::Config;
 use crate::data_dir::DataDir;
+use crate::problems::{
+    BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, MISSING_COLUMN, Problem, UNREADABLE_SOURCE,
+};
 use crate::state::disk;
 
 pub(crate) use self::overview::{DatasetState, Overview};
@@ -38,12 +41,23 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let overview = Overview::load(dir, &config, &storage).await?;
     context::warn(overview.clock_problem.as_deref());
     if json {
+        let describe = |problem: &Problem| format!("{}. {}", problem.message, problem.remedy);
+        let find = |dataset: &str, codes: &[&str]| {
+            overview.open.of(dataset).find(|it| codes.contains(&it.code.as_str())).map(describe)
+        };
+        let broken = overview.open.problems.iter().filter(|it| it.code == BROKEN_EXPORT);
         let data: Vec<_> = overview
             .datasets
             .iter()
             .map(|d| {
-                serde_json::json!({"name": d.row.name, "declared_records": d.row.declared_records,
-                    "budget": d.budget, "problem": d.problem, "beyond_declared": d.excess_rows,
+                let name = &d.row.name;
+                let findings = overview.open.datasets.get(name);
+                serde_json::json!({"name": name, "declared_records": d.row.declared_records,
+                    "budget": d.budget, "periods": d.periods,
+                    "beyond_declared": find(name, &[EXCESS_ROWS]),
+                    "problem": find(name, &[UNREADABLE_SOURCE, MISSING_COLUMN, CHANGED_FORMAT]),
+                    "checked": findings.and_then(|findings| findings.checked.as_ref()),
+                    "changed_since_check": findings.map(|findings| findings.is_outdated),
                     "retired": d.retired, "withdrawn": d.withdrawn})
             })
             .collect();
@@ -65,7 +79,8 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "larger_models": crate::trainers::recorded_device(dir.path()),
             "last_refusal": overview.last_refusal_text, "record_conflicts": overview.checkpoint_conflicts,
             "roster": overview.roster, "policy_problem": overview.policy_problem,
-            "unlisted_datasets": overview.unlisted, "table_warnings": overview.table_warnings,
+            "unlisted_datasets": overview.unlisted, "table_warnings": Vec::from_iter(broken.map(describe)),
+            "open_problems": overview.open.problems,
         });
         println!("{status}");
         return daemon.check_health();

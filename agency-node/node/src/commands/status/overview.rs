@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use tributary_data::records::Extent;
 use tributary_job::Manifest;
 use tributary_ledger::Entry;
 use tributary_wire::summary::JobSummary;
@@ -14,7 +13,7 @@ use crate::budget_ledger::{BudgetLedger, BudgetStatus};
 use crate::commands::support::context::CommandContext;
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::datasets::{declared, format_changes, header, usable};
+use crate::problems::OpenProblems;
 use crate::state::audit::Event;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
 
@@ -27,8 +26,9 @@ pub(crate) struct Overview {
     pub(crate) datasets: Vec<DatasetState>,
     /// A warning for each dataset that the policy does not list and that is neither retired nor withdrawn.
     pub(crate) unlisted: Vec<String>,
-    /// A warning for each job whose table is empty or has lost many usable values.
-    pub(crate) table_warnings: Vec<String>,
+    /// The problems of data and models.
+    pub(crate) open: OpenProblems,
+    pub(super) is_daemon_running: bool,
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
     /// The summaries of the training jobs that are in progress or waiting, by hex hash.
@@ -57,15 +57,11 @@ pub(crate) struct DatasetState {
     /// The status of the dataset's privacy budget, if it has one.
     pub(crate) budget: Option<BudgetStatus>,
     /// The status of each open period.
-    pub(crate) periods: Vec<(tributary_job::period::Period, BudgetStatus)>,
+    pub(crate) periods: crate::budget_ledger::PeriodBudgets,
     /// When the dataset was retired (closed to new jobs, which can be undone), in RFC 3339 format.
     pub(crate) retired: Option<String>,
     /// Time of withdrawal, in RFC 3339 format.
     pub(crate) withdrawn: Option<String>,
-    /// Why the dataset's file cannot be read, or no longer matches the dataset's mapping, card or stored format.
-    pub(crate) problem: Option<String>,
-    /// A warning if the table had more rows than declared when the daemon last answered a query.
-    pub(crate) excess_rows: Option<String>,
 }
 
 impl Overview {
@@ -108,11 +104,11 @@ impl Overview {
             // Without a policy no job runs, whatever the stewards decide, so no pending request is listed.
             Err(_) => (BudgetLedger::replay(&storage.ledger_entries().await?)?, Vec::new(), None),
         };
-        let datasets = DatasetState::load_all(dir, storage, &ledger).await?;
+        let datasets = DatasetState::load_all(storage, &ledger).await?;
         let unlisted = |dataset: &DatasetState| dataset.unlisted_warning(policy_datasets.as_ref()?);
-        let findings = hashes.iter().filter_map(|job| usable::finding(dir.path(), job));
         Ok(Self {
-            table_warnings: findings.map(|finding| finding.message).collect(),
+            open: OpenProblems::load(storage).await?,
+            is_daemon_running: matches!(daemon, Daemon::Running(_)),
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
@@ -147,36 +143,17 @@ impl DatasetState {
 
     /// Returns the status of every registered dataset.
     pub(crate) async fn load_all(
-        dir: &DataDir,
         storage: &Storage,
         ledger: &BudgetLedger,
     ) -> anyhow::Result<Vec<Self>> {
         let (mut retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
-        let (row_counts, cards) = (declared::recorded_counts(dir.path()), storage.cards().await?);
         let state = |row: DatasetRow| {
             let withdrawn = withdrawn.get(&row.name).map(WithdrawnRow::since);
             let retired = retired.remove(&row.name);
-            let accounts = ledger.period_accounts(&row.name).into_iter();
-            let rows =
-                row_counts.get(&row.name).filter(|_| withdrawn.is_none() && retired.is_none());
             Self {
                 budget: ledger.status(&row.name),
-                periods: accounts.map(|(period, account)| (period, account.status())).collect(),
-                excess_rows: rows.and_then(|rows| {
-                    declared::excess_warning(&row.name, row.declared_records, *rows)
-                }),
+                periods: ledger.period_budgets(&row.name),
                 retired,
-                // A withdrawn dataset's file may have been deleted.
-                problem: match &withdrawn {
-                    Some(_) => None,
-                    None => header::unreadable(&row).or_else(|| {
-                        let card = cards.get(&row.name).map(String::as_str);
-                        header::column_problem(&row, card).or_else(|| {
-                            let changes = row.records().ok()?.format_changes(Extent::FirstRows);
-                            format_changes::warning(&row.name, &changes.changed)
-                        })
-                    }),
-                },
                 withdrawn,
                 row,
             }
@@ -223,26 +200,5 @@ mod tests {
         let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
         storage.persist(&ended).await.unwrap();
         assert!(shown().await.is_empty());
-    }
-
-    #[tokio::test]
-    async fn excess_rows_are_shown_until_more_are_declared() {
-        let (_root, dir, _) = node_with_pending_job().await;
-        let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
-        let shown = async || {
-            Overview::load(&dir, &config, &storage).await.unwrap().datasets.remove(0).excess_rows
-        };
-        for (rows, declared, is_shown) in [(10, 10, false), (12, 10, true), (12, 20, false)] {
-            let row = storage.datasets().await.unwrap().remove(0);
-            declared::RowCountWatch::new(dir.path(), &row).record_count(rows);
-            let event = Event::Operator {
-                command: "test".into(),
-                outcome: String::new(),
-                by: "test".into(),
-            };
-            let change = crate::state::storage::Change::Declare { dataset: "d", records: declared };
-            storage.record("2026-01-01T00:00:00Z", &event, change).await.unwrap();
-            assert_eq!(shown().await.is_some(), is_shown, "{rows} of {declared}");
-        }
     }
 }

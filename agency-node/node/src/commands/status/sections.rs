@@ -36,24 +36,25 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
 }
 
 impl Overview {
-    /// Returns the problems that need the attention of the node's operator.
+    /// Returns the problems of the policy and of the jobs' logs, which the operator has to correct.
     pub(crate) fn problems(&self) -> Vec<String> {
         let no_policy = self
             .policy_problem
             .iter()
             .map(|why| format!("no job can run here until the policy is valid: {why}"));
-        let mut all: Vec<String> = no_policy.chain(self.checkpoint_conflicts.clone()).collect();
-        all.extend(self.table_warnings.iter().chain(&self.unlisted).cloned());
-        for DatasetState { row, problem, excess_rows: excess_warning, .. } in &self.datasets {
-            let problems = problem.iter().chain(excess_warning);
-            all.extend(problems.map(|problem| format!("dataset {}: {problem}", row.name)));
-        }
-        all
+        no_policy.chain(self.checkpoint_conflicts.iter().chain(&self.unlisted).cloned()).collect()
     }
 
-    /// Renders the pending requests, running jobs and spent budgets.
-    pub(super) fn sections(&self) -> [Section; 3] {
-        [self.pending_section(), self.running_section(), self.budget_section()]
+    /// Renders the open problems, pending requests, running jobs and spent budgets.
+    pub(crate) fn sections(&self) -> [Section; 4] {
+        [self.open_section(), self.pending_section(), self.running_section(), self.budget_section()]
+    }
+
+    /// Says how current the open problems are.
+    pub(crate) fn describe_ages(&self) -> Vec<String> {
+        let stopped = "the daemon is not running, so it notices no change and no recall";
+        let stopped = (!self.is_daemon_running).then(|| stopped.to_owned());
+        self.open.describe_ages().chain(stopped).collect()
     }
 
     /// Returns the summary of a training job in progress.
@@ -64,6 +65,13 @@ impl Overview {
     /// Returns the name and hash prefix of each job and study that awaits a data steward's decision.
     pub(super) fn for_steward(&self) -> Vec<String> {
         self.requests.iter().filter(|r| r.for_steward).map(ToString::to_string).collect()
+    }
+
+    fn open_section(&self) -> Section {
+        Section::new("Open problems")
+            .paragraphs(self.open.problems.is_empty().then_some("none"))
+            .warn(self.open.problems.iter().map(ToString::to_string))
+            .paragraphs(self.describe_ages())
     }
 
     fn pending_section(&self) -> Section {
@@ -193,7 +201,11 @@ mod tests {
                 .contains("does not list")
         );
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
-        let problems = Overview::load(&dir, &config, &storage).await.unwrap().problems();
-        assert!(matches!(&problems[..], [one] if one.starts_with("dataset d: ")), "{problems:?}");
+        let overview = Overview::load(&dir, &config, &storage).await.unwrap();
+        let text = format_sections(&overview.sections());
+        assert!(
+            text.contains("[unreadable_source]") && text.contains("notices no change"),
+            "{text}"
+        );
     }
 }

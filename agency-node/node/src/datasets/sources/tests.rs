@@ -17,7 +17,8 @@ fn malformed_cells_do_not_prevent_reading_a_dataset() {
         content: None,
         source: crate::state::storage::Source::default(),
     };
-    let source = Sources::new(dir.path(), Assets::none()).open_one(&row, &[7; 32]);
+    let sources = Sources::new(dir.path(), Assets::none());
+    let source = sources.open_one(&row, &[7; 32]);
     let job = preparation(Federation::new(JOB).job);
     // The row with `NaN` is kept. The rows with an unknown label and with too few cells are skipped.
     assert_eq!((source.load)(&job).unwrap().len(), 2);
@@ -35,12 +36,12 @@ fn malformed_cells_do_not_prevent_reading_a_dataset() {
     // The row counts are for y = 0, y = 1, an unlisted value of y, and a missing y. The table's last row has too
     // few cells and is skipped.
     assert_eq!(run_query(&[]).unwrap(), [1, 1, 1, 0]);
-    assert_eq!(crate::datasets::declared::recorded_counts(dir.path())["d"], 4);
     // A hidden column is treated as absent, and its name is matched case-insensitively.
     assert!(run_query(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
     std::fs::remove_file(&path).unwrap();
     assert!(run_query(&[]).is_err());
     assert!((source.load)(&job).is_err());
+    assert_eq!(sources.reads.counts()["d"], ReadCounts { snapshots: 1, failures: 2 });
 }
 
 #[tokio::test]
@@ -59,18 +60,6 @@ async fn the_held_out_split_is_keyed_with_the_databases_salt() {
         |salt: &[u8]| (dir.sources().open(&rows, salt)["d"].load)(&job).unwrap().split_keys_hash();
     assert_eq!(split(&salt), split(&salt));
     assert_ne!(split(&salt), split(&[]));
-    let origin = |salt: &[u8]| (dir.sources().open(&rows, salt)["d"].split_origin)();
+    let origin = |salt: &[u8]| (dir.sources().open(&rows, salt)["d"].split_origin)("id");
     assert_ne!(origin(&salt), origin(&[]));
-
-    let mut database = rows[0].clone();
-    database.source.kind = "postgres".into();
-    let origin = |user: &str, key: &str| {
-        let config = format!(
-            "host = 'localhost'\ndatabase = 'd'\nuser = '{user}'\nquery = 'SELECT {key} AS id FROM t'"
-        );
-        std::fs::write(&database.path, config).unwrap();
-        (dir.sources().open(std::slice::from_ref(&database), &salt)["d"].split_origin)()
-    };
-    assert_eq!(origin("reader", "patient"), origin("other", "patient"));
-    assert_ne!(origin("reader", "patient"), origin("reader", "pseudonym"));
 }

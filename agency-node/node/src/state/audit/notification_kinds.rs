@@ -8,8 +8,9 @@ use tributary_wire::session::JobOutcome;
 
 /// The kinds of notification that a node sends. Settings use these names, so they are fixed. `waits` is a job or study
 /// that awaits a data steward's approval, or a paused or held job; `ended` is a successfully completed job; `model` is a signed
-/// release that has arrived or was rejected; `table` is an export that may be broken; and `record-gap` is a gap in the audit log.
-pub const KINDS: [&str; 13] = [
+/// release that has arrived or was rejected; `table` is an export that may be broken; `problem` is a new open
+/// problem; and `record-gap` is a gap in the audit log.
+pub const KINDS: [&str; 14] = [
     "waits",
     "refused",
     "ended",
@@ -21,6 +22,7 @@ pub const KINDS: [&str; 13] = [
     "revoked",
     "withdrawn",
     "table",
+    "problem",
     "certificate-ends",
     "record-gap",
 ];
@@ -54,6 +56,7 @@ fn kind(event: &Event) -> Option<&'static str> {
         Event::Revoked { .. } | Event::StudyRevoked { .. } => "revoked",
         Event::DatasetWithdrawn { .. } => "withdrawn",
         Event::TableDegraded { .. } => "table",
+        Event::ProblemOpened { .. } => "problem",
         Event::CertificateEnds { .. } => "certificate-ends",
         Event::RecordGap { .. } => "record-gap",
         _ => return None,

@@ -22,6 +22,8 @@ const LIST: &str = "list.json";
 const MANIFEST: &str = "manifest.json";
 const DELIVERY: &str = "delivery.json";
 const RELEASE: &str = "release";
+/// An empty file, whose presence says that the agency has acted on the release's recall.
+const RECALL_HANDLED: &str = "recall-handled";
 /// The start of the name of a folder that is being written.
 const INCOMING: &str = ".incoming";
 
@@ -176,6 +178,17 @@ impl ReleaseStore {
         if_exists(fs::remove_dir_all(&folder))
             .with_context(|| format!("deleting {}", folder.display()))?;
         Ok(())
+    }
+
+    /// Records that the agency has acted on the recall of a job's model.
+    pub(crate) fn mark_recall_handled(&self, job: &str) -> anyhow::Result<()> {
+        let folder = self.job_folder(job);
+        create_folder(&folder)?;
+        Ok(save(&folder.join(RECALL_HANDLED), &[], false)?)
+    }
+
+    pub(crate) fn is_recall_handled(&self, job: &str) -> bool {
+        self.job_folder(job).join(RECALL_HANDLED).exists()
     }
 
     /// Returns the hash and the manifest of every job whose release has arrived, in the order of their hashes.

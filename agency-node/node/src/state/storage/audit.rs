@@ -59,6 +59,13 @@ impl Storage {
         Ok(select.push(" ORDER BY sequence").build_query_scalar().fetch_all(&self.pool).await?)
     }
 
+    /// Returns the sequence number of the last event of a `dataset` command.
+    pub(crate) async fn last_dataset_command(&self) -> Result<Option<i64>, StorageError> {
+        let select = "SELECT sequence FROM audit WHERE instr(line, '\"command\":\"dataset ') > 0 \
+                      ORDER BY sequence DESC LIMIT 1";
+        Ok(sqlx::query_scalar(select).fetch_optional(&self.pool).await?)
+    }
+
     /// Returns up to `limit` numbered lines, starting at sequence number `first`.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! Shows the agency how its table fits its card, and maps names and values that the table spells differently.
 //!
-//! `tributary_profile::conformance` compares and proposes. Its results are exact facts about the records: they are only
-//! printed, and are neither stored nor written to the audit log. The daemon does not use this module.
+//! `tributary_profile::conformance` compares and proposes. Its results are exact facts about the records: they stay at
+//! the agency, and are not written to the audit log. The daemon does not use this module.
 
 mod answers;
 mod edits;
@@ -9,22 +9,24 @@ mod proposal;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use tributary_data::source::non_records::Depth;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_messages::{say, warning};
 use tributary_process::shell::quoted;
-use tributary_profile::conformance::{self, Conformance};
+use tributary_profile::conformance::Conformance;
 use tributary_value::terminal::align_columns;
 
 pub(crate) use self::edits::MappingEdits;
 pub(crate) use self::proposal::{Agreement, Comparison, Confirmation};
-use super::{check, format_detection, identifiers};
+use super::check::{self, CheckOptions};
+use super::format_detection;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
-use crate::datasets::format_changes::row_warnings;
+use crate::datasets::periods;
+use crate::problems::{self, Inputs, OpenProblems, Stored};
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Number of unlisted values that `dataset check --codes` shows for a column.
@@ -39,44 +41,26 @@ pub(crate) async fn published_card(
     Ok(text.map(|text| DatasetCard::from_canonical(&text)).transpose()?)
 }
 
-/// Formats each column's shares as a table with a heading. The text is empty if no column is counted.
-pub(crate) fn format_shares(name: &str, conformance: &Conformance) -> String {
-    let shares = conformance.shares();
-    if shares.is_empty() {
-        return String::new();
-    }
+/// Formats each column's shares as a table with a heading.
+pub(crate) fn format_shares(name: &str, shares: &[[String; 4]]) -> String {
     let mut rows = vec![Conformance::HEADINGS.map(str::to_owned).to_vec()];
-    rows.extend(shares.into_iter().map(Vec::from));
+    rows.extend(shares.iter().map(|row| row.to_vec()));
     let lines = align_columns(&rows, |at| at > 0).join("\n  ");
     format!("{name} as jobs read it (shown only at this agency):\n  {lines}")
 }
 
-/// Prints each column's shares and a warning for each mismatch. Returns whether a mismatch is serious.
-pub(crate) fn print(
-    dir: &DataDir,
-    name: &str,
-    conformance: &Conformance,
-    codebook: &Codebook,
-) -> bool {
-    let shares = format_shares(name, conformance);
-    if !shares.is_empty() {
-        println!("{shares}");
-    }
+/// Prints how a table fits a card that is about to be published: each column's shares, and a warning for each mismatch.
+pub(crate) fn print(dir: &DataDir, name: &str, conformance: &Conformance, codebook: &Codebook) {
+    print_shares(name, &conformance.shares());
     let findings = conformance.findings(codebook);
     findings.iter().for_each(|finding| warning!("mapping_fit", "{}", finding.text).emit());
-    if needs_mapping(conformance) {
+    let has_other_spellings = conformance.columns.iter().any(|column| !column.spellings.is_empty());
+    if has_other_spellings || !conformance.absent.is_empty() {
         say!(
             "`{}` proposes a mapping; a new value belongs on the card",
             propose_command(dir, name)
         );
     }
-    findings.iter().any(|finding| finding.is_serious)
-}
-
-/// Whether other names or other spellings could explain a mismatch.
-pub(crate) fn needs_mapping(conformance: &Conformance) -> bool {
-    !conformance.absent.is_empty()
-        || conformance.columns.iter().any(|column| !column.spellings.is_empty())
 }
 
 /// Returns the command that proposes a mapping for a dataset.
@@ -84,26 +68,64 @@ pub(crate) fn propose_command(dir: &DataDir, name: &str) -> String {
     format!("tributary node dataset map {name} --propose --data-dir {}", quoted(dir.path()))
 }
 
-/// Runs `dataset check` without a job: compares the table with its card, and fails on a serious mismatch.
-pub(super) async fn check_card(
+/// Runs `dataset check`: the pass over the dataset, and then the comparison with a `job` file if there is one. A `mapping`
+/// file is only tried.
+pub(crate) async fn check(
     dir: &DataDir,
-    row: &DatasetRow,
-    person: Option<String>,
-    shows_values: bool,
+    name: &str,
+    job: Option<&Path>,
+    mapping: Option<&Path>,
+    codes: bool,
 ) -> anyhow::Result<()> {
-    let name = &row.name;
-    let card = require_card(dir, name).await;
-    // The comparison covers only the person column that the card names.
-    let on_card = card.as_ref().ok().and_then(|card| card.person.as_ref());
-    let person = person.filter(|person| Some(person) != on_card);
-    let has_variants = identifiers::warn_of_person_variants(row, person.as_deref());
-    let codebook = card?.codebook();
-    let records = row.records().map_err(anyhow::Error::msg)?;
-    let conformance = conformance::compare(&records, &codebook)?;
-    let is_serious = print(dir, name, &conformance, &codebook) || has_variants;
-    for warning in row_warnings(name, &records, Depth::AllRows) {
-        warning!("mapping_fit", "{warning}").emit();
+    let storage = dir.storage().await?;
+    let inputs = Inputs::load(&storage).await?;
+    let mut row = find_dataset(&inputs.datasets, name)?.clone();
+    if let Some(file) = mapping {
+        check::try_mapping(&mut row, file, format_detection::protected_unit(dir, name).await?)?;
     }
+    let (findings, conformance) = problems::examine(&inputs, &row);
+    let filter = inputs.ledger.open_filter(name);
+    if !findings.counts.is_empty() {
+        println!("{}", periods::describe(name, filter.as_ref(), &findings.counts));
+    }
+    if job.is_none() {
+        print_shares(name, &findings.shares);
+        conformance.iter().for_each(|conformance| print_details(conformance, codes));
+    }
+    findings.remarks.iter().for_each(|remark| warning!("mapping_fit", "{}", remark.text()).emit());
+    let mut datasets = Stored::read(dir.path()).datasets;
+    datasets.insert(name.to_owned(), findings);
+    let list = OpenProblems::from_findings(&inputs, &storage, datasets).await?;
+    list.of(name).for_each(|problem| warning!("open_problem", "{problem}").emit());
+
+    let verdict = match job {
+        Some(job) => {
+            let (person, assets) = (inputs.person_column(name), dir.assets());
+            check::check_dataset(
+                &row,
+                &CheckOptions { job, person, codes, assets, periods: filter },
+            )
+        }
+        None => require_card(dir, name).await.map(|_| match &conformance {
+            Some(conformance) => format!("{name} fits its card: {} rows", conformance.rows),
+            None => format!("the daemon has found no blocking problem in {name}"),
+        }),
+    }?;
+    let blocking = list.of(name).filter(|problem| problem.effect.fails_checks());
+    let blocking = Vec::from_iter(BTreeSet::from_iter(blocking.map(|it| it.code.as_str())));
+    ensure!(blocking.is_empty(), "{name} has blocking problems: {}", blocking.join(", "));
+    println!("{verdict}");
+    Ok(())
+}
+
+fn print_shares(name: &str, shares: &[[String; 4]]) {
+    if !shares.is_empty() {
+        println!("{}", format_shares(name, shares));
+    }
+}
+
+/// Prints a folder's unusable files and, if asked, the unlisted values. Neither is stored.
+fn print_details(conformance: &Conformance, shows_values: bool) {
     for column in conformance.columns.iter().filter(|_| shows_values) {
         if !column.spellings.is_empty() {
             let spellings = column.spellings.iter().map(|(text, cells)| (text.clone(), *cells));
@@ -113,9 +135,6 @@ pub(super) async fn check_card(
         }
     }
     super::folder::print_inventory(&conformance.files);
-    ensure!(!is_serious, "{name} does not fit its card");
-    println!("{name} fits its card: {} rows", conformance.rows);
-    Ok(())
 }
 
 /// Runs `dataset map --propose`.

@@ -1,6 +1,7 @@
 //! Tests that proposed and corrected rules make a table fit its card, and that a codebook reveals no hidden column.
 
 use tributary_job::catalogue::SharedCodebook;
+use tributary_profile::conformance;
 
 use super::answers::Corrections;
 use super::*;
@@ -39,12 +40,12 @@ async fn each_refresh_that_breaks_the_fit_is_found_and_the_proposal_repairs_it()
     ] {
         std::fs::write(root.path().join("t.csv"), table).unwrap();
         let before = load_row(&dir).await;
-        assert!(check_card(&dir, &before, None, true).await.is_err(), "{table}");
+        assert!(check(&dir, "d", None, None, true).await.is_err(), "{table}");
         propose(&dir, "d", Confirmation::Unavailable).await.unwrap();
         assert_eq!(load_row(&dir).await, before, "nothing is applied without a confirmation");
         propose(&dir, "d", Confirmation::Given).await.unwrap();
         let row = load_row(&dir).await;
-        check_card(&dir, &row, None, false).await.unwrap();
+        check(&dir, "d", None, None, false).await.unwrap();
         let found =
             conformance::compare(&row.records().unwrap(), &Codebook::from_toml(COLUMNS).unwrap());
         assert_eq!(found.unwrap().columns[1].levels.len(), 2, "{table}");

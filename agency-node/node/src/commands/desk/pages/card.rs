@@ -13,7 +13,7 @@ use tributary_render::message;
 use super::card_view::render_card;
 use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::dataset::card::{
-    Draft, card_facts, card_template, draft_card, publish_card, study_exposure_warning,
+    Draft, card_facts, card_template, draft_card, own_rules, publish_card, study_exposure_warning,
     unhidden_columns, withdraw_card,
 };
 use crate::commands::desk::PageContent;
@@ -49,7 +49,8 @@ pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<Stri
             None => card_template(&row),
         };
         let locked = locked_notice(&desk_request, &name).await?;
-        let fit = super::fit::sections(&desk_request, &storage, &[&row], &card_url(&name)).await?;
+        let list = crate::problems::OpenProblems::load(&storage).await.map_err(failure_page)?;
+        let fit = super::fit::sections(&desk_request, &list, &[&name], &card_url(&name)).await?;
         let main = html! {
             section {
                 h2 { "Published card" }
@@ -145,6 +146,7 @@ async fn apply(
         study_exposure_warning(&storage, &before, &card).await.map_err(failure_page)?;
     let findings = conformance.map(|fit| fit.findings(&card.codebook())).unwrap_or_default();
     warnings.extend(findings.into_iter().map(|finding| finding.text).chain(study_warning));
+    warnings.extend(own_rules::dropped_warning(&before, &card));
     let unhidden = unhidden_columns(&before, Some(&card));
     if change.what == "publish" && !needs_passkey {
         let outcome = publish_card(&storage, &card, &now).await.map_err(failure_page)?;

@@ -3,15 +3,15 @@
 use axum::Extension;
 use maud::html;
 use tributary_render::operators::operator_note;
-use tributary_render::{Table, Text, message};
+use tributary_render::{Table, Text};
 use tributary_value::number::format_thousands;
 
 use super::{PageResult, RequestContext, run_blocking};
-use crate::budget_ledger::BudgetLedger;
-use crate::commands::dataset::share::unstated_budgets;
+use crate::budget_ledger::{BudgetLedger, describe_left};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::failure_page;
 use crate::commands::status::DatasetState;
+use crate::problems::OpenProblems;
 
 /// Renders the page.
 pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
@@ -19,24 +19,20 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let storage = desk_request.storage().await?;
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await.map_err(failure_page)?)
             .map_err(failure_page)?;
-        let datasets = DatasetState::load_all(&desk_request.desk.dir, &storage, &ledger)
-            .await
-            .map_err(failure_page)?;
+        let datasets = DatasetState::load_all(&storage, &ledger).await.map_err(failure_page)?;
+        let list = OpenProblems::load(&storage).await.map_err(failure_page)?;
         let headings =
             ["dataset", "declared records", "file", "format", "budget account", "status"];
         let table = Table::new_text("Registered datasets", headings);
-        let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger)));
-        let offered = datasets.iter().filter(|dataset| dataset.is_offered());
-        let offered = Vec::from_iter(offered.map(|dataset| &dataset.row));
-        let fits = super::fit::sections(&desk_request, &storage, &offered, "/datasets").await?;
-        let unstated = unstated_budgets(&storage).await.map_err(failure_page)?;
+        let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger, &list)));
+        let names = Vec::from_iter(datasets.iter().map(|dataset| dataset.row.name.as_str()));
+        let fits = super::fit::sections(&desk_request, &list, &names, "/datasets").await?;
         let main = html! {
             @if datasets.is_empty() {
                 p { "No dataset is registered." (operator_note("`tributary node dataset add` registers one.")) }
             } @else {
                 div.message { (Table { numeric_columns: 1..2, ..table }) }
                 p.note { "File paths and formats are not shared with other parties." }
-                @for warning in offered.iter().filter_map(|row| unstated.get(&row.name)) { p.problem { (message(warning)) "." } }
                 (fits)
             }
         };
@@ -44,21 +40,29 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     })
 }
 
-fn row(dataset: &DatasetState, ledger: &BudgetLedger) -> [Text; 6] {
+fn row(dataset: &DatasetState, ledger: &BudgetLedger, list: &OpenProblems) -> [Text; 6] {
     let row = &dataset.row;
     let read_as = row.records().map_or_else(|problem| problem, |records| records.description());
-    let status = match (&dataset.withdrawn, &dataset.retired, &dataset.problem) {
+    let status = match (&dataset.withdrawn, &dataset.retired, list.of(&row.name).next()) {
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
-        (None, None, Some(problem)) => problem.clone(),
+        (None, None, Some(problem)) => format!("open problem: {}", problem.code),
         (None, None, None) => "available to jobs".to_owned(),
+    };
+    let account = ledger.account_name(&row.name).unwrap_or("no budget");
+    let budget = match ledger.status(&row.name).filter(|budget| !budget.unprotected) {
+        Some(budget) => {
+            let left = describe_left(budget.share_left, &ledger.period_budgets(&row.name));
+            format!("{account}: {left}")
+        }
+        None => account.to_owned(),
     };
     [
         Text::link(&row.name, format!("/cards/{}", row.name)),
         Text::from(format_thousands(row.declared_records)),
         Text::from(&row.path),
         Text::from(read_as),
-        Text::from(ledger.account_name(&row.name).unwrap_or("no budget")),
+        Text::from(budget),
         Text::from(status),
     ]
 }

@@ -9,7 +9,7 @@ use tributary_render::{Tile, Tone, badge, folded, message, progress, tiles};
 use tributary_transport::pki::certificate;
 use tributary_wire::summary::Cause;
 
-use super::{PageResult, RequestContext, run_blocking};
+use super::{PageResult, RequestContext, problems, run_blocking};
 use crate::budget_ledger::format_share;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::failure_page;
@@ -18,6 +18,7 @@ use crate::commands::status::{DatasetState, Overview, node_section};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::monitoring::status_file::NOTHING_TO_DO;
+use crate::problems::Problem;
 use crate::state::disk;
 
 /// How long a certificate's renewal may be overdue before the page shows a warning.
@@ -30,12 +31,18 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
         let daemon = Daemon::probe(dir).map_err(failure_page)?;
         let config = dir.config().map_err(failure_page)?;
         let overview = load_overview(dir).await;
+        let context = match desk_request.steward {
+            Some(_) => desk_request.context().await.ok(),
+            None => None,
+        };
+        let describe =
+            |problem: &Problem| problems::describe(&desk_request, context.as_ref(), problem);
         let main = html! {
             (standing(&daemon, &config.agency))
             @if let Ok(overview) = &overview { (summary_tiles(overview)) }
             div.review {
                 div {
-                    (attention_section(&daemon, &overview, renewal_warning(dir, &config)))
+                    (attention_section(&daemon, &overview, renewal_warning(dir, &config), describe))
                     @if let Ok(overview) = &overview { (jobs_section(overview, &config.agency)) }
                 }
                 @if let Ok(overview) = &overview { (budget_section(overview)) }
@@ -119,6 +126,11 @@ fn budget_section(overview: &Overview) -> Markup {
                         @else if dataset.retired.is_some() { (badge(Tone::Plain, "retired")) }
                         @match &dataset.budget {
                             Some(budget) if budget.unprotected => p.problem { "Exact sums were released, so the privacy loss is unbounded." },
+                            Some(_) if !dataset.periods.is_empty() => {
+                                @for (period, budget) in &dataset.periods {
+                                    (progress(&format!("{period}: {}", budget.describe_shares()), budget.share, 1.0))
+                                }
+                            },
                             Some(budget) => (progress(&budget.describe_shares(), budget.share, 1.0)),
                             None => p.note { "No budget is registered." },
                         }
@@ -136,6 +148,7 @@ fn attention_section(
     daemon: &Daemon,
     overview: &anyhow::Result<Overview>,
     extra_problem: Option<String>,
+    describe: impl Fn(&Problem) -> String,
 ) -> Markup {
     let requests = || overview.iter().flat_map(|loaded| &loaded.requests);
     // The overview reports a faulty policy itself, so the daemon's two messages about it are left out.
@@ -154,6 +167,7 @@ fn attention_section(
     match overview {
         Ok(loaded) => {
             problems.extend(loaded.clock_problem.iter().cloned().chain(loaded.problems()));
+            problems.extend(loaded.open.problems.iter().map(describe));
             problems.extend(loaded.datasets.iter().filter_map(exhausted_warning));
             let no_dataset_text =
                 "no dataset is registered: `tributary node dataset add` registers one";
@@ -189,6 +203,9 @@ fn attention_section(
         section.attention[!all.is_empty()] {
             h2 { "What needs attention" }
             @if all.is_empty() { p { "Nothing." } } @else { ul.items { @for one in &all { li { (one) } } } }
+            @if let Ok(loaded) = overview {
+                p.note { "Open problems: " (message(&loaded.describe_ages().join("; "))) "." }
+            }
         }
     }
 }
@@ -197,7 +214,8 @@ fn attention_section(
 fn exhausted_warning(dataset: &DatasetState) -> Option<String> {
     let budget =
         dataset.budget.as_ref().filter(|budget| dataset.is_offered() && !budget.unprotected)?;
-    (budget.share_left <= 0.0).then(|| {
+    let periods = dataset.periods.values().map(|period| period.share_left);
+    (periods.fold(budget.share_left, f64::max) <= 0.0).then(|| {
         format!(
             "dataset {}: its budget is used up or reserved, and new jobs are refused",
             dataset.row.name
@@ -237,7 +255,10 @@ fn summary_tiles(overview: &Overview) -> Markup {
     ];
     let budgets = overview.datasets.iter().filter_map(|dataset| {
         let budget = dataset.budget.as_ref().filter(|budget| !budget.unprotected)?;
-        Some((budget.share, &dataset.row.name))
+        Some(match dataset.periods.last_key_value() {
+            Some((period, newest)) => (newest.share, format!("{} in {period}", dataset.row.name)),
+            None => (budget.share, dataset.row.name.clone()),
+        })
     });
     all.extend(budgets.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(share, name)| {
         let words = format!("of the budget of {name} is spent or reserved");
@@ -261,6 +282,14 @@ mod tests {
     fn daemon(waits: &str) -> Daemon {
         let waits = Some(waits.to_owned());
         Daemon::Running(DaemonStatus { connected: true, waits, ..DaemonStatus::default() })
+    }
+
+    fn attention_section(
+        daemon: &Daemon,
+        overview: &anyhow::Result<Overview>,
+        extra_problem: Option<String>,
+    ) -> Markup {
+        super::attention_section(daemon, overview, extra_problem, Problem::to_string)
     }
 
     /// Renders the section for a daemon that reports no problem.

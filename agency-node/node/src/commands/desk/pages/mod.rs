@@ -13,6 +13,7 @@ pub mod home;
 pub mod link_sign_in;
 pub mod models;
 pub mod notice;
+mod problems;
 pub mod request;
 pub mod requests;
 

@@ -308,6 +308,20 @@ async fn a_record_is_shown_only_after_a_passkey_unlock_and_follows_the_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_counts_of_an_open_problem_are_shown_only_after_a_passkey_unlock() {
+    let (root, dir, job) = node_with_pending_job().await;
+    std::fs::write(root.path().join("t.csv"), "x,y\n".to_owned() + &"1,0\n".repeat(12)).unwrap();
+    let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
+    let authenticator = register_janes_passkey(&dir, &jane).await;
+    confirm(&jane, &jane.get(unlock::PAGE).await, &authenticator).await;
+    for path in ["/", "/datasets", &format!("/requests/{job}")] {
+        let (unlocked, locked) = (jane.get(path).await, impostor.get(path).await);
+        assert!(unlocked.contains("12 rows, and 10 are declared"), "{path}: {unlocked}");
+        assert!(locked.contains("excess_rows") && !locked.contains("12 rows"), "{path}: {locked}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_study_shows_a_record_only_after_a_passkey_unlock() {
     let (_root, dir, study) = crate::fixtures::steward::node_with_text_study().await;
     let path = format!("/requests/{study}");

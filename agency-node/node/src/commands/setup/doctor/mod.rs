@@ -1,6 +1,6 @@
 //! `tributary node doctor`: everything that still prevents work at this node, each with the command that fixes it.
 //!
-//! It changes nothing. After a failed check, only the checks that depend on it are skipped.
+//! It changes nothing but the stored list of open problems. After a failed check, only the checks that depend on it are skipped.
 
 mod admission;
 mod federation;
@@ -18,16 +18,15 @@ use tributary_daemon::doctor::{DoctorOptions, Report};
 use tributary_process::shell::quoted;
 use tributary_wire::summary::JobProgress;
 
-use crate::budget_ledger::BudgetLedger;
 use crate::commands::DataDirArg;
 use crate::commands::settings::check;
 use crate::commands::status::daemon::Daemon;
 use crate::commands::support::context;
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::datasets::usable;
 use crate::monitoring::status_file::DaemonStatus;
 use crate::policy::Policy;
+use crate::problems::{Inputs, OpenProblems};
 
 /// The checks whose notes `setup` shows, because they follow from its answers.
 pub(super) const SETUP_NOTES: [&str; 4] =
@@ -44,7 +43,7 @@ pub(crate) struct Doctor {
 
 /// Which checks are made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     All,
     /// Skips the check of the daemon, that of single sign-on, and those of trainers that no dataset needs.
     BeforeStart,
@@ -64,7 +63,7 @@ impl Doctor {
     }
 }
 
-pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
+pub(crate) async fn examine(path: &Path, scope: Scope) -> Report {
     let mut report = Report::default();
     if !report.check_access(path, &command(path, "doctor")) {
         return report;
@@ -137,14 +136,9 @@ impl NodeDiagnostics<'_> {
             // clock is wrong now. The text of `problem` explains when to use `clock accept`.
             report.problem("clock", problem, federation::SET_CLOCK);
         }
-        let (ledger, consent) =
-            (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.consent().await?);
-        self.check_datasets(report, &storage, &ledger, &consent).await?;
-        let unfinished = storage.unfinished_jobs().await?;
-        for finding in unfinished.iter().filter_map(|job| usable::finding(self.dir.path(), job)) {
-            let fix = self.command(&format!("dataset check {}", finding.dataset));
-            report.problem("usable-records", finding.message, fix).with_subject(&finding.dataset);
-        }
+        let (inputs, consent) = (Inputs::load(&storage).await?, storage.consent().await?);
+        self.report_problems(report, &inputs, &OpenProblems::refresh(&inputs, &storage).await?);
+        self.check_datasets(report, &storage, &inputs.ledger, &consent).await?;
         self.check_operations(report);
         self.compare_with_presets(report, &consent);
         let trusted = self.check_federation(report, &consent).await;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use tributary_daemon::doctor::Report;
-use tributary_data::source::non_records::Depth;
 use tributary_job::Operation;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
@@ -13,12 +12,10 @@ use tributary_process::shell::quoted;
 use super::{NodeDiagnostics, edit_command};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::commands::dataset::card::{codebook, draft_path};
-use crate::commands::dataset::share::unstated_budgets;
 use crate::commands::dataset::unit::mode_of;
 use crate::commands::policy::document::has_distributed_mode;
 use crate::commands::status::DatasetState;
 use crate::consent::Consent;
-use crate::datasets::format_changes::row_warnings;
 use crate::policy::Policy;
 use crate::state::audit::Event;
 use crate::state::storage::Storage;
@@ -32,38 +29,17 @@ impl NodeDiagnostics<'_> {
         consent: &Consent,
     ) -> anyhow::Result<()> {
         let (mut datasets, cards) =
-            (DatasetState::load_all(self.dir, storage, ledger).await?, storage.cards().await?);
+            (DatasetState::load_all(storage, ledger).await?, storage.cards().await?);
         datasets.retain(DatasetState::is_offered);
         let removed_stewards = removed_stewards(storage).await?;
-        let unstated = unstated_budgets(storage).await?;
         if datasets.is_empty() {
             let fix = self.command("dataset add NAME --path FILE");
             report.problem("dataset", "no dataset is available to jobs", fix);
         }
-        for DatasetState { row, problem, excess_rows: excess_warning, budget, .. } in &datasets {
+        for DatasetState { row, budget, .. } in &datasets {
             let name = &row.name;
             let card_text = cards.get(name).map(String::as_str);
             let card = card_text.and_then(|text| DatasetCard::from_canonical(text).ok());
-            match problem {
-                Some(problem) => self.report_table_problem(report, row, card_text, problem),
-                None => {
-                    let codebook = card.as_ref().map(DatasetCard::codebook).unwrap_or_default();
-                    self.check_values(report, row, &codebook);
-                    self.check_periods(report, row, ledger, card.as_ref());
-                }
-            }
-            if let Some(warning) = unstated.get(name) {
-                report.note("separate-budget", warning).with_subject(name);
-            }
-            super::tables::check_conversion(report, row);
-            let suspicious =
-                row.records().map(|records| row_warnings(name, &records, Depth::AllRows));
-            for warning in suspicious.unwrap_or_default() {
-                report.note("rows", format!("dataset {name}: {warning}")).with_subject(name);
-            }
-            if let Some(excess_warning) = excess_warning {
-                report.note("declared-records", excess_warning).with_subject(name);
-            }
             if let Some(budget) = budget {
                 self.check_unit(report, name, budget.unit, card.as_ref());
             }
@@ -148,7 +124,7 @@ impl NodeDiagnostics<'_> {
     /// Notes a card that differs from the last codebook that the node has received for its dataset.
     fn compare_with_codebook(&self, report: &mut Report, name: &str, card: &DatasetCard) {
         let Some(shared) = codebook::received(self.dir, name) else { return };
-        let different = codebook::different_columns(&card.codebook(), &shared).join(", ");
+        let different = card.codebook().differing_columns(&shared).join(", ");
         if !different.is_empty() {
             let message = format!(
                 "the card of {name} omits these columns of the federation's codebook, or describes them differently: \

@@ -18,8 +18,8 @@ use super::summary::Summary;
 use crate::approval::briefs;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
-use crate::commands::desk::pages::PageResult;
 use crate::commands::desk::pages::decision::{self, Subject};
+use crate::commands::desk::pages::{PageResult, problems};
 use crate::commands::desk::service::unlock;
 use crate::commands::requests::{TableInspection, inspect_table, request_status, studies};
 use crate::commands::support::context::CommandContext;
@@ -78,6 +78,7 @@ pub(super) async fn page(
     let mut details = briefs::job_sections(&brief, has_ended);
     details.push(terms);
     findings.point_out_warnings(&details);
+    findings.point_out_messages(problems::of_request(desk_request, context, &spec.dataset).await?);
     findings.point_out_messages(warnings.iter().chain(&context.clock_problem));
     if let Some(notice) = access_notice {
         findings.point_out_markup(notice);

@@ -13,7 +13,7 @@ mod texts;
 use axum::Extension;
 use axum::extract::Path;
 
-use super::{PageResult, RequestContext, run_blocking};
+use super::{PageResult, RequestContext, problems, run_blocking};
 use crate::commands::desk::gate::failure_page;
 use crate::commands::requests::studies;
 
@@ -23,7 +23,9 @@ pub async fn page(Extension(desk_request): RequestContext, Path(hash): Path<Stri
         let context = desk_request.context().await?;
         match studies::find(&context, &hash).await.map_err(failure_page)? {
             Some(offered) => {
-                let warnings = offered.warnings(&context).await.map_err(failure_page)?;
+                let dataset = &offered.study.dataset;
+                let mut warnings = problems::of_request(&desk_request, &context, dataset).await?;
+                warnings.extend(offered.warnings(&context).await.map_err(failure_page)?);
                 let texts = texts::study_sections(&desk_request, &context, &offered).await?;
                 Ok(study::page(&desk_request, &context, &offered, &warnings, texts))
             }

@@ -1,0 +1,79 @@
+//! Tells whether a dataset's findings are outdated. It looks at settings and at the metadata of files, and never at a row,
+//! so what is in a table does not decide whether it is examined again.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::inputs::Inputs;
+use super::source::is_database;
+use crate::datasets::converted::Conversion;
+use crate::datasets::version::SourceStamp;
+use crate::state::storage::DatasetRow;
+
+/// The most files that a view inspects, and the most bytes that it reads, instead of leaving that to the daemon.
+const MAX_FILES_FOR_VIEW: usize = 256;
+const MAX_BYTES_FOR_VIEW: u64 = 1 << 20;
+
+/// What a pass has read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Basis {
+    /// A hash of everything but the source that the pass depends on.
+    pub(super) settings: String,
+    source: SourceStamp,
+    /// Whether the pass reads a database, whose changes no stamp shows.
+    pub(super) has_database: bool,
+}
+
+impl Basis {
+    /// Inspects all of a dataset's files.
+    pub(super) fn new(inputs: &Inputs, row: &DatasetRow) -> Self {
+        Self::with_limit(inputs, row, usize::MAX)
+    }
+
+    /// Like [`Basis::new`], but gives up on a large folder.
+    pub(super) fn for_view(inputs: &Inputs, row: &DatasetRow) -> Self {
+        Self::with_limit(inputs, row, MAX_FILES_FOR_VIEW)
+    }
+
+    /// Whether this result of [`Basis::for_view`] shows no change since `earlier`.
+    pub(super) fn may_equal(&self, earlier: &Self) -> bool {
+        self.settings == earlier.settings
+            && (self.source == earlier.source
+                || self.source.files.min(earlier.source.files) > MAX_FILES_FOR_VIEW)
+    }
+
+    /// Whether a view can read the files without a noticeable delay.
+    pub(super) fn is_small(&self) -> bool {
+        !self.has_database
+            && self.source.files <= MAX_FILES_FOR_VIEW
+            && self.source.bytes <= MAX_BYTES_FOR_VIEW
+    }
+
+    fn with_limit(inputs: &Inputs, row: &DatasetRow, max_files: usize) -> Self {
+        let (name, ledger, path) = (row.name.as_str(), &inputs.ledger, Path::new(&row.path));
+        let budgets = inputs.datasets.iter().map(|other| {
+            (ledger.account_name(&other.name), ledger.is_stated_separate(&other.name))
+        });
+        let settings = format!(
+            "{:?}",
+            (
+                (&row.path, row.declared_records, &row.source.kind, &row.source.mapping),
+                (inputs.cards.get(name), inputs.person_column(name), inputs.protects_persons(name)),
+                (ledger.date_rule(name), ledger.periods(name), Vec::from_iter(budgets)),
+                inputs.last_command,
+            )
+        );
+        let settings = tributary_secagg::hash("tributary/problems/v1", &[settings.as_bytes()]);
+        let mut source = SourceStamp::default();
+        // Records that are stated to be new are compared with those of the other budgets.
+        let compared = inputs.with_other_budget(name).filter(|_| ledger.is_stated_separate(name));
+        let read = Vec::from_iter(compared.chain([row]));
+        read.iter().for_each(|row| source.add_tree(Path::new(&row.path), max_files));
+        let has_database = read.into_iter().any(is_database);
+        if let Some(documents) = Conversion::find_documents(path) {
+            source.add_tree(&documents, max_files);
+        }
+        Self { settings: settings.to_string(), source, has_database }
+    }
+}

@@ -1,0 +1,30 @@
+//! Finds the datasets whose agency has not said whether they are about the people of another dataset.
+
+use tributary_ledger::Entry;
+
+use super::problem::{Effect, Problem};
+use crate::budget_ledger::{BudgetEntry, BudgetLedger};
+
+/// Returns a problem for each dataset that got a further budget without the statement that its records are new.
+pub(super) fn find(entries: &[Entry], ledger: &BudgetLedger) -> Vec<Problem> {
+    let mut registered =
+        entries.iter().filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
+            Ok(BudgetEntry::Registered { dataset, .. }) => Some(dataset),
+            _ => None,
+        });
+    let first = registered.next().unwrap_or_default();
+    let is_unstated = |name: &String| {
+        ledger.account_name(name) != ledger.account_name(&first) && !ledger.is_stated_separate(name)
+    };
+    let to_problem = |name: String| {
+        let message = format!(
+            "{name} has its own budget, so the same people or records in another dataset, such as {first}, would have two"
+        );
+        let remedy = format!(
+            "If there may be any, merge the budgets (`tributary node dataset share-budget {name} --with OTHER`). \
+             Otherwise state that all are new (`tributary node dataset separate-budget {name}`)"
+        );
+        Problem::new("unstated_budget", &name, Effect::Attention, message, remedy)
+    };
+    registered.filter(is_unstated).map(to_problem).collect()
+}

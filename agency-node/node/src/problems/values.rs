@@ -1,0 +1,86 @@
+//! Turns the comparison of a table with its card and its declared size into problems and remarks.
+
+use tributary_job::catalogue::Codebook;
+use tributary_profile::conformance::{Conformance, Finding, FindingKind};
+
+use super::problem::{EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, Problem};
+use super::source::describe_mapping_edit;
+use super::stored::Remark;
+use crate::datasets::declared;
+use crate::state::storage::DatasetRow;
+
+/// Returns the problem that a finding is, or `None` if it is only a remark.
+pub(super) fn to_problem(
+    name: &str,
+    finding: &Finding,
+    conformance: &Conformance,
+    codebook: &Codebook,
+) -> Option<Problem> {
+    let loss = if finding.is_serious { Effect::LostRows } else { Effect::Attention };
+    let new_export = || ("Correct the export".to_owned(), Fix::ReplaceExport);
+    let (code, effect, (remedy, fix)) = match finding.kind {
+        FindingKind::UnusableFiles => {
+            let check = format!("dataset check {name}");
+            let remedy = format!("Correct or remove the files that `tributary node {check}` names");
+            ("unusable_files", loss, (remedy, Fix::Node(check)))
+        }
+        FindingKind::UnreadableRows => ("unreadable_rows", loss, new_export()),
+        _ if !finding.is_serious => return None,
+        FindingKind::NoRows => ("no_rows", loss, new_export()),
+        FindingKind::IdentifierVariants => {
+            ("identifier_variants", Effect::FalseEpsilon, new_export())
+        }
+        FindingKind::AbsentColumn => (MISSING_COLUMN, Effect::Unreadable, propose_mapping(name)),
+        FindingKind::Values => {
+            ("unfit_values", loss, choose_remedy(name, finding, conformance, codebook))
+        }
+    };
+    let problem = Problem::new(code, name, effect, finding.text.clone(), remedy).with_fix(fix);
+    Some(Problem { subject: finding.column.clone(), ..problem })
+}
+
+pub(super) fn to_remark(Finding { column, text, .. }: Finding) -> Remark {
+    match column {
+        Some(name) => Remark::Column { name, text },
+        None => Remark::Rows(text),
+    }
+}
+
+/// Returns a problem if jobs use more rows than are declared.
+pub(super) fn find_excess(row: &DatasetRow, rows: u64) -> Option<Problem> {
+    let (name, declared) = (&row.name, row.declared_records);
+    let message = declared::describe_excess(declared, rows)?;
+    let effect = Effect::of_loss(rows - declared, rows);
+    let problem = Problem::new(EXCESS_ROWS, name, effect, message, declared::excess_remedy(name));
+    Some(problem.with_fix(Fix::Node(format!("dataset declare {name} --declared-records N"))))
+}
+
+fn choose_remedy(
+    name: &str,
+    finding: &Finding,
+    conformance: &Conformance,
+    codebook: &Codebook,
+) -> (String, Fix) {
+    let column = finding.column.as_deref().unwrap_or_default();
+    let counts = conformance.columns.iter().find(|counts| counts.name == column);
+    let has_texts = codebook.column(column).is_some_and(|(_, card)| card.may_hold_texts());
+    match counts {
+        Some(counts) if counts.spellings.is_empty() && counts.out_of_bounds > 0 && has_texts => {
+            let remedy = format!(
+                "Edit the output of `tributary node dataset card {name} --show`, and publish it with --set"
+            );
+            (remedy, Fix::EditCard)
+        }
+        Some(counts) if counts.spellings.is_empty() => {
+            (format!("Correct the export, or {}", describe_mapping_edit(name)), Fix::EditMapping)
+        }
+        _ => propose_mapping(name),
+    }
+}
+
+fn propose_mapping(name: &str) -> (String, Fix) {
+    let propose = format!("dataset map {name} --propose");
+    let remedy =
+        format!("`tributary node {propose}` proposes a mapping; a new value belongs on the card");
+    (remedy, Fix::Node(propose))
+}
