@@ -82,6 +82,16 @@ groups:
           description: >-
             `tributary node status` says what the job waits for and who must act. The job then continues by itself.
 
+      - alert: TributaryNodeOpenProblem
+        expr: tributary_node_open_problems > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The node's data or models have an open problem with the effect {{ $labels.effect }}"
+          description: >-
+            `tributary node status` shows each problem with its remedy. The node does not stop jobs because of it, so act
+            at once on the effect false_epsilon.
+
       # Renewal is due when a third of the lifetime remains (ten days by default). Lower this threshold for a shorter
       # lifetime.
       - alert: TributaryNodeCertificateEnds
@@ -105,7 +115,7 @@ groups:
             notify the central team if the local time is correct. The skew is measured when the node connects.
 
       - alert: TributaryNodeBudgetLow
-        expr: tributary_node_budget_share_left < 0.1
+        expr: tributary_node_budget_share_left < 0.1 unless ignoring (period) tributary_node_budget_period_share_left >= 0.1
         for: 1h
         labels: {severity: info}
         annotations:

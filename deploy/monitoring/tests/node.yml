@@ -170,6 +170,25 @@ tests:
     alert_rule_test:
       - {eval_time: 22m, alertname: TributaryNodeJobBlocked, exp_alerts: []}
 
+  - name: "TributaryNodeOpenProblem fires: twenty minutes"
+    interval: 1m
+    input_series:
+      - series: tributary_node_open_problems{job="tributary-node",instance="a",effect="false_epsilon"}
+        values: "1x20"
+    promql_expr_test:
+      - expr: count by (job, instance, severity) (ALERTS{alertname="TributaryNodeOpenProblem",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{job="tributary-node",instance="a",severity="warning"}', value: 1}
+
+  - name: "TributaryNodeOpenProblem is silent: remedied after ten minutes"
+    interval: 1m
+    input_series:
+      - series: tributary_node_open_problems{job="tributary-node",instance="a",effect="lost_rows"}
+        values: "1x10 0x20"
+    alert_rule_test:
+      - {eval_time: 20m, alertname: TributaryNodeOpenProblem, exp_alerts: []}
+
   - name: "TributaryNodeCertificateEnds fires: six days"
     interval: 1m
     input_series:
@@ -249,11 +268,15 @@ tests:
                 `tributary node budget show` to the data stewards. The remaining budget excludes reservations of running
                 jobs.
 
-  - name: "TributaryNodeBudgetLow is silent: an eighth"
+  - name: "TributaryNodeBudgetLow is silent: an eighth, or a new period"
     interval: 1m
     input_series:
       - series: tributary_node_budget_share_left{dataset="stays",job="tributary-node",instance="a"}
         values: "0.125x70"
+      - series: tributary_node_budget_share_left{dataset="visits",job="tributary-node",instance="a"}
+        values: "0x70"
+      - series: tributary_node_budget_period_share_left{dataset="visits",period="2027",job="tributary-node",instance="a"}
+        values: "1x70"
     alert_rule_test:
       - {eval_time: 65m, alertname: TributaryNodeBudgetLow, exp_alerts: []}
 
