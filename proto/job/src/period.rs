@@ -3,10 +3,13 @@
 //! This module knows neither rows nor accounts.
 
 use std::fmt;
+use std::num::NonZeroU8;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tributary_value::matching::fold;
 
 /// Maximum number of periods that a job names.
 pub const MAX_PERIODS: usize = 64;
@@ -20,6 +23,36 @@ pub struct Period {
     start: Option<i32>,
     /// The month after the last.
     end: i32,
+}
+
+/// Where a row's date of first entry is written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "a column's name, or the level of a folder's name, from 1")]
+pub enum DateSource {
+    /// A column, by its name after the mapping.
+    Column(String),
+    /// The name at this level of the path of the row's file, within the dataset's folder.
+    Folder(NonZeroU8),
+}
+
+impl DateSource {
+    /// Whether both name the same date. Columns match as in a table's header.
+    #[must_use]
+    pub fn matches(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Column(one), Self::Column(other)) => fold(one) == fold(other),
+            _ => self == other,
+        }
+    }
+}
+
+impl fmt::Display for DateSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Column(name) => write!(f, "the column {name}"),
+            Self::Folder(level) => write!(f, "the name at level {level} of each file's path"),
+        }
+    }
 }
 
 /// A text is not a period.
@@ -66,6 +99,24 @@ impl Period {
     pub fn is_union_of(self, open: &[Self]) -> bool {
         let inside: Vec<Self> = open.iter().copied().filter(|part| self.contains(*part)).collect();
         self.is_covered_by(&inside)
+    }
+
+    /// Returns the `months` months after this period, unless they go beyond the year 9999.
+    pub(crate) fn following(self, months: i32) -> Option<Self> {
+        let end = self.end + months;
+        (end <= 10_000 * 12).then_some(Self { start: Some(self.end), end })
+    }
+
+    /// Returns the spans of this period's months that are in none of `others`.
+    pub(crate) fn without(self, others: &[Self]) -> Vec<Self> {
+        let (mut start, mut spans) = (self.start, Vec::new());
+        for other in merge(others).into_iter().filter(|other| other.overlaps(self)) {
+            let before = other.start.filter(|end| start < Some(*end));
+            spans.extend(before.map(|end| Self { start, end }));
+            start = Some(other.end);
+        }
+        spans.extend((start < Some(self.end)).then_some(Self { start, end: self.end }));
+        spans
     }
 
     fn last_month(self) -> Self {

@@ -200,6 +200,31 @@ fn a_script_maps_no_column_by_its_values_until_the_agency_states_the_rule() {
 }
 
 #[test]
+fn the_set_up_follows_the_calendar_once_declared_and_keeps_the_agencys_rules() {
+    let fixture = SetupFixture::new();
+    let calendar = "first_entry = 'entered'\ncalendar = { first = '..2025', then = 'years' }";
+    fixture.write("visits.card.toml", &format!("{calendar}\n{CODEBOOK}"));
+    let invite = "tributary aggregator invite --data-dir central --out . a";
+    fixture.run(&format!("{invite} --codebook visits.card.toml")).ok();
+    let _aggregator = fixture.serve();
+    fixture.write("visits.csv", "sex,age,entered\nfemale,99,2024-03-01\nmale,41,2026-01-01\n");
+    let node = |command: &str| fixture.run(&format!("tributary node {command} --data-dir a")).ok();
+    let undeclared = fixture.setup("a", "a", PUBLISH);
+    expect_words("setup", &undeclared.stdout, &["dated by the column entered", "..2025: 1"]);
+    expect_words("setup", &undeclared.stderr, &["no periods yet", "--open-due --confirm"]);
+    expect_words("list", &node("dataset list"), &["100 % is left\n"]);
+
+    let card = node("dataset card visits --show");
+    let own = "[columns.age]\nmissing = ['99']\n[columns.age.number]";
+    fixture.write("own.toml", &card.replace("[columns.age.number]", own));
+    node("dataset card visits --set own.toml");
+    fixture.write("visits.card.toml", &format!("{calendar}\n{}", CODEBOOK.replace("120", "110")));
+    fixture.setup("a", "a", "--codebook visits.card.toml --confirm-date").ok();
+    expect_words("card", &node("dataset card visits --show"), &["110", "missing = [\"99\"]"]);
+    expect_words("list", &node("dataset list"), &["100 % is left in each", "..2025"]);
+}
+
+#[test]
 fn two_spellings_of_an_identifier_are_reported_with_and_without_a_card() {
     let fixture = SetupFixture::new();
     let _aggregator = fixture.serve();

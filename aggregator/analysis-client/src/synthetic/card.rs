@@ -71,7 +71,8 @@ impl SyntheticCard {
                 columns.insert(column.name.clone(), card);
             }
         }
-        let codebook = Codebook { person: measurement.person_column.clone(), key: None, columns };
+        let person = measurement.person_column.clone();
+        let codebook = Codebook { person, columns, ..Codebook::default() };
         Self { codebook, is_from_records: measurement.is_local, cells }
     }
 
@@ -105,7 +106,7 @@ fn encode_formulas(category: &mut CategoryCard, levels: &[String]) -> Vec<String
 }
 
 fn is_valid(name: &str, card: &ColumnCard) -> bool {
-    Codebook { person: None, key: None, columns: BTreeMap::from([(name.to_owned(), card.clone())]) }
+    Codebook { columns: BTreeMap::from([(name.to_owned(), card.clone())]), ..Codebook::default() }
         .check()
         .is_ok()
 }

@@ -109,7 +109,8 @@ impl Columns {
     pub fn codebook(&self) -> Codebook {
         let columns =
             self.visible().map(|column| (column.name().to_owned(), column.card().clone()));
-        Codebook { person: self.person().map(str::to_owned), key: None, columns: columns.collect() }
+        let person = self.person().map(str::to_owned);
+        Codebook { person, columns: columns.collect(), ..Codebook::default() }
     }
 
     /// Returns the schema against which SQL is compiled.

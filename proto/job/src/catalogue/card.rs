@@ -172,6 +172,7 @@ impl DatasetCard {
             person: self.person.clone(),
             key: self.key.clone(),
             columns: self.columns.clone(),
+            ..Codebook::default()
         }
     }
 

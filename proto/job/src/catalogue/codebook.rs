@@ -12,7 +12,8 @@ use tributary_value::matching::fold;
 
 use super::card::check_required_line;
 use super::column::MAX_NAME_CHARS;
-use super::{CardError, ColumnCard, MAX_COLUMNS};
+use super::{Calendar, CardError, ColumnCard, MAX_COLUMNS};
+use crate::period::DateSource;
 use crate::spec::ErrorCollector;
 
 /// The end of the name of a card file that lies beside its table, as in `visits.card.toml`.
@@ -47,6 +48,12 @@ pub struct Codebook {
     /// The column that identifies a record, if there is no `person`. Its values must never change. The column is hidden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// The column, or the level of the folder, that has each row's date of first entry. An agency's card does not publish it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_entry: Option<DateSource>,
+    /// The periods into which the agencies divide the dataset by that date. An agency's card lists only its open ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<Calendar>,
     /// Column descriptions, keyed by the column names that jobs use.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, ColumnCard>,
@@ -106,6 +113,14 @@ impl Codebook {
             &self.columns,
             &mut mistakes,
         );
+        if let Some(DateSource::Column(name)) = &self.first_entry {
+            check_required_line(&mut mistakes, "first_entry", name, MAX_NAME_CHARS);
+        }
+        if let Some(calendar) = self.calendar {
+            let problem = "needs `first_entry`, the column with each row's date of first entry";
+            mistakes.require(self.first_entry.is_some(), "calendar", problem);
+            calendar.collect_mistakes(&mut mistakes);
+        }
         CardError::ensure_none("card", mistakes)
     }
 

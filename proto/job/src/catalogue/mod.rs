@@ -4,6 +4,7 @@
 //! the contents of the dataset's records: bounds and categories are public knowledge, as in a job. This module does no
 //! I/O.
 
+mod calendar;
 mod card;
 mod card_text;
 mod codebook;
@@ -13,6 +14,7 @@ mod column_names;
 mod common_rules;
 mod fit;
 mod limits;
+mod own_rules;
 mod peers;
 pub mod purpose;
 mod shared_codebook;
@@ -26,6 +28,7 @@ use crate::extensions::ExtensionError;
 use crate::spec::ErrorCollector;
 use tributary_settings::{SettingError, format_mistakes};
 
+pub use calendar::{Calendar, PeriodLength};
 pub use card::{
     Contact, DatasetCard, MAX_CARD_BYTES, RegistrationFacts, card_digest, find_card_form,
 };
@@ -34,6 +37,7 @@ pub use column::{CategoryCard, ColumnCard, DateCard, MAX_COLUMNS, MAX_VALUES, Nu
 pub use column_access::UnpublishedColumns;
 pub use fit::{InheritedTerms, TermsMatch, fit};
 pub use limits::{Budget, Limits, Remaining, Violation, is_publishable_name};
+pub use own_rules::ReadingRule;
 pub use peers::{Peers, PublishedPolicy};
 pub use purpose::Purpose;
 pub use shared_codebook::SharedCodebook;

@@ -31,7 +31,10 @@ pub struct SharedCodebook {
     pub critical: Vec<String>,
 }
 
-extension_fields!(SharedCodebook { "key" => codebook.key }, "characters" => characters in codebook.columns);
+extension_fields!(
+    SharedCodebook { "key" => codebook.key, "first_entry" => codebook.first_entry, "calendar" => codebook.calendar },
+    "characters" => characters in codebook.columns
+);
 
 impl Codebook {
     /// Parses and validates a codebook, or the column descriptions of a whole dataset card.

@@ -1,13 +1,15 @@
 //! The `tributary node dataset period` command, which declares a dataset's date of first entry and opens its periods.
 //!
-//! The budget ledger stores both, and decides what may change. The steward names the periods: no row opens one.
+//! The budget ledger stores both, and decides what may change. The steward or the codebook's calendar names the periods:
+//! no row opens one.
 
 use std::num::NonZeroU8;
 
 use anyhow::{Context, bail, ensure};
 use time::{Duration, OffsetDateTime};
+use tributary_data::mapping::identities::Repeats;
 use tributary_data::periods::{DateRule, DateSource, PeriodCounts, PeriodFilter};
-use tributary_job::catalogue::DatasetCard;
+use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::period::{self, Period};
 use tributary_ledger::Entry;
 use tributary_messages::warning;
@@ -18,20 +20,28 @@ use crate::clock::timestamp;
 use crate::commands::support::context::{self, find_dataset};
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
-use crate::datasets::{declared, periods};
+use crate::datasets::{codebooks, declared, periods};
+use crate::problems::units;
 use crate::state::audit;
 use crate::state::ledger_handover::lock_ledger;
-use crate::state::storage::{DatasetRow, Storage};
+use crate::state::storage::{DatasetRow, FirstMonthList, Storage};
 
 // The options of `dataset period`.
 #[derive(Debug, Default, clap::Args)]
 pub struct PeriodAction {
     /// Open these periods, separated by commas: a year (2027), a quarter (2027-Q1), a month (2027-03) or a span (..2026).
     /// Each gets the dataset's epsilon limit. This cannot be undone.
-    #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
+    #[arg(long, value_name = "PERIODS", value_delimiter = ',', group = "opening")]
     open: Vec<Period>,
+    /// Open the periods of the codebook's calendar that have begun and are not open yet.
+    #[arg(long, group = "opening")]
+    open_due: bool,
+    /// Accept a date or a period that contradicts the codebook. Jobs that name the codebook's periods may then leave this
+    /// agency out, for good.
+    #[arg(long)]
+    ignore_codebook: bool,
     /// The column with the date on which each record was first entered or, if the budget protects persons, on which its
-    /// person was registered. It is needed only the first time.
+    /// person was registered. It is needed only the first time, unless the codebook names it.
     #[arg(long, value_name = "COLUMN")]
     date: Option<String>,
     /// Take that date from a name in each file's path instead. Level 1 is `2027` in `2027/benign/a.png`.
@@ -42,12 +52,21 @@ pub struct PeriodAction {
     #[arg(long)]
     confirm: bool,
     /// Also publish this record count for all open periods together, as `dataset declare` does.
-    #[arg(long, value_name = "N", requires = "open")]
+    #[arg(long, value_name = "N", requires = "opening")]
     declared_records: Option<u64>,
+    /// Declare that no person's or record's earliest date has changed, as a restore requires. The node then
+    /// completes its list of first periods from the table.
+    #[arg(long, conflicts_with_all = ["opening", "date", "date_folder"])]
+    accept_dates: bool,
 }
 
 impl PeriodAction {
-    pub(super) async fn run(
+    /// Creates the action that opens the periods that are due by the codebook's calendar.
+    pub(crate) fn for_calendar(confirm: bool) -> Self {
+        Self { open_due: true, confirm, ..Self::default() }
+    }
+
+    pub(crate) async fn run(
         &self,
         dir: &DataDir,
         name: &str,
@@ -58,12 +77,25 @@ impl PeriodAction {
         let row = find_dataset(&rows, name)?;
         let mut trial = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         let earlier = trial.date_rule(name).cloned();
-        let rule = self.choose_rule(dir, name, earlier.as_ref()).await?;
+        let codebook = codebooks::received(dir.path(), name).unwrap_or_default();
+        let rule = self.choose_rule(dir, name, earlier.as_ref(), &codebook).await?;
+        let opening = self.choose_periods(name, &trial.periods(name), &codebook)?;
+        let only_counts = self.open.is_empty() && !self.open_due && !self.confirm;
+        if !only_counts && earlier.as_ref() != Some(&rule) {
+            self.check_date(row, &rule.date, &codebook)?;
+        }
         // Fail before the table is read. These entries are not stored.
-        self.write_entries(&mut trial, dir, name, &rule)?;
-        let filter = PeriodFilter { rule, periods: trial.periods(name) };
-        let counts = print_counts(row, &filter)?;
-        if self.open.is_empty() && !self.confirm {
+        Self::write_entries(&mut trial, dir, name, &rule, &opening)?;
+        let filter = trial.open_filter(name).context("the date was not declared")?;
+        let examined = print_counts(dir, row, &trial)?;
+        if let Some(problem) = examined.second_budget().filter(|_| !opening.is_empty()) {
+            bail!("{}: {}; nothing was changed", problem.message, problem.remedy);
+        }
+        let counts = examined.counts.periods;
+        if self.accept_dates {
+            return accept_dates(dir, &storage, row, &filter).await;
+        }
+        if only_counts {
             return Ok(());
         }
         if earlier.as_ref() != Some(&filter.rule) {
@@ -77,7 +109,12 @@ impl PeriodAction {
                 && ledger.date_rule(name) == earlier.as_ref(),
             "another process has just changed {name}; nothing was changed"
         );
-        let entries = self.write_entries(&mut ledger, dir, name, &filter.rule)?;
+        let entries = Self::write_entries(&mut ledger, dir, name, &filter.rule, &opening)?;
+        if earlier.as_ref() != Some(&filter.rule) {
+            // No job has relied on an earlier date, but the daemon may have read it for an offer.
+            let list = FirstMonthList::new(dir.path(), name);
+            list.forget().and_then(|()| list.close_gap())?;
+        }
         if !entries.is_empty() {
             storage.append_all(&entries).await?;
             let open = period::list(&ledger.periods(name));
@@ -113,10 +150,13 @@ impl PeriodAction {
         dir: &DataDir,
         name: &str,
         earlier: Option<&DateRule>,
+        codebook: &Codebook,
     ) -> anyhow::Result<DateRule> {
         let given =
             self.date.clone().map(DateSource::Column).or(self.date_folder.map(DateSource::Folder));
-        let Some(date) = given else {
+        let agreed =
+            codebook.first_entry.clone().filter(|_| earlier.is_none() && !self.accept_dates);
+        let Some(date) = given.or(agreed) else {
             return earlier.cloned().with_context(|| {
                 format!("{name} has no periods: name its date of first entry with --date COLUMN or --date-folder LEVEL")
             });
@@ -130,13 +170,59 @@ impl PeriodAction {
         Ok(DateRule { date, person })
     }
 
+    /// Returns the periods to open beside the `open` ones, and refuses any that contradicts the codebook's calendar.
+    fn choose_periods(
+        &self,
+        name: &str,
+        open: &[Period],
+        codebook: &Codebook,
+    ) -> anyhow::Result<Vec<Period>> {
+        let Some(calendar) = codebook.calendar else {
+            ensure!(
+                !self.open_due,
+                "{name} has no codebook with a calendar: name the periods with --open"
+            );
+            return Ok(self.open.clone());
+        };
+        let due = calendar.due(open, codebooks::current_month());
+        let listed = if due.is_empty() { "none".to_owned() } else { period::list(&due) };
+        println!("{name}: the codebook's periods are {calendar}; due to be opened: {listed}");
+        let mut new = self.open.iter().filter(|period| !open.contains(period));
+        if let Some(other) = new.find(|period| !calendar.allows(**period, open)) {
+            ensure!(
+                self.ignore_codebook,
+                "{other} is not a period of the codebook's calendar, and a period can never be closed: use --open-due, or \
+                 add --ignore-codebook to insist; nothing was changed"
+            );
+        }
+        Ok(if self.open_due { due } else { self.open.clone() })
+    }
+
+    /// Refuses to declare another date than the codebook's.
+    fn check_date(
+        &self,
+        row: &DatasetRow,
+        date: &DateSource,
+        codebook: &Codebook,
+    ) -> anyhow::Result<()> {
+        let Some(agreed) = &codebook.first_entry else { return Ok(()) };
+        ensure!(
+            self.ignore_codebook || codebooks::is_same_date(row, date, agreed),
+            "the codebook dates {} by {agreed}, not by {date}: use {}, after mapping your column to that name if it has \
+             another, or add --ignore-codebook to insist; nothing was changed",
+            row.name,
+            codebooks::date_option(agreed)
+        );
+        Ok(())
+    }
+
     /// Adds the entries that a ledger lacks, so that repeating the command completes an interrupted one.
     fn write_entries(
-        &self,
         ledger: &mut BudgetLedger,
         dir: &DataDir,
         name: &str,
         rule: &DateRule,
+        opening: &[Period],
     ) -> anyhow::Result<Vec<Entry>> {
         let (at, identity, mut entries) = (timestamp(), dir.identity()?, Vec::new());
         if ledger.date_rule(name) != Some(rule) {
@@ -148,7 +234,7 @@ impl PeriodAction {
                 &identity,
             )?);
         }
-        for period in &self.open {
+        for period in opening {
             if !ledger.periods(name).contains(period) {
                 entries.push(ledger.open_period(name, *period, &at, &identity)?);
             }
@@ -166,7 +252,7 @@ impl PeriodAction {
         let rule = &filter.rule;
         ensure!(
             !filter.periods.is_empty(),
-            "jobs would have no row to read: name the first periods with --open"
+            "jobs would have no row to read: name the first periods with --open, or use --open-due once the codebook's have begun"
         );
         ensure!(
             counts.used.values().any(|rows| *rows > 0),
@@ -204,18 +290,51 @@ impl PeriodAction {
     }
 }
 
-/// Counts and prints the rows in and outside a filter's periods.
-pub(super) fn print_counts(
+/// Counts and prints the rows in and outside a ledger's periods, with their problems.
+fn print_counts(
+    dir: &DataDir,
+    row: &DatasetRow,
+    ledger: &BudgetLedger,
+) -> anyhow::Result<units::Examined> {
+    let records = row.records().map_err(anyhow::Error::msg)?;
+    let examined = units::examine(dir.path(), row, &records, ledger)
+        .with_context(|| format!("the dates of {} cannot be read", row.name))?;
+    println!(
+        "{}",
+        periods::describe(&row.name, ledger.open_filter(&row.name).as_ref(), &examined.lines)
+    );
+    for problem in examined.problems.iter().filter(|problem| problem.effect.fails_checks()) {
+        warning!("periods", "{}: {}", problem.message, problem.remedy).emit();
+    }
+    Ok(examined)
+}
+
+/// Completes the list of first periods from the table, on the steward's word that its dates are the original ones.
+async fn accept_dates(
+    dir: &DataDir,
+    storage: &Storage,
     row: &DatasetRow,
     filter: &PeriodFilter,
-) -> anyhow::Result<PeriodCounts> {
-    let counts = row.records().map_err(anyhow::Error::msg)?.count_periods(filter);
-    let counts = counts.with_context(|| format!("the dates of {} cannot be read", row.name))?;
-    println!("{}", periods::describe(&row.name, filter, &counts));
-    if let Some(warning) = periods::conflict_warning(&counts) {
-        warning!("periods", "{warning}").emit();
+) -> anyhow::Result<()> {
+    let name = &row.name;
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    ensure!(ledger.date_rule(name).is_some(), "{name} has no periods");
+    let list = FirstMonthList::new(dir.path(), name);
+    let records = row.records().map_err(anyhow::Error::msg)?;
+    // A key of separate records seems to move when the older ones are deleted.
+    if records.mapping().key_rule().is_some_and(|rule| rule.repeats == Repeats::Separate)
+        && filter.rule.person.is_none()
+    {
+        list.forget()?;
     }
-    Ok(counts)
+    records
+        .with_first_months(std::sync::Arc::new(list.clone().storing()))
+        .count_units(Some(filter))?;
+    list.close_gap()?;
+    let outcome =
+        format!("{name}: no earliest date has changed, so the list of first periods is complete");
+    println!("{outcome}");
+    context::audit_command(storage, "dataset period", &outcome).await
 }
 
 /// Publishes a dataset's card again if it lists other periods than the ledger.
@@ -251,6 +370,68 @@ mod tests {
                         terms = { permission = 'GRU' }\n";
 
     #[tokio::test]
+    async fn the_codebook_decides_the_date_and_the_periods_unless_the_steward_insists() {
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
+        let path = root.path().join("t.csv");
+        std::fs::write(&path, "x,entered,seen\n1,2019-05-01,2019-06-01\n").unwrap();
+        AddArgs::new(&dir, "d", path, 4.0).run().await.unwrap();
+        let storage = dir.storage().await.unwrap();
+        let row = storage.datasets().await.unwrap().remove(0);
+        let ledger =
+            async || BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+        let problems = async || {
+            let found = crate::problems::calendar::find(dir.path(), &row, &ledger().await);
+            Vec::from_iter(found.into_iter().map(|problem| problem.code)).join(" ")
+        };
+        let receive = |first: &str| {
+            let text = format!(
+                "first_entry = 'entered'\ncalendar = {{ first = '{first}', then = 'years' }}\ncolumns.x.about = 'x'"
+            );
+            card::codebook::save_received(&dir, &[("d".to_owned(), text)].into()).unwrap();
+        };
+        let run = async |options: &str| {
+            use clap::{Args as _, FromArgMatches as _};
+            let command =
+                PeriodAction::augment_args(clap::Command::new("period").no_binary_name(true));
+            let matches = command.try_get_matches_from(options.split_whitespace()).unwrap();
+            let action = PeriodAction::from_arg_matches(&matches).unwrap();
+            action.run(&dir, "d", None).await.map_err(|error| format!("{error:#}"))
+        };
+        assert!(run("--date entered --open-due").await.unwrap_err().contains("no codebook"));
+        assert_eq!(problems().await, "");
+        receive("..2019");
+        run("").await.unwrap();
+        for (options, expected) in [
+            ("--open-due", "add --confirm"),
+            ("--open ..2019-09 --confirm", "not a period of the codebook's"),
+            ("--open-due --date seen --confirm", "use --date entered"),
+        ] {
+            let error = run(options).await.unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(storage.ledger_entries().await.unwrap().len(), 1);
+        assert_eq!(problems().await, "date_undeclared");
+
+        run("--open ..2020-09 --date seen --confirm --ignore-codebook").await.unwrap();
+        assert_eq!(problems().await, "date_differs periods_due periods_differ");
+        run("--date entered --confirm").await.unwrap();
+        run("--open-due").await.unwrap();
+        assert!(
+            period::list(&ledger().await.periods("d")).starts_with("..2020-Q3,2020-Q4,2021,2022,")
+        );
+        assert_eq!(problems().await, "periods_differ");
+        let mut budgets = ledger().await.period_budgets("d");
+        budgets.values_mut().take(1).for_each(|first| first.share_left = 0.146);
+        let left = crate::budget_ledger::describe_left(0.146, &budgets);
+        assert!(
+            left.starts_with("14.6 % is left in ..2020-Q3, 100 % in each period from 2020-Q4 to"),
+            "{left}"
+        );
+        receive("..2020");
+        assert_eq!(problems().await, "");
+    }
+
+    #[tokio::test]
     async fn a_declared_date_confines_jobs_and_outlasts_cards_and_mappings() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let path = root.path().join("t.csv");
@@ -280,8 +461,7 @@ mod tests {
 
         open("..2019", Some("entered"), true).await.unwrap();
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
-        let (filter, sources) =
-            (periods::open_filter(&ledger, "d"), dir.sources().open(&rows, &[7; 32]));
+        let (filter, sources) = (ledger.open_filter("d"), dir.sources().open(&rows, &[7; 32]));
         let mut training = crate::fixtures::preparation(
             crate::fixtures::Federation::new(crate::fixtures::JOB).job,
         );

@@ -219,7 +219,7 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
             "give bounds (0..120), dates (2020-01-01..2024-12-31), comma-separated values, `text`, `messages`, `hidden`, or nothing"
         );
     }
-    Codebook { person: None, key: None, columns: [("NAME".to_owned(), column.clone())].into() }
+    Codebook { columns: [("NAME".to_owned(), column.clone())].into(), ..Codebook::default() }
         .check()?;
     Ok(Some(column))
 }

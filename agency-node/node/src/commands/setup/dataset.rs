@@ -17,7 +17,7 @@ use super::person::UnitChoice;
 use super::proposal::Proposal;
 use super::review::{self, PolicyChoice, Review};
 use super::table::ChosenTable;
-use crate::commands::dataset::card::{self, codebook};
+use crate::commands::dataset::card::{self, codebook, own_rules};
 use crate::commands::dataset::disclosure;
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::identifiers;
@@ -25,6 +25,7 @@ use crate::commands::dataset::unit;
 use crate::commands::peers::roster::CheckedRoster;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
+use crate::datasets::records::Records;
 
 /// What remains to be done for a dataset after [`Steps::add_dataset`].
 pub(super) struct AddedDataset {
@@ -48,7 +49,17 @@ struct Descriptions {
     fields: Option<Table>,
     /// The columns of that card.
     own: Codebook,
+    /// The codebook that the node has received before.
+    earlier: Codebook,
     is_published: bool,
+}
+
+impl Descriptions {
+    /// Returns the federation's codebook with the agency's own reading rules, or else the agency's own columns.
+    fn columns(&self, records: &Records) -> anyhow::Result<Codebook> {
+        let Some((shared, _)) = &self.shared else { return Ok(self.own.clone()) };
+        own_rules::carry_over((&self.own, &self.earlier), &shared.codebook, records)
+    }
 }
 
 impl Steps {
@@ -77,7 +88,7 @@ impl Steps {
             let comparison = Comparison {
                 path: &table.path,
                 source: &table.source,
-                codebook: target,
+                codebook: &descriptions.columns(&table.records(&agreement.edits)?)?,
                 hidden: &fit::hidden_columns(own),
                 asks_for_person: false,
                 decides_card: shared.is_some() || !is_published || self.answers.card.is_some(),
@@ -151,9 +162,6 @@ impl Steps {
                 card::publish_from_codebook(dir, &storage, row, text, target)
                     .await
                     .context("no card was published")?;
-                shared
-                    .iter()
-                    .try_for_each(|(shared, _)| codebook::save_adopted(dir, name, shared))?;
             }
             Some(NewCard::Draft(text)) => {
                 codebook::save_draft(dir, name, text)?;
@@ -163,6 +171,7 @@ impl Steps {
             }
             None => {}
         }
+        shared.iter().try_for_each(|(shared, _)| codebook::save_adopted(dir, name, shared))?;
         Ok(AddedDataset {
             name: name.clone(),
             key: own.key.clone().or_else(|| target.key.clone()).filter(|_| choice.person.is_none()),
@@ -200,10 +209,11 @@ impl Steps {
         if self.answers.codebook.is_some()
             || (!found.is_published && found.own.columns.is_empty() && may_fill)
         {
+            found.earlier = codebook::received(dir, name).unwrap_or_default();
             found.shared = Some((shared, file));
             return Ok(found);
         }
-        let different = codebook::different_columns(&found.own, &shared.codebook).join(", ");
+        let different = found.own.differing_columns(&shared.codebook).join(", ");
         if !different.is_empty() {
             warning!(
                 "dataset_card",
@@ -227,8 +237,9 @@ impl Steps {
         let Some((shared, _)) = &descriptions.shared else { return Ok(None) };
         let (name, records) = (&table.name, table.records(&agreement.edits)?);
         let complete = |columns| codebook::with_person(columns, choice.person.as_deref(), &records);
+        let described = descriptions.columns(&records)?;
         let columns_without = |absent: &[String]| {
-            complete(codebook::merge(&descriptions.own, &shared.codebook, absent, &records))
+            complete(codebook::merge(&descriptions.own, &described, absent, &records))
         };
         let columns = columns_without(&agreement.absent)?;
         codebook::warn_of_differences(name, &shared.codebook, &columns);

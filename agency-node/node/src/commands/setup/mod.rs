@@ -5,11 +5,12 @@
 
 mod card;
 mod dataset;
-pub(super) mod doctor;
+pub(crate) mod doctor;
 mod documents;
 mod extension;
 mod interview;
 mod options;
+mod periods;
 mod person;
 mod proposal;
 mod review;
@@ -35,7 +36,7 @@ use self::options::Answers;
 use self::proposal::Proposal;
 use super::budget::copy::{self, BucketArgs};
 use super::dataset::card::codebook;
-use super::dataset::key::KeyedDataset;
+use super::dataset::key::{KeyedDataset, parse_repeats};
 use super::dataset::table_location::TableLocationArgs;
 use super::dataset::{add, unit};
 use super::enrol::{self, Enrol};
@@ -265,7 +266,7 @@ impl Steps {
         self.pin_roster(dir, roster).await
     }
 
-    /// Runs the steps for one dataset: registration, policy, steward, dataset card and key.
+    /// Runs the steps for one dataset: registration, policy, steward, dataset card, key and periods.
     async fn configure_dataset(
         &mut self,
         dir: &DataDir,
@@ -280,8 +281,8 @@ impl Steps {
                     "--card, --codebook and --person need --dataset: this node has several datasets"
                 );
                 ensure!(
-                    !self.answers.confirm_key,
-                    "--confirm-key needs --dataset: this node has several datasets"
+                    !self.answers.confirm_key && !self.answers.confirm_date && self.answers.repeats.is_none(),
+                    "--confirm-key, --repeats or --confirm-date needs --dataset: this node has several datasets"
                 );
                 self.write_policy(dir, BTreeMap::new()).await?;
                 None
@@ -324,7 +325,13 @@ impl Steps {
         } else if !dataset.had_card {
             KeyedDataset::load(dir, &dataset.name).await?.offer(key, self.terminal).await?;
         }
-        Ok(())
+        let keyed = KeyedDataset::load(dir, &dataset.name).await?;
+        if let Some(repeats) = &self.answers.repeats {
+            keyed.state_repeats(parse_repeats(repeats)?, self.answers.order.clone()).await.context("--repeats")?;
+        } else if !dataset.had_card || self.answers.confirm_key {
+            keyed.offer_repeats(self.terminal).await?;
+        }
+        self.open_periods(dir, &dataset.name).await
     }
 
     /// Starts the copy of the budget ledger, if the answers name a folder and the node keeps no copy yet.

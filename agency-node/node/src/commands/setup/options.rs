@@ -66,6 +66,18 @@ pub(super) struct Answers {
     /// codebook or the card, or the name of each file in a folder. Jobs then need less noise; see `dataset key`.
     #[arg(long)]
     pub(super) confirm_key: bool,
+    /// What rows with the same confirmed key are: `versions` of one record, of which only the last counts, or `separate`
+    /// records.
+    #[arg(long, value_name = "MEANING", value_parser = crate::commands::dataset::key::REPEATS)]
+    pub(super) repeats: Option<String>,
+    /// The column whose greatest number or date marks the last version. If left out, the last row of the last file is the last
+    /// version.
+    #[arg(long, value_name = "COLUMN")]
+    pub(super) order: Option<String>,
+    /// Declare, for the data steward, that the codebook's date of first entry never changes, and open the periods of its
+    /// calendar that have begun. This cannot be undone; see `dataset period`.
+    #[arg(long)]
+    pub(super) confirm_date: bool,
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised. A
     /// budget of 4 pays for about 270 queries, or 12 analyses, or 3 models, with default settings. For texts and
     /// pictures, the set-up proposes more.
@@ -177,6 +189,9 @@ impl Answers {
             no_person: self.no_person || (file.no_person && self.person.is_none()),
             person: self.person.or(file.person.filter(|_| !self.no_person)),
             confirm_key: self.confirm_key || file.confirm_key,
+            repeats: self.repeats.or(file.repeats),
+            order: self.order.or(file.order),
+            confirm_date: self.confirm_date || file.confirm_date,
             contact: self.contact.or(file.contact),
             permission: self.permission.or(file.permission),
             epsilon_limit: self.epsilon_limit.or(file.epsilon_limit),
@@ -209,6 +224,8 @@ impl Answers {
         if let Some(epsilon) = self.epsilon_limit {
             add::budget_limit(epsilon, add::DEFAULT_DELTA).context("--epsilon-limit")?;
         }
+        self.repeats.as_deref().map(crate::commands::dataset::key::parse_repeats).transpose().context("repeats")?;
+        ensure!(self.order.is_none() || self.repeats.as_deref() == Some("versions"), "--order needs --repeats versions");
         ensure!(
             self.datasets.is_empty() || self.datasets.len() == self.paths.len().max(1),
             "give one --dataset for each --path"

@@ -243,9 +243,11 @@ impl Review {
                     .insert("permission".to_owned(), value.to_uppercase().into());
             }
             ("hide", ..) => {
-                let (column, _) =
+                let (column, card) =
                     self.columns.column(value).context("the card has no such column")?;
-                changed.columns.columns.insert(column.to_owned(), codebook::hidden());
+                let mut hidden = codebook::hidden();
+                hidden.missing.clone_from(&card.missing);
+                changed.columns.columns.insert(column.to_owned(), hidden);
             }
             _ => bail!("type yes, no, or the name of a setting above followed by its new value"),
         }

@@ -2,12 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_control_plane::catalogue;
-use tributary_control_plane::data_dir::CODEBOOKS_FILE;
-use tributary_control_plane::text::join_truncated;
-use tributary_control_plane::view::View;
 use tributary_daemon::doctor::Report;
-use tributary_job::catalogue::SharedCodebook;
 use tributary_store::{OfferedDataset, Store};
 use tributary_value::calendar::format_utc;
 
@@ -16,9 +11,6 @@ use crate::administration::status;
 
 /// Minimum number of agencies in a sum that can be unmasked.
 const MIN_AGENCIES: usize = 3;
-
-/// Maximum number of columns that a finding names.
-const MAX_COLUMNS: usize = 8;
 
 /// The command that is suggested for problems at an agency, because only a node can see its policy, stewards and pinned
 /// keys.
@@ -91,7 +83,8 @@ impl DoctorContext<'_> {
             report.problem("too-few-agencies", message, self.command("invite AGENCY..."));
         }
         check_offers(report, &offered, agencies.len());
-        self.check_codebooks(report, store).await?;
+        let datasets = offered.iter().map(|offer| offer.dataset.as_str()).collect();
+        self.check_codebooks(report, store, datasets).await?;
         if self.config.sign_in.is_none()
             && store.persons().await?.iter().all(|person| person.revoked_at.is_some())
         {
@@ -103,35 +96,6 @@ impl DoctorContext<'_> {
         report
             .note("nodes", "policies, stewards and pinned keys are checked at each agency")
             .with_fix(NODE_DOCTOR);
-        Ok(())
-    }
-
-    /// Reports the cards that differ from their dataset's published codebook, for example after it was replaced.
-    async fn check_codebooks(&self, report: &mut Report, store: &Store) -> anyhow::Result<()> {
-        // The command `codebook` reports a damaged file.
-        let file = std::fs::read_to_string(self.dir.path().join(CODEBOOKS_FILE));
-        let texts: BTreeMap<String, String> =
-            toml::from_str(&file.unwrap_or_default()).unwrap_or_default();
-        for (dataset, text) in &texts {
-            let Ok(shared) = SharedCodebook::from_toml(text) else { continue };
-            for entry in catalogue::dataset_entries(&View::unrestricted(store), dataset).await? {
-                let Some(card) = &entry.card else { continue };
-                let own = card.codebook();
-                let columns = shared.codebook.columns.iter().filter(|(name, column)| {
-                    own.column(name).is_none_or(|(_, own)| !own.hidden && own != *column)
-                });
-                let Some(columns) = join_truncated(columns.map(|(name, _)| name), MAX_COLUMNS)
-                else {
-                    continue;
-                };
-                let message = format!(
-                    "the card of {} differs from the published codebook in {columns}; send the codebook to the agency",
-                    entry.name()
-                );
-                let fix = format!("tributary node dataset card {dataset} --codebook FILE");
-                report.note("codebook", message).with_fix(fix).with_subject(entry.name());
-            }
-        }
         Ok(())
     }
 }

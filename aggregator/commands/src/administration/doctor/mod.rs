@@ -1,6 +1,7 @@
 //! The `tributary aggregator doctor` command, which lists the setup problems that the aggregator can detect, each with
 //! the command that fixes it. It changes nothing.
 
+mod codebooks;
 mod members;
 
 use std::path::Path;

@@ -1,43 +1,32 @@
 //! Makes a dataset's card from the federation's codebook, and runs `dataset card --codebook`.
 //!
 //! The codebook comes from the central team and is not trusted. It never reveals a column that the agency hides, and
-//! changes neither the privacy unit, nor the contact, nor the terms of use.
+//! changes neither the agency's own reading rules, nor the privacy unit, nor the contact, nor the terms of use.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use toml::{Table, Value};
 use tributary_data::source::column_key;
-use tributary_job::catalogue::{Codebook, ColumnCard, MAX_CARD_BYTES, SharedCodebook, card_path};
-use tributary_messages::warning;
+use tributary_job::catalogue::{Codebook, ColumnCard, SharedCodebook};
+use tributary_messages::{note, warning};
 use tributary_process::shell::quoted;
 use tributary_value::terminal::align_columns;
 
+use super::own_rules;
 use crate::commands::dataset::fit::{self, Agreement, Comparison, Confirmation};
 use crate::commands::dataset::unit;
 use crate::commands::support::context::find_dataset;
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
+pub(crate) use crate::datasets::codebooks::read;
+use crate::datasets::codebooks::{self, FOLDER};
 use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
 
-/// The folder of the data directory with the codebooks that the node has received.
-const FOLDER: &str = "codebooks";
-
-/// Number of a column's codes that are shown for confirmation.
-const MAX_SHOWN_CODES: usize = 10;
-
-/// Reads and validates a codebook file.
-pub(crate) fn read(file: &Path) -> anyhow::Result<SharedCodebook> {
-    let read = || {
-        let mut text = String::new();
-        std::fs::File::open(file)?.take(2 * MAX_CARD_BYTES as u64).read_to_string(&mut text)?;
-        anyhow::Ok(SharedCodebook::from_toml(&text)?)
-    };
-    read().with_context(|| file.display().to_string())
-}
+/// Number of a column's reading rules that are shown for confirmation.
+const MAX_SHOWN_RULES: usize = 16;
 
 /// Validates the codebooks of an invitation.
 pub(crate) fn check_received(codebooks: &BTreeMap<String, String>) -> anyhow::Result<()> {
@@ -75,12 +64,12 @@ pub(crate) fn received_datasets(dir: &DataDir) -> Vec<String> {
 
 /// Returns the file of a dataset's received codebook.
 pub(crate) fn received_path(dir: &DataDir, dataset: &str) -> PathBuf {
-    card_path(&dir.path().join(FOLDER), dataset)
+    codebooks::path(dir.path(), dataset)
 }
 
 /// Returns the columns of a dataset's received codebook, if there is one.
 pub(crate) fn received(dir: &DataDir, dataset: &str) -> Option<Codebook> {
-    read(&received_path(dir, dataset)).ok().map(|shared| shared.codebook)
+    codebooks::received(dir.path(), dataset)
 }
 
 /// Keeps the codebook that a card was made from, in place of the one that the node has received before.
@@ -90,14 +79,6 @@ pub(crate) fn save_adopted(
     shared: &SharedCodebook,
 ) -> anyhow::Result<()> {
     save_received(dir, &BTreeMap::from([(dataset.to_owned(), shared.to_toml()?)]))
-}
-
-/// Returns the columns of the `shared` codebook that a card omits or describes differently, without hiding them.
-pub(crate) fn different_columns<'a>(own: &Codebook, shared: &'a Codebook) -> Vec<&'a str> {
-    let differs = |(name, column): &(&String, &ColumnCard)| {
-        own.column(name).is_none_or(|(_, own)| !own.hidden && own != *column)
-    };
-    shared.columns.iter().filter(differs).map(|(name, _)| name.as_str()).collect()
 }
 
 /// Returns the command that applies a codebook file together with the mapping that it needs.
@@ -125,14 +106,17 @@ pub(crate) fn merge(
     let mut columns = own.columns.clone();
     for (name, card) in shared.columns.iter().filter(|(name, _)| !absent.contains(name)) {
         let stays_hidden = is_hidden(name) || records.source_columns(name).iter().any(is_hidden);
-        if let Some((listed, _)) = own.column(name) {
-            columns.remove(listed);
-        }
-        columns.insert(name.clone(), if stays_hidden { hidden() } else { card.clone() });
+        let earlier = own.column(name).and_then(|(listed, _)| columns.remove(listed));
+        let column = match earlier.filter(|earlier| earlier.hidden) {
+            Some(earlier) => earlier,
+            None if stays_hidden && !card.hidden => hidden(),
+            None => card.clone(),
+        };
+        columns.insert(name.clone(), column);
     }
     let is_present = |key: &String| !absent.iter().any(|name| column_key(name) == column_key(key));
     let key = own.key.clone().or_else(|| shared.key.clone().filter(is_present));
-    Codebook { person: own.person.clone(), key, columns }
+    Codebook { person: own.person.clone(), key, columns, ..Codebook::default() }
 }
 
 /// Names the person column, hides it unless it is described, and hides the undescribed sources of hidden columns.
@@ -209,16 +193,10 @@ pub(crate) fn split_contact(contact: &str) -> (&str, &str) {
 /// Formats the descriptions that a card would publish, one column to a line.
 pub(crate) fn describe(codebook: &Codebook) -> String {
     let row = |(name, card): (&String, &ColumnCard)| {
-        let mut rules = Vec::new();
-        if let Some(category) = &card.category {
-            let meanings = category.codes.iter().zip(&category.values).take(MAX_SHOWN_CODES);
-            rules.extend(meanings.map(|(code, value)| format!("{code} is {value}")));
-            let omitted = category.codes.len().saturating_sub(MAX_SHOWN_CODES);
-            rules.extend((omitted > 0).then(|| format!("{omitted} more codes")));
-        }
-        let coded = card.number.iter().flat_map(|number| &number.coded);
-        rules.extend(coded.map(|(text, number)| format!("{text} is {number}")));
-        rules.extend(card.missing.iter().map(|marker| format!("{marker} is missing")));
+        let all = card.reading_rules();
+        let mut rules = Vec::from_iter(all.iter().take(MAX_SHOWN_RULES).map(ToString::to_string));
+        let omitted = all.len() - rules.len();
+        rules.extend((omitted > 0).then(|| format!("{omitted} more rules")));
         rules.extend(card.event.iter().map(|event| format!("{event} is the event")));
         vec![format!("  {name}"), card.describe_range(), rules.join(", "), card.about.clone()]
     };
@@ -271,10 +249,13 @@ pub(crate) async fn adopt(
     let storage = dir.storage_unchecked().await?;
     let published = fit::published_card(&storage, name).await?;
     let own = published.as_ref().map(|card| card.codebook()).unwrap_or_default();
+    let earlier = received(dir, name).unwrap_or_default();
+    let with_own_rules =
+        |records: &Records| own_rules::carry_over((&own, &earlier), &shared.codebook, records);
     let comparison = Comparison {
         path: Path::new(&row.path),
         source: &row.source,
-        codebook: &shared.codebook,
+        codebook: &with_own_rules(&row.records().map_err(anyhow::Error::msg)?)?,
         hidden: &fit::hidden_columns(&own),
         asks_for_person: true,
         decides_card: true,
@@ -289,12 +270,13 @@ pub(crate) async fn adopt(
     let records = edits.applied_to(&row.source)?.records(Path::new(&row.path));
     let records = records.map_err(anyhow::Error::msg)?;
     let person = unit::person_column(dir, name).await?;
-    let columns =
-        with_person(merge(&own, &shared.codebook, &absent, &records), person.as_deref(), &records)?;
+    let columns = merge(&own, &with_own_rules(&records)?, &absent, &records);
+    let columns = with_person(columns, person.as_deref(), &records)?;
     println!("The columns of the card of {name}:\n{}", describe(&columns));
     warn_of_differences(name, &shared.codebook, &columns);
     let Some(published) = published else {
         fit::store_edits(dir, row, &edits).await?;
+        save_adopted(dir, name, &shared)?;
         return save_draft(dir, name, &card_text(card_fields(name, &shared, "", ""), &columns)?);
     };
     if let Some(terminal) = terminal.filter(|_| !accepts_mapping) {
@@ -306,5 +288,14 @@ pub(crate) async fn adopt(
     let row = find_dataset(&datasets, name)?;
     let published = super::publish_from_codebook(dir, &storage, row, &text, &shared.codebook).await;
     published.context("nothing was published")?;
+    let dating = |codebook: &Codebook| (codebook.first_entry.clone(), codebook.calendar);
+    if shared.codebook.first_entry.is_some() && dating(&shared.codebook) != dating(&earlier) {
+        note!(
+            "periods",
+            "the codebook divides {name} into periods: `tributary node dataset period {name} --data-dir {}` shows how",
+            quoted(dir.path())
+        )
+        .emit();
+    }
     save_adopted(dir, name, &shared)
 }

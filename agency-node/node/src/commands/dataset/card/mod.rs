@@ -5,6 +5,7 @@
 
 pub(crate) mod codebook;
 pub(crate) mod descriptions;
+pub(crate) mod own_rules;
 mod template;
 
 use std::collections::BTreeSet;
@@ -42,7 +43,8 @@ pub struct CardAction {
     #[arg(long, value_name = "CARD.toml")]
     set: Option<PathBuf>,
     /// Put the columns of the federation's codebook on the card, after proposing a mapping for the names and values that
-    /// the table spells differently. Your contact, terms of use, other columns and hidden columns stay as they are.
+    /// the table spells differently. Your contact, terms of use, reading rules, other columns and hidden columns stay as
+    /// they are.
     #[arg(long, value_name = "CODEBOOK.toml")]
     codebook: Option<PathBuf>,
     /// Print the published card as TOML, so that you can edit it and publish it again with --set.
@@ -162,6 +164,9 @@ async fn publish_draft(dir: &DataDir, storage: &Storage, draft: Draft) -> anyhow
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
     warn_of_unhidden_columns(&before, Some(&card));
+    if let Some(warning) = own_rules::dropped_warning(&before, &card) {
+        warning!("reading_rules_dropped", "{warning}").emit();
+    }
     let study_warning = study_exposure_warning(storage, &before, &card).await?;
     study_warning.iter().for_each(|warning| warning!("study_columns", "{warning}").emit());
     println!("The running daemon sends the card to the aggregator, which shows it to its users");
@@ -214,6 +219,12 @@ pub(crate) fn draft_card(
     row: &DatasetRow,
 ) -> anyhow::Result<Draft> {
     disclosure::check_unmarked(text)?;
+    ensure!(
+        !Codebook::from_toml(text).is_ok_and(|codebook| codebook.first_entry.is_some()),
+        "`first_entry` and `calendar` belong to a codebook: remove them from the card, or apply the file with `tributary node \
+         dataset card {} --codebook FILE`",
+        row.name
+    );
     check_against_table(DatasetCard::from_toml(text, facts)?, &records(row)?)
 }
 
