@@ -22,7 +22,7 @@ use crate::jobs::job_names::find_by_id;
 use crate::jobs::resource_estimate::ResourceEstimate;
 use crate::jobs::{StoredJob, older_software, omitted_settings};
 use crate::models::tensors;
-use crate::models::{base, lineage, predecessor, releases};
+use crate::models::{base, features, lineage, predecessor, releases};
 use crate::planning::forecast::{self, Allowance, Spending};
 use crate::view::View;
 use crate::{catalogue, projects, studies, unix_now};
@@ -162,6 +162,7 @@ pub async fn preview(
         // The model still derives from the earlier job's tensors, so it keeps their origin.
         written.model.set_tensor_file(parent.spec().model.tensor_file().cloned());
         written.data.unoffered_targets.clone_from(&parent.spec().data.unoffered_targets);
+        notes.extend(features::keep_earlier(&mut written.data, &parent.spec().data));
     }
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut written).await?;

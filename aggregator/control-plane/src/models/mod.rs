@@ -4,6 +4,7 @@ pub mod archive;
 pub mod base;
 pub mod export;
 pub mod fairness;
+pub(crate) mod features;
 pub mod job_status;
 pub mod lineage;
 pub mod predecessor;

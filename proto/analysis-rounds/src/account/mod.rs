@@ -17,7 +17,7 @@ pub use counter::{OpenRow, RowCounter};
 pub use finding::{Finding, RowCheck};
 pub use layout::{AccountLayout, Fate, Item, WEIGHT};
 pub use placeholders::rows_of_placeholders;
-pub use wording::{ColumnRole, MissingValues, unchecked_sampling};
+pub use wording::{ColumnRole, ListedIn, MissingValues, unchecked_sampling};
 
 use crate::distributions::normal_p_value;
 

@@ -52,7 +52,8 @@ fn older_cards_judge_missing_values_by_column() {
             "10 rows (10 %) were left out, because {column} is missing. The result describes only rows that have a value."
         )
     });
-    assert_eq!(counter.account().omission_warnings(MissingValues::ByColumn), expected);
+    let warnings = counter.account().omission_warnings(MissingValues::ByColumn, ListedIn::Card);
+    assert_eq!(warnings, expected);
 }
 
 #[test]

@@ -20,6 +20,27 @@ pub enum MissingValues {
     ByColumn,
 }
 
+/// Where a category's values are listed, which decides the remedy for another value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListedIn {
+    /// On the dataset card, as for a query. The model cards of manifest versions before 17 say so too.
+    Card,
+    /// In a training job, which does not follow when the cards list further values.
+    Job,
+}
+
+impl ListedIn {
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::Card => "Add the value to the dataset card, or declare it there as missing.",
+            Self::Job => {
+                "The model knows only the values that its job lists. Train a new model that lists this one, or \
+                 declare it as missing in the dataset card."
+            }
+        }
+    }
+}
+
 /// How a training job reads a column, as far as that decides a warning's remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnRole {
@@ -106,25 +127,29 @@ impl RowAccount {
 
     /// Returns a warning, with its remedy, for each entry that may have changed the result.
     pub fn warnings(&self) -> Vec<String> {
-        self.warnings_by_role(|_| ColumnRole::Other)
+        self.warnings_by_role(|_| ColumnRole::Other, ListedIn::Card)
     }
 
     /// Like [`Self::warnings`], for a training job that gives each column a `role`.
-    pub fn warnings_by_role(&self, role: impl Fn(&str) -> ColumnRole) -> Vec<String> {
-        let mut warnings = self.omission_warnings(MissingValues::Total);
-        warnings.extend(self.change_warnings(|_| 0.0, role));
+    pub fn warnings_by_role(
+        &self,
+        role: impl Fn(&str) -> ColumnRole,
+        listed: ListedIn,
+    ) -> Vec<String> {
+        let mut warnings = self.omission_warnings(MissingValues::Total, listed);
+        warnings.extend(self.change_warnings(|_| 0.0, role, listed));
         warnings
     }
 
     /// Returns the warnings about rows that were left out.
-    pub fn omission_warnings(&self, missing: MissingValues) -> Vec<String> {
+    pub fn omission_warnings(&self, missing: MissingValues, listed: ListedIn) -> Vec<String> {
         let total = self.total_missing().filter(|_| missing == MissingValues::Total);
         let others = self.detected(&self.left_out).filter(|entry| {
             entry.reason != Omission::Missing
                 || (missing == MissingValues::ByColumn && self.are_many_missing(entry.rows))
         });
         let left_out = total.iter().chain(others).filter_map(|entry| {
-            let cause = entry.reason.cause(&entry.column_name())?;
+            let cause = entry.reason.cause(&entry.column_name(), listed)?;
             Some(if entry.reason.is_filter() {
                 let subject = self.subject(entry.rows, self.read.count);
                 format!("{subject} left out by the condition, {cause}")
@@ -140,11 +165,12 @@ impl RowAccount {
         &self,
         min_share: impl Fn(&Entry<Change>) -> f64,
         role: impl Fn(&str) -> ColumnRole,
+        listed: ListedIn,
     ) -> Vec<String> {
         let changed = self.detected(&self.changed).filter_map(|entry| {
             let is_minor = entry.rows.count < min_share(entry) * self.used.count;
             let role = role(entry.column.as_deref().unwrap_or_default());
-            let cause = entry.reason.cause(&entry.column_name(), role);
+            let cause = entry.reason.cause(&entry.column_name(), role, listed);
             let cause = cause.filter(|_| !is_minor)?;
             let fate = match entry.reason {
                 Change::OutOfBounds | Change::Placeholder => "used, although",
@@ -234,7 +260,7 @@ impl Omission {
     }
 
     /// Returns the cause and the remedy, or `None` if the user asked for the omission.
-    fn cause(self, column: &str) -> Option<String> {
+    fn cause(self, column: &str, listed: ListedIn) -> Option<String> {
         Some(match self {
             Self::Filter => return None,
             Self::FilterUnlisted => format!(
@@ -261,8 +287,7 @@ impl Omission {
                 format!("{column} is missing. The result describes only rows that have a value.")
             }
             Self::Unlisted => format!(
-                "{column} has a value that is not listed. Add the value to the dataset card, or declare it there \
-                 as missing."
+                "{column} has a value that is not listed. {}", listed.remedy()
             ),
             Self::Invalid => format!(
                 "{column} has a value that cannot be used here, such as a cell that cannot be parsed, a value outside \
@@ -307,7 +332,7 @@ impl Change {
     }
 
     /// Returns the cause and the remedy, or `None` for a normal part of SQL or of differential privacy.
-    fn cause(self, column: &str, role: ColumnRole) -> Option<String> {
+    fn cause(self, column: &str, role: ColumnRole, listed: ListedIn) -> Option<String> {
         Some(match self {
             Self::Clamped => format!(
                 "{column} is outside its bounds and was clamped. Widen the bounds, or, if the value is a code for \
@@ -315,11 +340,10 @@ impl Change {
             ),
             Self::Unlisted if role == ColumnRole::Target => format!(
                 "{column} has a value that is not listed and was treated as a missing label or, in a list of codes, \
-                 ignored. Add the value to the dataset card, or declare it there as missing."
+                 ignored. {}", listed.remedy()
             ),
             Self::Unlisted => format!(
-                "{column} has a value that is not listed and was treated as \"other\". Add the value to the \
-                 dataset card, or declare it there as missing."
+                "{column} has a value that is not listed and was treated as \"other\". {}", listed.remedy()
             ),
             Self::Unparsable => format!(
                 "{column} cannot be parsed and was treated as missing. Correct the cells, or declare their text as \

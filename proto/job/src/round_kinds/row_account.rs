@@ -2,7 +2,7 @@
 //! training job says about its rows.
 
 use tributary_analysis_rounds::account::{
-    AccountLayout, Change, ColumnRole, Counted, Entry, MissingValues, RowAccount,
+    AccountLayout, Change, ColumnRole, Counted, Entry, ListedIn, MissingValues, RowAccount,
 };
 use tributary_dp::Unit;
 
@@ -126,10 +126,16 @@ impl Plan {
         } else {
             MissingValues::ByColumn
         };
+        let listed = if self.main().version.says_that_jobs_list_values() {
+            ListedIn::Job
+        } else {
+            ListedIn::Card
+        };
         let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
         if let Some(account) = self.first_row_account(spec, state) {
-            warnings.extend(account.omission_warnings(missing));
-            warnings.extend(account.change_warnings(min_share, |name| spec.data.column_role(name)));
+            warnings.extend(account.omission_warnings(missing, listed));
+            let role = |name: &str| spec.data.column_role(name);
+            warnings.extend(account.change_warnings(min_share, role, listed));
         }
         warnings.extend(self.cut_answers_warning(spec, state));
         warnings.extend(spec.data.unoffered_warning());
@@ -251,7 +257,7 @@ impl DataSpec {
     /// Returns all warnings of the account of a table that was read with this specification.
     #[must_use]
     pub fn account_warnings(&self, account: &RowAccount) -> Vec<String> {
-        account.warnings_by_role(|column| self.column_role(column))
+        account.warnings_by_role(|column| self.column_role(column), ListedIn::Job)
     }
 
     /// Returns the share of a column's cells from which a change causes a warning.

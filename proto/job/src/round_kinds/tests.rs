@@ -114,20 +114,24 @@ fn a_rounded_up_record_count_does_not_suggest_large_persons() {
 }
 
 #[test]
-fn warnings_keep_the_order_of_their_manifest_version() {
+fn warnings_keep_the_order_and_words_of_their_manifest_version() {
     use crate::plan::tests::{JOB, job};
     let job = job(&JOB.replace("[data]", "[data]\nrow_account = true"));
     let mut spec = job.spec().clone();
     spec.privacy.mode = crate::spec::PrivacyMode::None;
     (spec.privacy.epsilon, spec.privacy.noise_multiplier) = (None, None);
-    let first_warning = |version| {
+    let values = vec!["heart".to_owned(), "lung".to_owned()];
+    spec.data.features.push(crate::spec::FeatureSpec::Category { column: "ward".into(), values });
+    let warnings = |version| {
         let plan = Plan::derive(&spec, &[1000; 5], version, false, [0; 32]).unwrap();
         let (operation, counts) = plan.row_count_plan().unwrap();
         let count = (100.0 * counts.account_weight * operation.scale()) as i64;
         let row_counts = Some(vec![count; counts.count_len()]);
         let state = ModelState { row_counts, ..job.initial_state() };
-        plan.row_warnings(&spec, &state, DeclaredCounts::Exact).remove(0)
+        plan.row_warnings(&spec, &state, DeclaredCounts::Exact)
     };
-    assert!(first_warning(Version::FOURTEEN).contains("the lines are malformed"));
-    assert!(first_warning(Version::FIFTEEN).contains("is missing"));
+    assert!(warnings(Version::FOURTEEN)[0].contains("the lines are malformed"));
+    assert!(warnings(Version::FIFTEEN)[0].contains("is missing"));
+    let blames_card = |version| warnings(version).concat().contains("Add the value to the dataset");
+    assert!(blames_card(Version::SIXTEEN) && !blames_card(Version::SEVENTEEN));
 }

@@ -17,6 +17,12 @@ impl Version {
         self >= Self::SEVENTEEN
     }
 
+    /// Whether the model card's remedy for an unlisted value names the job, and not the dataset card, which may list it.
+    #[must_use]
+    pub fn says_that_jobs_list_values(self) -> bool {
+        self >= Self::SEVENTEEN
+    }
+
     /// Whether software whose newest version is this one is older than release 0.7.0.
     #[must_use]
     pub fn predates_release_0_7(self) -> bool {
