@@ -3,11 +3,47 @@
 //! Shares of several jobs add up, whereas their epsilons do not, so a limit minus a spent epsilon is never shown. Nothing
 //! here decides whether a job fits.
 
+use std::collections::BTreeMap;
+
 use tributary_dp::GaussianLimit;
+use tributary_job::period::Period;
 use tributary_job::spec::{DEFAULT_ANALYSIS_EPSILON, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};
 
+use super::BudgetLedger;
 use super::account::BudgetAccount;
 use super::limits::{BudgetLimit, BudgetStatus, format_share};
+
+/// The status of each period that jobs on a dataset can name. It is empty if the dataset is undivided.
+pub type PeriodBudgets = BTreeMap<Period, BudgetStatus>;
+
+/// Says what is left of a budget: of each of its `periods`, as in "14.6 % is left in ..2023, 100 % in 2024", or else the
+/// `undivided` share.
+pub fn describe_left(undivided: f64, periods: &PeriodBudgets) -> String {
+    let shares = periods.iter().map(|(period, status)| (period, format_share(status.share_left)));
+    let shares = Vec::from_iter(shares);
+    let describe = |(index, equal): (usize, &[(&Period, String)])| {
+        let verb = if index == 0 { " is left" } else { "" };
+        match equal {
+            [(period, share)] => format!("{share}{verb} in {period}"),
+            [(first, share), (last, _)] => format!("{share}{verb} in each of {first} and {last}"),
+            [(first, share), .., (last, _)] => {
+                format!("{share}{verb} in each period from {first} to {last}")
+            }
+            [] => String::new(),
+        }
+    };
+    let parts = shares.chunk_by(|a, b| a.1 == b.1).enumerate().map(describe);
+    let parts = parts.reduce(|all, part| format!("{all}, {part}"));
+    parts.unwrap_or_else(|| format!("{} is left", format_share(undivided)))
+}
+
+impl BudgetLedger {
+    /// Returns the status of each open period of a dataset that has a date.
+    pub fn period_budgets(&self, dataset: &str) -> PeriodBudgets {
+        let accounts = self.date_rule(dataset).map(|_| self.period_accounts(dataset));
+        accounts.into_iter().flatten().map(|(period, account)| (period, account.status())).collect()
+    }
+}
 
 impl BudgetStatus {
     /// Describes the spent, reserved and remaining shares.

@@ -19,7 +19,7 @@ use super::columns::{CardLookup, unshown_columns};
 use super::error::VersionError;
 use super::pins::{PinStatus, fingerprint_of, pin_status};
 use super::{ApprovalSummary, Consent, Decision};
-use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, ProtectedUnit, most_used};
+use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, PeriodBudgets, ProtectedUnit, most_used};
 use crate::contribution;
 use crate::policy::{Policy, resources};
 
@@ -235,6 +235,9 @@ pub struct BudgetShares {
     pub is_reserved: bool,
     /// What is neither spent nor reserved.
     pub left: f64,
+    /// The budget of each period that the job is charged for.
+    #[serde(skip_serializing_if = "PeriodBudgets::is_empty")]
+    pub periods: PeriodBudgets,
     /// What is spent or reserved in the last 365 days.
     pub last_year: f64,
     /// What the policy allows in 365 days.
@@ -409,21 +412,21 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
     let account = most_used(accounts)?;
     let status = account.status();
     let year = inputs.ledger.yearly_spending(&spec.dataset, &hash, Some(&cost), inputs.now)?;
+    let periods = inputs.ledger.period_filter(job).ok()?.map(|filter| filter.periods);
+    let periods = periods.unwrap_or_default();
+    let mut charged = inputs.ledger.period_budgets(&spec.dataset);
+    charged.retain(|period, _| periods.contains(period));
     let shares = BudgetShares {
         job: account.fraction_of_limit(&cost).min(f64::MAX),
         charged: account.job_spending(&hash).share,
         is_reserved: account.open.contains_key(&hash),
         left: status.share_left,
+        periods: charged,
         last_year,
         year_limit: account.limit.share_of_epsilon(inputs.policy.max_epsilon_per_year).min(1.0),
     };
     Some(BudgetImpact {
-        periods: inputs
-            .ledger
-            .period_filter(job)
-            .ok()?
-            .map(|filter| filter.periods)
-            .unwrap_or_default(),
+        periods,
         shares,
         committed: status.committed,
         would_be: inputs.ledger.epsilon_after_job(&spec.dataset, &hash, &cost)?,

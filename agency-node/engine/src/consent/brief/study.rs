@@ -6,7 +6,7 @@
 use serde::Serialize;
 use tributary_job::catalogue::{Study, Terms, TermsMatch, UnpublishedColumns, UseTerm, fit};
 
-use crate::budget_ledger::{BudgetLedger, most_used, project_key};
+use crate::budget_ledger::{BudgetLedger, PeriodBudgets, most_used, project_key};
 use crate::consent::columns::CardLookup;
 use crate::consent::{ApprovalSummary, Decision};
 
@@ -51,8 +51,9 @@ pub struct StudyBrief {
     pub people: u32,
 }
 
-/// A study's use of the dataset's privacy budget. People are shown the shares, because epsilons do not add up.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+/// A study's use of the dataset's privacy budget. People are shown the shares, because epsilons do not add up. If the
+/// dataset has periods, the study's epsilon applies to each, and the single figures describe the most used one.
+#[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct StudyBudget {
     /// Epsilon that the study's jobs have spent or reserved.
     pub taken: f64,
@@ -66,6 +67,9 @@ pub struct StudyBudget {
     pub share_taken: f64,
     /// The share that is neither spent nor reserved. It is available to jobs inside and outside this study.
     pub share_left: f64,
+    /// The budget of each open period.
+    #[serde(skip_serializing_if = "PeriodBudgets::is_empty")]
+    pub periods: PeriodBudgets,
 }
 
 /// Whether a study complies with one code of a dataset's terms of use.
@@ -101,6 +105,7 @@ impl StudyBrief {
                 share_allowed: account.limit.share_of_epsilon(study.epsilon).min(1.0),
                 share_taken,
                 share_left: status.share_left,
+                periods: ledger.period_budgets(&study.dataset),
             }
         });
         // Columns and terms of use apply to the work within a project, not to its charter (the document that an agency

@@ -6,9 +6,9 @@ use tributary_job::catalogue::{Research, Study, UnpublishedColumns};
 use tributary_render::{Section, Table, Text};
 
 use super::{approvals_section, requester};
-use crate::budget_ledger::format_share;
+use crate::budget_ledger::{describe_left, format_share};
 use crate::consent::Decision;
-use crate::consent::brief::{StudyBrief, TermFit};
+use crate::consent::brief::{StudyBrief, StudyBudget, TermFit};
 
 /// Renders all sections of a study's brief, without its title and purpose.
 pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
@@ -149,12 +149,22 @@ fn budget_section(brief: &StudyBrief) -> Section {
         let limit = format!("This {kind} may use up to epsilon {epsilon} in total.");
         return section.paragraph(limit).warn(["The dataset has no budget here."]);
     };
-    let [allowed, taken, left] =
-        [budget.share_allowed, budget.share_taken, budget.share_left].map(format_share);
-    section.paragraph(format!(
-        "This {kind} may use up to {allowed} of the budget (epsilon {epsilon} in total), and has used {taken}; {left} of \
-         the budget is left."
-    ))
+    section.paragraph(describe_study_budget(brief, budget))
+}
+
+/// Describes what a study may use and has used, and what is left, as shares of the budget.
+pub fn describe_study_budget(brief: &StudyBrief, budget: &StudyBudget) -> String {
+    let [allowed, taken] = [budget.share_allowed, budget.share_taken].map(format_share);
+    let (whose, at_most) =
+        if budget.periods.is_empty() { ("the", "") } else { ("each period's", "at most ") };
+    let used = (budget.share_taken > 0.0).then(|| format!(", and has used {at_most}{taken}"));
+    format!(
+        "This {} may use up to {allowed} of {whose} budget (epsilon {} in total){}; {}.",
+        brief.kind,
+        brief.asks.epsilon,
+        used.unwrap_or_default(),
+        describe_left(budget.share_left, &budget.periods)
+    )
 }
 
 /// Renders whether the study complies with each data use code in its dataset's terms of use.

@@ -38,7 +38,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
             let year = account.share_of_last_year(now.time());
             accounts.push(html! {
                 section {
-                    h2 { (name) }
+                    h2 { (name.replace('/', ", period ")) }
                     (budget_summary(account, year))
                     @for line in account_notes(&ledger, name) { p { (message(&line)) } }
                     (scrolling(&format!("Budget of {name} by day"), &chart))

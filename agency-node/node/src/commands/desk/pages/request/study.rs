@@ -6,7 +6,6 @@ use super::findings::{self, Findings, Outcome, sentence};
 use super::risk::Risk;
 use super::summary::Summary;
 use crate::approval::briefs;
-use crate::budget_ledger::format_share;
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::DeskRequest;
 use crate::commands::desk::pages::decision::{self, Subject};
@@ -53,7 +52,10 @@ pub(super) fn page(
         declarations: if study.charter { String::new() } else { describe_declarations(study) },
         computation: describe_computation(study),
         columns: describe_columns(&brief),
-        budget: describe_budget(&brief),
+        budget: match &brief.budget {
+            Some(budget) => briefs::describe_study_budget(&brief, budget),
+            None => "The dataset has no budget here.".to_owned(),
+        },
         risk,
         texts,
         is_exact: false,
@@ -72,17 +74,20 @@ fn check(brief: &StudyBrief, policy: &Policy) -> Findings {
     let is_closed = !policy.datasets.contains(&study.dataset);
     findings.check(findings::DATASET, Outcome::Failed.only_if(is_closed));
     findings.point_out(is_closed.then_some("your policy allows no job on this dataset"));
-    match brief.budget {
+    match &brief.budget {
         Some(budget) => {
             let needed = budget.share_allowed - budget.share_taken;
-            let is_short = needed > budget.share_left + 1e-6 || study.epsilon > budget.limit;
+            // The study's jobs can name the period of which most is left.
+            let periods = budget.periods.values().map(|status| status.share_left);
+            let left = periods.fold(budget.share_left, f64::max);
+            let is_short = needed > left + 1e-6 || study.epsilon > budget.limit;
             findings.check(findings::BUDGET, Outcome::NeedsReview.only_if(is_short));
             if is_short {
                 findings.point_out([
                     "the request asks for more than is left, and may use up the budget",
                 ]);
             } else {
-                findings.weigh_share(needed, budget.share_left);
+                findings.weigh_share(needed, left);
             }
         }
         None => findings.check(findings::BUDGET, Outcome::Failed),
@@ -133,13 +138,4 @@ fn describe_columns(brief: &StudyBrief) -> String {
         (count, true) => format!("All {count} on the dataset's card: {names}"),
         (_, false) => names,
     }
-}
-
-fn describe_budget(brief: &StudyBrief) -> String {
-    let Some(budget) = brief.budget else { return "The dataset has no budget here.".to_owned() };
-    let [allowed, taken, left] =
-        [budget.share_allowed, budget.share_taken, budget.share_left].map(format_share);
-    let used =
-        if budget.share_taken > 0.0 { format!(", and has used {taken}") } else { String::new() };
-    format!("This {} may use up to {allowed} of the budget{used}; {left} is left.", brief.kind)
 }
