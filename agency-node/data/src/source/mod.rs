@@ -52,8 +52,8 @@ pub use format::csv::{CsvDialect, CsvTable, OpenEnds, QuoteEvidence, Quoting, Te
 pub use format::fixed_width::{Field, Layout, PositionEvidence, Positions};
 pub use format::folder::markup::check_plain;
 pub use format::folder::{
-    Appearance, CONVERSION_LOG, Content, Description, FILE_NAME, Folder, Inventory, LABEL, PERSON,
-    Pattern, Shape, entry_paths, missing_key_warning, table_files,
+    Appearance, CONVERSION_LOG, Content, CopiedPair, Description, FILE_NAME, Folder, Inventory,
+    LABEL, PERSON, Pattern, Shape, TransactionLog, entry_paths, missing_key_warning, table_files,
 };
 use format::folder::{LINES_PER_PART, Parts, locate_line};
 pub(crate) use format::folder::{is_stray, part_encoding_problem, part_files};

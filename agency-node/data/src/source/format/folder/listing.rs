@@ -30,7 +30,7 @@ pub(crate) fn is_stray(problem: &str) -> bool {
 }
 
 /// A file, or anything else in a folder that is not a subfolder which can be listed.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Entry {
     /// The position among all entries in path order, from 1.
     pub(super) number: u64,
@@ -112,7 +112,8 @@ pub(super) fn list_by(
     Ok(entries)
 }
 
-/// Marks a table's part such as `a.csv.gz` if `a.csv` is read too.
+/// Marks a table's part such as `a.csv.gz` if `a.csv` is read too. Registered patterns rely on this; a proposed one excludes
+/// such twins.
 fn mark_compressed_copies(entries: &mut [Entry], format: Format) {
     let is_part =
         |entry: &Entry| entry.problem.is_none() && entry.file_type() == FileType::Table(format);

@@ -5,6 +5,7 @@
 //! time in path order. An unusable entry gives a defective row, so that no single file can make reading the folder fail.
 
 mod comparison;
+mod copies;
 mod file;
 mod file_type;
 mod image;
@@ -14,12 +15,16 @@ pub(crate) mod markup;
 mod parts;
 mod pattern;
 mod proposal;
+mod transaction_log;
+mod twins;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 pub use self::comparison::missing_key_warning;
 pub(crate) use self::comparison::part_encoding_problem;
+pub use self::copies::CopiedPair;
+pub(crate) use self::copies::{find_copied_files, find_shared_rows, list_columns};
 use self::file::read_file;
 pub use self::image::{Appearance, Shape};
 pub use self::inventory::Inventory;
@@ -30,6 +35,7 @@ pub use self::parts::table_files;
 pub(crate) use self::parts::{LINES_PER_PART, Parts, part_files};
 pub use self::pattern::{LABEL, PERSON, Pattern};
 pub use self::proposal::Description;
+pub use self::transaction_log::TransactionLog;
 use crate::error::DataError;
 use crate::source::row::{Defect, Row};
 use crate::source::{Format, ReadOptions, Table, decode};

@@ -83,10 +83,16 @@ impl Pattern {
 
     /// Whether an exclusion matches the whole path, or the name of the file or of one of its folders.
     pub(super) fn excludes(&self, path: &str) -> bool {
-        self.exclusions.iter().any(|tokens| {
+        self.exclusions_of(path).next().is_some()
+    }
+
+    /// Returns the positions of the exclusions that match a path.
+    pub(super) fn exclusions_of(&self, path: &str) -> impl Iterator<Item = usize> {
+        self.exclusions.iter().enumerate().filter_map(move |(at, tokens)| {
             path.split('/')
                 .chain([path])
                 .any(|name| match_tokens(tokens, name, &mut HashSet::new()).is_some())
+                .then_some(at)
         })
     }
 }

@@ -88,7 +88,18 @@ fn a_pattern_is_proposed_only_for_a_clear_layout() {
             "{label}/**/*.{png,jpg,jpeg} !*.json !metadata.parquet",
         ),
         ("1.txt 1.ann README.md", Format::Texts, "**/*.txt !*.ann !README.md"),
-        ("7/a.pdf.txt 8/b.docx.txt", Format::Texts, "**/*.{docx,pdf}"),
+        ("7/a.pdf.txt 8/a.docx.txt", Format::Texts, "**/*.{docx,pdf}"),
+        ("a.docx a.pdf b.docx", Format::Texts, "**/*.docx !*.pdf"),
+        ("Word/a.docx.txt PDFs/a.pdf.txt", Format::Texts, "**/*.docx !*.pdf"),
+        ("x/a.rtf x/b.rtf x/c.rtf y/a.pdf y/b.pdf y/c.pdf", Format::Texts, "**/*.rtf !*.pdf"),
+        ("a.docx a.pdf b.docx c.pdf", Format::Texts, "**/*.{docx,pdf} !a.pdf"),
+        ("a.csv a.csv.gz a.xlsx", Format::Csv, "**/*.csv !*.csv.gz !*.xlsx"),
+        ("csv/a.csv parquet/a.parquet", Format::Parquet, "**/*.parquet !*.csv"),
+        (
+            "x/1.png x/2.png x/3.png y/1.jpg y/2.jpg y/3.jpg",
+            Format::Images,
+            "{label}/**/*.{png,jpg,jpeg}",
+        ),
         ("1.png 1.dcm 1.tif", Format::Images, "**/*.{png,jpg,jpeg} !*.dcm !*.tif"),
         ("bus/1.png train/2.png", Format::Images, "{label}/**/*.{png,jpg,jpeg}"),
         ("1.xml 2.xml", Format::Texts, "**/*.xml"),
@@ -104,6 +115,7 @@ fn a_pattern_is_proposed_only_for_a_clear_layout() {
         "train/a/1.png b/2.png",
         "1.png 1.tif 2.tif",
         "README",
+        "a.docx a.pdf other/a.pdf",
     ] {
         assert!(propose(unclear).unwrap_err().to_string().contains("--pattern"), "{unclear}");
     }
@@ -139,6 +151,16 @@ fn every_entry_is_used_excluded_or_unusable_and_counts_for_its_own_unit() {
         // An earlier manifest without noise counts the files as malformed.
         assert_eq!(data.count_rows(&spec.counted_outcomes(false), 2).iter().sum::<f64>(), 7.0);
     }
+}
+
+#[test]
+fn a_document_that_exists_only_in_the_excluded_format_is_reported() {
+    let dir = folder_with("a.docx.txt a.pdf.txt b.pdf.txt drafts/c.pdf.txt");
+    let inventory = |pattern| register(dir.path(), Format::Texts, pattern).unwrap().inventory();
+    let files = inventory("**/*.docx !*.pdf !drafts").unwrap();
+    assert!(files.summary().starts_with("files: 1 used, 1 unusable, 2 excluded (1 named like"));
+    assert_eq!(files.unusable[&3].0, "b.pdf");
+    assert!(inventory("**/*.docx !*.pdf !drafts !b.pdf").unwrap().unusable.is_empty());
 }
 
 #[test]

@@ -3,12 +3,15 @@
 //! The result depends on the records, so a node stores it at registration and never calls this module for a job. Each
 //! choice needs a clear lead, so that one more file can make a folder unclear, but cannot reverse the choice.
 
-use std::collections::{BTreeSet, HashSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::Path;
 
 use super::file_type::{FileType, extension, file_name, is_documentation};
 use super::listing::{CLOSED_FOLDER, Entry, list};
 use super::pattern::Pattern;
+use super::transaction_log::TransactionLog;
+use super::twins::{Name, find_twins};
 use crate::error::DataError;
 use crate::source::{Format, parquet_parts};
 
@@ -31,12 +34,13 @@ impl Description {
     /// Describes a path by the `stated` pattern, or else by a proposed one.
     ///
     /// # Errors
-    /// If a folder cannot be listed, no file matches, or the names of its files allow several readings.
+    /// If a folder cannot be listed, has a transaction log, no file matches, or the names of its files allow several readings.
     pub fn new(path: &Path, stated: Option<&Pattern>) -> Result<Self, DataError> {
         let without_pattern = |format| Ok(Self { format, pattern: None, needs_conversion: false });
         if !path.is_dir() {
             return without_pattern(Format::from_path(path));
         }
+        TransactionLog::refuse(path, stated)?;
         if stated.is_none()
             && parquet_parts(path).iter().any(|part| !is_documentation(&part.to_string_lossy()))
         {
@@ -85,6 +89,7 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
     if records.is_empty() {
         records = std::mem::take(&mut annotations);
     }
+    let twins = exclude_twins(&mut records)?;
     let kind_of = |entry: &Entry| match entry.file_type() {
         FileType::Document => FileType::Text,
         other => other,
@@ -117,10 +122,49 @@ fn propose(entries: &[Entry]) -> Result<Pattern, DataError> {
     let exclusions: BTreeSet<String> = annotations
         .map(|entry| format!(" !*.{}", extension_of(&entry)))
         .chain(documentation.iter().map(|entry| format!(" !{}", file_name(entry.source_name()))))
+        .chain(twins)
         .collect();
     let text =
         format!("{}{names}{}", propose_folders(&records, kind)?, String::from_iter(exclusions));
     text.parse().map_err(|problem: String| ask_for_pattern(&problem))
+}
+
+/// Keeps one of each group of twins, and returns the exclusions of the others. A format is excluded as a whole only if that
+/// loses no record.
+fn exclude_twins(records: &mut Vec<&Entry>) -> Result<Vec<String>, DataError> {
+    let names = Vec::from_iter(records.iter().map(|entry| Name::new(entry.source_name())));
+    // The position of each twin that is left out, with that of the file that stays.
+    let mut twins = BTreeMap::new();
+    for group in find_twins(&names) {
+        let usable = group.iter().copied().find(|at| records[*at].problem.is_none());
+        let kept = usable.unwrap_or(group[0]);
+        twins.extend(group.into_iter().filter(|at| *at != kept).map(|at| (at, kept)));
+    }
+    let Some((&example, &kept)) = twins.first_key_value() else { return Ok(Vec::new()) };
+    let others = Vec::from_iter((0..names.len()).filter(|at| !twins.contains_key(at)));
+    let needed: BTreeSet<&str> = others.iter().map(|at| names[*at].format.as_str()).collect();
+    let exclusion_of = |at: &usize| match names[*at].format.as_str() {
+        format if needed.contains(format) => format!(" !{}", records[*at].source_name()),
+        format => format!(" !*.{format}"),
+    };
+    let exclusions: BTreeSet<String> = twins.keys().map(exclusion_of).collect();
+    // There may be too many names, and a name may also match another file.
+    let excludes_only_twins = |pattern: Pattern| {
+        let mut all = records.iter().enumerate();
+        all.all(|(at, entry)| pattern.excludes(entry.source_name()) == twins.contains_key(&at))
+    };
+    if !format!("*{}", String::from_iter(exclusions.clone())).parse().is_ok_and(excludes_only_twins)
+    {
+        return Err(ask_for_pattern(&format!(
+            "{} files seem to repeat another in a second format, as {:?} does {:?}, but no format has all records. Keep \
+             one file of each record, or move the second formats to a subfolder that the pattern excludes",
+            twins.len(),
+            records[example].source_name(),
+            records[kept].source_name()
+        )));
+    }
+    *records = others.into_iter().map(|at| records[at]).collect();
+    Ok(exclusions.into_iter().collect())
 }
 
 /// Separates the annotations and originals, such as `1.tif` or `1.png.json` beside `1.png`, from the other files.
@@ -186,7 +230,7 @@ fn choose<T: Copy + PartialEq>(
             None => groups.push((value, 1, entry.source_name())),
         }
     }
-    groups.sort_by_key(|(_, count, _)| std::cmp::Reverse(*count));
+    groups.sort_by_key(|(_, count, _)| Reverse(*count));
     match groups[..] {
         [(_, most, example), (_, next, other), ..] if most <= 2 * next => {
             Err(ask_for_pattern(&format!(

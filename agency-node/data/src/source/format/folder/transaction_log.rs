@@ -1,0 +1,157 @@
+//! Recognises the folder of a table with a transaction log. Only the log says which of its files are current: the others
+//! hold earlier versions of the records, including deleted ones. No file is opened here.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::pattern::Pattern;
+use crate::error::DataError;
+
+/// A table with a transaction log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransactionLog {
+    format: LogFormat,
+    table: PathBuf,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LogFormat {
+    Delta,
+    Iceberg,
+    Hudi,
+}
+
+impl TransactionLog {
+    /// Finds such a table in a folder, above it, or in a subfolder that is not excluded.
+    pub fn find(folder: &Path, pattern: Option<&Pattern>) -> Option<Self> {
+        let root = folder.canonicalize().ok().filter(|root| root.is_dir())?;
+        if let Some(log) = root.ancestors().find_map(Self::of_table) {
+            return Some(log);
+        }
+        let is_read = |path: &PathBuf| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let relative = path.strip_prefix(&root).unwrap_or(path).to_string_lossy();
+            let is_excluded = |pattern: &Pattern| pattern.excludes(&relative);
+            !name.starts_with('.') && !pattern.map_or(name.starts_with('_'), is_excluded)
+        };
+        let mut pending = vec![root.clone()];
+        while let Some(parent) = pending.pop() {
+            for subfolder in subfolders(&parent).filter(is_read) {
+                if let Some(log) = Self::of_table(&subfolder) {
+                    return Some(log);
+                }
+                pending.push(subfolder);
+            }
+        }
+        None
+    }
+
+    /// Refuses a folder in which [`Self::find`] finds a table.
+    pub(crate) fn refuse(folder: &Path, pattern: Option<&Pattern>) -> Result<(), DataError> {
+        Self::find(folder, pattern).map_or(Ok(()), |log| {
+            let (problem, export) = (log.problem(), log.export_advice());
+            Err(DataError::Unsupported(format!("{problem}. {export}, and use that folder")))
+        })
+    }
+
+    /// Says why the table's files must not be read.
+    pub fn problem(&self) -> String {
+        let name = match self.format {
+            LogFormat::Delta => "a Delta Lake",
+            LogFormat::Iceberg => "an Iceberg",
+            LogFormat::Hudi => "a Hudi",
+        };
+        format!(
+            "{} is {name} table with a transaction log: its files keep deleted records, and repeat the others in every \
+             earlier version",
+            self.table.display()
+        )
+    }
+
+    /// Says how to export the current version.
+    pub fn export_advice(&self) -> String {
+        let reader = match self.format {
+            LogFormat::Delta => "format(\"delta\").load(TABLE)",
+            LogFormat::Iceberg => "format(\"iceberg\").load(TABLE)",
+            LogFormat::Hudi => "format(\"hudi\").load(TABLE)",
+        };
+        format!(
+            "Export the current version as plain Parquet to an empty folder outside the table, for example with \
+             `spark.read.{reader}.write.parquet(FOLDER)`"
+        )
+    }
+
+    fn of_table(table: &Path) -> Option<Self> {
+        let format = if table.join("_delta_log").is_dir() {
+            LogFormat::Delta
+        } else if table.join(".hoodie").is_dir() {
+            LogFormat::Hudi
+        } else {
+            let mut files = fs::read_dir(table.join("metadata")).ok()?.flatten();
+            files
+                .any(|file| is_iceberg_version(&file.file_name().to_string_lossy()))
+                .then_some(LogFormat::Iceberg)?
+        };
+        Some(Self { format, table: table.to_owned() })
+    }
+}
+
+/// Lists the subfolders without following links.
+fn subfolders(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+        .map(|entry| entry.path())
+}
+
+/// Whether a name is like `v3.metadata.json` or `00003-UUID.gz.metadata.json`. Search indexes describe a document in a
+/// file such as `report.pdf.metadata.json`, which is no version.
+fn is_iceberg_version(name: &str) -> bool {
+    let stem = name.trim_end_matches(".gz").strip_suffix(".metadata.json");
+    stem.is_some_and(|stem| !stem.trim_end_matches(".gz").contains('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Description;
+    use super::super::tests::write;
+    use super::*;
+    use crate::records::{Records, Source};
+    use crate::source::Format;
+
+    #[test]
+    fn a_table_with_a_log_is_refused_from_above_and_from_below() {
+        for (log, name) in [
+            ("_delta_log/00000000000000000000.json", "Delta Lake"),
+            ("metadata/v1.metadata.json", "Iceberg"),
+            ("metadata/00001-9c12d441.gz.metadata.json", "Iceberg"),
+            (".hoodie/hoodie.properties", "Hudi"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            write(dir.path(), "table/data/year=2025/1.csv", b"x,y\n1,2\n");
+            let records = |folder: &str| {
+                let mapping = Some("[file]\npattern = '**/*.csv'");
+                Records::new(dir.path().join(folder), Source::Format(Format::Csv), mapping).unwrap()
+            };
+            records("table").register().unwrap();
+            write(&dir.path().join("table"), log, b"{}");
+            for folder in ["", "table", "table/data", "table/data/year=2025"] {
+                let described = Description::new(&dir.path().join(folder), None).unwrap_err();
+                let registered = records(folder).register().unwrap_err();
+                for error in [described.to_string(), registered.to_string()] {
+                    assert!(error.contains(name) && error.contains("Export the"), "{error}");
+                }
+                assert_eq!(records(folder).check().unwrap(), 1, "jobs must read as before");
+            }
+            let without_table = "**/*.csv !table".parse().unwrap();
+            assert_eq!(TransactionLog::find(dir.path(), Some(&without_table)), None);
+        }
+    }
+
+    #[test]
+    fn the_metadata_of_documents_are_no_log() {
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), "metadata/1.pdf.metadata.json", b"{}");
+        assert_eq!(TransactionLog::find(dir.path(), None), None);
+    }
+}
