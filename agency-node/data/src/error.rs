@@ -28,6 +28,9 @@ pub enum DataError {
     /// The store of prepared records cannot be written or read.
     #[error("the store of prepared records has failed: {0}")]
     Storage(String),
+    /// The list of first months cannot be written or read.
+    #[error("the list that keeps each person or record in its first period has failed: {0}")]
+    FirstMonths(String),
     /// No header, or no row below it.
     #[error("the table is empty: it needs a header line and at least one row")]
     Empty,

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::identities::KeyRule;
+use super::sql_settings::SqlSettings;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{ColumnType, Field, Format, Positions, Quoting, Shape, TextRule};
 
@@ -15,6 +17,9 @@ pub(super) struct Fields {
     /// The format of the data file.
     #[serde(default)]
     pub file: File,
+    /// The settings under which a database evaluates the dataset's SQL statement.
+    #[serde(default)]
+    pub database: SqlSettings,
     /// Missing-value codes. `"-99"` applies to every column, and `"smoker=9"` to that column of the data file.
     #[serde(default)]
     pub missing: Vec<String>,
@@ -33,6 +38,8 @@ pub(super) struct Fields {
     /// Rules that derive columns from those of the data file. Each key is the column name that jobs use.
     #[serde(default)]
     pub columns: BTreeMap<String, Column>,
+    /// What rows with the same key are. `dataset key --repeats` writes this section.
+    pub key: Option<KeyRule>,
 }
 
 /// The format of the data file.
@@ -45,7 +52,8 @@ pub(super) struct File {
     pub delimiter: Option<char>,
     /// The text encoding, such as `windows-1252`, if the file is not UTF-8 and has no byte order mark.
     pub encoding: Option<String>,
-    /// The time zone, such as `America/New_York`, to which timestamps with a UTC offset are converted; UTC if left out.
+    /// The time zone, such as `America/New_York`, to which timestamps with a UTC offset are converted. If left out, it is the
+    /// one under `database`, and UTC for a file.
     pub timezone: Option<String>,
     /// The name of the worksheet to read, if an Excel workbook has several worksheets.
     pub sheet: Option<String>,
@@ -65,6 +73,10 @@ pub(super) struct File {
     /// The files of a folder that hold its records, such as `"{person}/*.pdf"`, `"*/{label}/*.png !*.json"` or `"*.jsonl"`.
     /// Registration proposes and stores it, unless the folder is stated to hold texts or pictures.
     pub pattern: Option<String>,
+    /// States that equal rows in a folder's parts, and equal texts or pictures in its files, are separate records. They are
+    /// then not reported as copies.
+    #[serde(default)]
+    pub equal_records_are_separate: bool,
     /// The quoting convention of a CSV file; inferred at registration if left out.
     pub quoting: Option<Quoting>,
     /// The column names of a dataset that is a folder of Parquet files. By default, a column is included if, at
@@ -113,6 +125,9 @@ pub(super) struct DetectedFormat {
     /// The table's location in a workbook or archive.
     #[serde(default)]
     pub part: DetectedPart,
+    /// The settings of the database at registration.
+    #[serde(default)]
+    pub database: SqlSettings,
 }
 
 /// The table's location in a workbook or archive at registration.

@@ -2,19 +2,21 @@
 //! values, derived columns and a row filter.
 //!
 //! Agencies have different conventions, while a job is the same for all. The data's owner writes the mapping, which
-//! never leaves the agency. A mapping transforms each row independently, so adding or removing a record affects no
-//! other and sensitivity bounds still hold. This module knows nothing about a job except its column names, and does no
-//! file access.
+//! never leaves the agency. A mapping transforms each row independently, and selects rows by [their own unit](identities),
+//! so adding or removing a record affects no other and sensitivity bounds still hold. This module knows nothing about a job
+//! except its column names, and does no file access.
 
 mod card_rules;
 mod declared;
 mod elements;
 mod expression;
 mod fields;
+pub mod identities;
 mod missing;
 mod missing_option;
 pub mod periods;
 mod rule;
+mod sql_settings;
 mod table;
 mod unchanged;
 mod units;
@@ -39,6 +41,7 @@ use self::fields::{DetectedFormat, DetectedPart, Fields};
 use self::missing::MissingCodes;
 pub use self::missing_option::MissingOption;
 use self::rule::Rule;
+pub use self::sql_settings::{DateOrder, SqlSettings};
 pub use self::table::MappedTable;
 pub use crate::error::MappingError;
 use crate::source::column_format::ColumnFormat;
@@ -61,6 +64,7 @@ pub struct Mapping {
     part: Part,
     quoting: Option<Quoting>,
     folder_columns: Option<Vec<String>>,
+    equal_records_are_separate: bool,
     infer_formats: Option<bool>,
     detected: DetectedFormat,
     /// The encoding that was detected at registration (`found.encoding`). The field `encoding` below holds the encoding
@@ -70,6 +74,7 @@ pub struct Mapping {
     encoding: Option<&'static Encoding>,
     /// The time zone to which timestamps with a UTC offset are converted, if one is declared.
     zone: Option<Zone>,
+    stated_sql_settings: SqlSettings,
     image_shape: Option<Shape>,
     column_formats: BTreeMap<String, ColumnFormat>,
     unmapped: Unmapped,
@@ -78,8 +83,13 @@ pub struct Mapping {
     columns: BTreeMap<String, Rule>,
     /// The rules of the dataset's card, which apply to the mapped cells.
     card_rules: CardRules,
-    /// The periods to which a job is confined. No mapping file sets them.
-    periods: Option<Arc<periods::Selection>>,
+    key_rule: Option<identities::KeyRule>,
+    /// The key that the dataset's card confirms.
+    confirmed_key: Option<String>,
+    /// The periods to which a job is confined, if each row counts by its own date. No mapping file sets them.
+    periods: Option<periods::PeriodFilter>,
+    /// The units to which a job is confined otherwise.
+    admitted: Option<Arc<identities::Admitted>>,
 }
 
 impl Mapping {
@@ -127,8 +137,12 @@ impl Mapping {
         }
         let stored_encoding = fields.found.encoding.as_deref().map(encoding).transpose()?;
         let encoding = fields.file.encoding.as_deref().map(encoding).transpose()?;
-        let zone = fields.file.timezone.as_deref().map(Zone::new).transpose();
-        let zone = zone.map_err(|problem| MappingError::new("file.timezone", problem))?;
+        let zone = match fields.file.timezone.as_deref().map(Zone::new) {
+            Some(zone) => {
+                Some(zone.map_err(|problem| MappingError::new("file.timezone", problem))?)
+            }
+            None => fields.database.or(&fields.found.database).default_zone()?,
+        };
         for (name, column_format) in &fields.written {
             let error = |problem| MappingError::new(format!("written.{name}"), problem);
             column_format.check().map_err(error)?;
@@ -165,12 +179,14 @@ impl Mapping {
             part,
             quoting: fields.file.quoting,
             folder_columns: fields.file.columns,
+            equal_records_are_separate: fields.file.equal_records_are_separate,
             infer_formats: fields.file.infer_formats,
             types: ColumnTypes::default(),
             stored_encoding,
             detected: fields.found,
             encoding,
             zone,
+            stated_sql_settings: fields.database,
             image_shape: fields.file.picture,
             column_formats: fields.written,
             unmapped: fields.unmapped,
@@ -178,8 +194,17 @@ impl Mapping {
             row_filter: rows.map_err(|problem| MappingError::new("rows", problem))?,
             columns,
             card_rules: CardRules::default(),
+            key_rule: fields.key,
+            confirmed_key: None,
             periods: None,
+            admitted: None,
         };
+        if let Some(rule) = &mapping.key_rule {
+            mapping.check_person(&rule.column)?;
+            if rule.order.is_some() && !mapping.has_versions() {
+                return Err(MappingError::new("key.order", "only versions have an order"));
+            }
+        }
         mapping.types = mapping.effective_types();
         Ok(mapping)
     }
@@ -281,6 +306,17 @@ impl Mapping {
         self.part.pattern = self.part.pattern.take().and_then(|pattern| pattern.at_any_depth());
     }
 
+    /// Whether the agency states that a folder's equal rows, texts or pictures are no copies.
+    pub(crate) fn has_separate_equal_records(&self) -> bool {
+        self.equal_records_are_separate
+    }
+
+    /// Returns a copy of the mapping that gives every column of the source, in all rows that the row filter keeps.
+    pub(crate) fn for_source_columns(&self) -> Self {
+        let (columns, card_rules, periods, admitted) = Default::default();
+        Self { unmapped: Unmapped::Keep, columns, card_rules, periods, admitted, ..self.clone() }
+    }
+
     /// Whether `[file]` names the format.
     pub fn declares_format(&self) -> bool {
         self.format.is_some()
@@ -292,6 +328,7 @@ impl Mapping {
     /// If the rule for the person column could give two people the same identifier. They would then be bounded as one
     /// privacy unit, and each could change a sum by twice the sensitivity.
     pub fn check(&self, spec: &DataSpec) -> Result<(), MappingError> {
+        spec.person_column.iter().try_for_each(|_| self.check_no_versions())?;
         spec.person_column
             .iter()
             .chain(&spec.key_column)
@@ -360,9 +397,9 @@ impl Mapping {
         self.zone.is_none() && (from_rules() || from_filter())
     }
 
-    /// Returns whether the mapping has a row filter, or passes on only some periods.
+    /// Returns whether the mapping has a row filter, or passes on only some periods or versions.
     pub fn has_row_filter(&self) -> bool {
-        self.row_filter.is_some() || self.has_periods()
+        self.row_filter.is_some() || self.selects_units()
     }
 
     /// Returns whether the CSV dialect, the text encoding or a folder's column list was detected and stored at

@@ -23,17 +23,17 @@ impl std::fmt::Debug for NodeSecret {
 }
 
 impl Records {
-    /// Returns the records of a job at a node: those of its `periods`, if the dataset has any, and split with the node's
-    /// `secret`. Call it again whenever the table may have changed.
+    /// Returns the records of a job at a node: the last versions in its `periods`, if the dataset has any, split with the
+    /// node's `secret`. Call it again whenever the table may have changed.
     ///
     /// # Errors
-    /// As [`Mapping::in_periods`](crate::mapping::Mapping::in_periods).
+    /// As [`Mapping::select_units`](crate::mapping::Mapping::select_units).
     pub fn for_job(
         &self,
         periods: Option<&PeriodFilter>,
         secret: &[u8],
     ) -> Result<Self, DataError> {
-        Ok(Self { split_secret: Some(NodeSecret(secret.into())), ..self.in_periods(periods)? })
+        Ok(Self { split_secret: Some(NodeSecret(secret.into())), ..self.select_units(periods)? })
     }
 
     /// Loads the records for a job. Invalid records are counted in `Skipped` instead of causing an error.

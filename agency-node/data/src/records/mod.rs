@@ -11,10 +11,10 @@ mod folder;
 mod inspection;
 mod loading;
 mod non_records;
-mod periods;
 mod pictures;
 mod pushdown;
 mod registration;
+mod units;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -31,12 +31,13 @@ pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
 use self::loading::NodeSecret;
 pub use self::non_records::examine_rows;
-pub use self::registration::{Registration, RegistrationError};
-use crate::mapping::{CardRules, MappedTable, Mapping};
+pub use self::registration::{Registration, RegistrationError, detect_formats};
+use crate::mapping::identities::FirstMonths;
+use crate::mapping::{CardRules, MappedTable, Mapping, SqlSettings};
 use crate::query::pushdown::Database;
 use crate::query::{QuerySums, check_hidden, compute_sums};
 use crate::report::Report;
-use crate::source::survey::{Findings, select_all, survey};
+use crate::source::survey::{Expectation, Findings, select_all, survey_expecting};
 use crate::source::{
     self, ColumnTypes, CsvDialect, Format, Inventory, Names, ReadOptions, Row, Table,
 };
@@ -71,6 +72,11 @@ pub trait Origin: fmt::Debug + Send + Sync {
     /// If the rows cannot all be read or stored.
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError>;
 
+    /// Returns the source that evaluates its statement under these settings, if it has a statement.
+    fn with_settings(&self, _settings: SqlSettings) -> Option<Arc<dyn Origin>> {
+        None
+    }
+
     /// Opens the source for query pushdown, if it supports that.
     ///
     /// # Errors
@@ -90,6 +96,8 @@ pub struct Records {
     omitted_files: BTreeSet<u64>,
     /// The key of the held-out split, or `None` for that of simulations.
     split_secret: Option<NodeSecret>,
+    /// What a node remembers of the dataset's persons or records.
+    first_months: Option<Arc<dyn FirstMonths>>,
 }
 
 impl Records {
@@ -103,12 +111,19 @@ impl Records {
         mapping: Option<&str>,
     ) -> Result<Self, String> {
         let mapping = mapping.map(Mapping::parse).transpose().map_err(|e| e.to_string())?;
+        let (mapping, mut source) = (mapping.unwrap_or_default(), source.into());
+        if let Source::External(origin) = &mut source
+            && let Some(configured) = origin.with_settings(mapping.sql_settings())
+        {
+            *origin = configured;
+        }
         Ok(Self {
             path,
-            source: source.into(),
-            mapping: mapping.unwrap_or_default(),
+            source,
+            mapping,
             omitted_files: BTreeSet::new(),
             split_secret: None,
+            first_months: None,
         })
     }
 
@@ -190,7 +205,10 @@ impl Records {
 
     fn open_for_query(&self, spec: &QuerySpec) -> Result<MappedTable<'_>, DataError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
-        person.map_or(Ok(()), |column| self.mapping.check_person(column))?;
+        if let Some(column) = person {
+            self.mapping.check_no_versions()?;
+            self.mapping.check_person(column)?;
+        }
         Ok(MappedTable::new(self.open()?, &self.mapping).with_person_column(person))
     }
 
@@ -274,10 +292,15 @@ impl Records {
     /// # Errors
     /// If the file or folder cannot be read, or no file of a folder can be used.
     pub fn survey(&self) -> Result<Findings, DataError> {
-        self.survey_with(self.survey_options())
+        self.survey_with(self.survey_options(), &Expectation::default(), &|_| false)
     }
 
-    fn survey_with(&self, options: ReadOptions) -> Result<Findings, DataError> {
+    fn survey_with(
+        &self,
+        options: ReadOptions,
+        expected: &Expectation<'_>,
+        is_settled: &dyn Fn(&str) -> bool,
+    ) -> Result<Findings, DataError> {
         if self.is_external() {
             return Ok(Findings::default());
         }
@@ -286,8 +309,9 @@ impl Records {
             return Ok(Findings { files, ..Findings::default() });
         }
         let mut table = source::open(&self.path, options)?;
-        let findings =
-            survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))?;
+        let missing = self.mapping.missing();
+        let findings = survey_expecting(table.as_mut(), None, &missing, expected, is_settled)
+            .map_err(|e| e.with_file(&self.path))?;
         Ok(Findings { files, ..findings })
     }
 

@@ -25,9 +25,9 @@ impl Records {
         spec.person.iter().try_for_each(|person| self.mapping.check_person(&person.column))?;
         let mut may_skip_rows = false;
         let mut outcome = None;
-        // The database's totals would include the rows of every period.
+        // The database's totals would include the rows of every period and version.
         if let Source::External(origin) = &self.source
-            && !self.mapping.has_periods()
+            && !self.mapping.selects_units()
             && let Some(mut database) = origin.database(&self.path)?
         {
             check_hidden(spec, hidden)?;

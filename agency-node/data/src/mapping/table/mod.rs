@@ -2,14 +2,17 @@
 
 mod batches;
 mod dated;
+mod identified;
 
 use std::collections::{BTreeMap, HashMap};
 
 use self::batches::Batches;
+use self::identified::{IdentifierReader, Locator};
 use super::Mapping;
 use super::card_rules::CellRule;
 use super::elements;
 use super::fields::Unmapped;
+use super::identities::Pass;
 use super::missing::MissingCodes;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
@@ -35,14 +38,19 @@ pub struct MappedTable<'a> {
     missing: Vec<(usize, MissingCodes)>,
     /// The selected columns for which the card has a rule.
     card_columns: Vec<CardColumn<'a>>,
-    /// The positions, in a source row, of the columns from which the person identifier is derived.
-    person_inputs: Option<Vec<usize>>,
+    /// The positions, in a source row, of the columns from which an identifier is derived.
+    person_inputs: Vec<usize>,
+    /// The column that groups the rows into privacy units, and its reader once the columns are selected.
+    identifier_column: Option<String>,
+    identifier: Option<IdentifierReader<'a>>,
+    locator: Locator,
+    pass: Pass,
     input: Row,
     batches: Batches,
     zone: Zone,
     /// For each dictionary code of the date of first entry, whether its rows are read.
     is_in_periods: Vec<bool>,
-    /// Number of rows that the row filter or the periods have excluded.
+    /// Number of rows that the row filter, the periods or later versions have excluded.
     filtered_rows: u64,
     records_unlisted_codes: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.
@@ -90,7 +98,14 @@ impl<'a> MappedTable<'a> {
             formats: Vec::new(),
             missing: Vec::new(),
             card_columns: Vec::new(),
-            person_inputs: None,
+            person_inputs: Vec::new(),
+            identifier_column: mapping
+                .admitted
+                .as_ref()
+                .map(|units| units.identifier.column.clone()),
+            identifier: None,
+            locator: Locator::default(),
+            pass: Pass::default(),
             input: Row::default(),
             batches: Batches::default(),
             zone: mapping.zone(),
@@ -189,11 +204,10 @@ impl<'a> MappedTable<'a> {
         if !self.mapping.missing.is_empty() {
             (0..input.len()).for_each(|at| elements::clear_codes(&self.mapping.missing, input, at));
         }
-        let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let sources_with_rules = self.sources.iter().filter(|source| source.rule.is_some());
         let input_positions =
             sources_with_rules.flat_map(|source| &source.positions).chain(&self.filter_positions);
-        for column in input_positions.filter(|column| !person_positions.contains(column)) {
+        for column in input_positions.filter(|column| !self.person_inputs.contains(column)) {
             cells.column_cells(*column).for_each(|at| localise(input, at, &self.zone));
         }
     }
@@ -226,43 +240,48 @@ impl<'a> MappedTable<'a> {
     /// the table.
     fn map_row(&mut self, input: &mut Row, row: &mut Row) -> Result<bool, DataError> {
         while self.inner.next(input)? {
-            // An unusable file keeps the cells of its path, which the filter reads and which name its person.
-            if let Some(defect) = input.defect().filter(|defect| !matches!(defect, Defect::File(_)))
-            {
+            let path = self.identifier.as_ref().and_then(|_| self.inner.file_path());
+            let location = self.locator.locate(path, input.line());
+            if !is_malformed(input) {
+                self.prepare(input, CellLayout::Row);
+                if self.is_admitted(input, location) && self.is_selected(input) {
+                    self.write_row(input, row);
+                    return Ok(true);
+                }
+            } else if self.identifier.is_none() {
+                // With an identifier, the row account would count a malformed row that may repeat a unit or lie in another period.
                 row.start(input.line(), self.sources.len());
-                row.set_defect(defect);
+                input.defect().into_iter().for_each(|defect| row.set_defect(defect));
                 return Ok(true);
             }
-            self.prepare(input, CellLayout::Row);
-            if let Some(row_filter) = &self.mapping.row_filter
-                && !row_filter.holds(input, &self.filter_positions, &self.zone)
-            {
-                self.filtered_rows += 1;
-                continue;
-            }
-            row.start(input.line(), self.sources.len());
-            for (i, source) in self.sources.iter_mut().enumerate() {
-                let (codes, unlisted) = (&mut source.codes, &mut source.unlisted);
-                let records_unlisted_codes = self.records_unlisted_codes;
-                write_mapped_cell(
-                    source.rule,
-                    (input, &source.positions),
-                    (&mut *row, i),
-                    |code| {
-                        *unlisted += 1;
-                        if records_unlisted_codes
-                            && (codes.len() < MAX_RECORDED_CODES || codes.contains_key(code))
-                        {
-                            *codes.entry(code.to_owned()).or_default() += 1;
-                        }
-                    },
-                );
-            }
-            self.card_columns.iter().for_each(|column| column.apply(row, column.position));
-            input.defect().into_iter().for_each(|defect| row.set_defect(defect));
-            return Ok(true);
+            self.filtered_rows += 1;
         }
         Ok(false)
+    }
+
+    /// Whether the row filter keeps a prepared source row.
+    fn is_selected(&self, input: &Row) -> bool {
+        let filter = self.mapping.row_filter.as_ref();
+        filter.is_none_or(|filter| filter.holds(input, &self.filter_positions, &self.zone))
+    }
+
+    /// Maps a prepared source row to `row`.
+    fn write_row(&mut self, input: &Row, row: &mut Row) {
+        row.start(input.line(), self.sources.len());
+        for (i, source) in self.sources.iter_mut().enumerate() {
+            let (codes, unlisted) = (&mut source.codes, &mut source.unlisted);
+            let records_unlisted_codes = self.records_unlisted_codes;
+            write_mapped_cell(source.rule, (input, &source.positions), (&mut *row, i), |code| {
+                *unlisted += 1;
+                if records_unlisted_codes
+                    && (codes.len() < MAX_RECORDED_CODES || codes.contains_key(code))
+                {
+                    *codes.entry(code.to_owned()).or_default() += 1;
+                }
+            });
+        }
+        self.card_columns.iter().for_each(|column| column.apply(row, column.position));
+        input.defect().into_iter().for_each(|defect| row.set_defect(defect));
     }
 
     /// Attributes an error about a source column to the rule that reads the column.
@@ -303,8 +322,10 @@ impl Table for MappedTable<'_> {
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let columns = &self.add_period_columns(columns)?;
+        let columns =
+            &Vec::from_iter(columns.iter().cloned().chain(self.date_column().map(str::to_owned)));
         let mut needed = NeededColumns::default();
+        self.select_identifier(&mut needed)?;
         for column in columns {
             let source = self.source(column, &mut needed)?;
             self.sources.push(source);
@@ -317,10 +338,11 @@ impl Table for MappedTable<'_> {
         let is_person_column =
             |column: &&String| Some(column.trim()) == self.person_column.as_deref();
         let person = columns.iter().position(|column| is_person_column(&column));
-        self.person_inputs =
-            person.and_then(|at| self.sources.get(at)).map(|source| source.positions.clone());
+        let person =
+            person.and_then(|at| self.sources.get(at)).map(|source| source.positions.as_slice());
+        let identifier = self.identifier.as_ref().map(IdentifierReader::positions);
+        self.person_inputs = [person.unwrap_or_default(), identifier.unwrap_or_default()].concat();
         self.isolate_date();
-        let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let positions = needed.positions.iter().map(|(column, at)| (fold(column), *at));
         let positions: Vec<(String, usize)> = positions.collect();
         let declared_format = self.mapping.column_formats.iter();
@@ -330,7 +352,7 @@ impl Table for MappedTable<'_> {
                 let positions = positions.iter().filter(move |(column, _)| *column == key);
                 positions.map(move |(_, at)| (*at, declared_format))
             })
-            .filter(|(at, _)| !person_positions.contains(at))
+            .filter(|(at, _)| !self.person_inputs.contains(at))
             .collect();
         let header = self.inner.names().unwrap_or_default();
         let codes = needed.names.iter().map(|name| self.mapping.missing.of_column(name, &header));
@@ -340,14 +362,15 @@ impl Table for MappedTable<'_> {
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         match &self.mapping.periods {
-            Some(selection) => self.next_in_periods(selection, row),
+            Some(filter) => self.next_in_periods(filter, row),
             None => self.next_mapped(row),
         }
     }
 
     fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
         match &self.mapping.periods {
-            Some(selection) => self.next_batch_in_periods(&selection.filter, batch),
+            Some(filter) => self.next_batch_in_periods(filter, batch),
+            None if self.identifier.is_some() => Ok(false),
             None => self.map_batch(batch),
         }
     }
@@ -376,6 +399,11 @@ impl Table for MappedTable<'_> {
             ..self.inner.notes()
         }
     }
+}
+
+/// Whether a row has no usable cell. An unusable file keeps those of its path, which the filter reads and which name its person.
+fn is_malformed(input: &Row) -> bool {
+    input.defect().is_some_and(|defect| !matches!(defect, Defect::File(_)))
 }
 
 /// Writes the cell that a rule derives from the given input positions, or copies the input cell if there is no rule.

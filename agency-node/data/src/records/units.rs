@@ -1,28 +1,69 @@
-//! The records of some periods, and the local account of the others. This module knows no budget.
+//! The rows that jobs get, by period and version, and the local account of the others. This module knows no budget.
+
+use std::sync::Arc;
 
 use super::Records;
 use crate::DataError;
+use crate::mapping::identities::{FirstMonths, Identifier, UnitCounts, UnitSource};
 use crate::mapping::periods::{Month, PeriodCounts, PeriodFilter};
 
 impl Records {
-    /// Confines every read to a filter's periods, if there is one. Call it again whenever the table may have changed.
+    /// Sets the key that the dataset's card confirms.
+    #[must_use]
+    pub fn with_confirmed_key(self, key: Option<String>) -> Self {
+        Self { mapping: self.mapping.with_confirmed_key(key), ..self }
+    }
+
+    /// Sets the list that keeps each person or record in its first period.
+    #[must_use]
+    pub fn with_first_months(self, list: Arc<dyn FirstMonths>) -> Self {
+        Self { first_months: Some(list), ..self }
+    }
+
+    /// Confines every read to the last versions and to a filter's periods. Call it again whenever the table may have changed.
+    pub(super) fn select_units(&self, filter: Option<&PeriodFilter>) -> Result<Self, DataError> {
+        // A database may return a record's versions in another order each time.
+        let records = if self.mapping.has_versions() { self.snapshot()? } else { self.clone() };
+        let mapping = records.read_units(|source| records.mapping.select_units(filter, source))?;
+        Ok(Self { mapping, ..records })
+    }
+
+    /// Returns the rows that a job in a filter's periods gets, and counts what becomes of all rows.
     ///
     /// # Errors
-    /// As [`Mapping::in_periods`](crate::mapping::Mapping::in_periods).
-    pub(super) fn in_periods(&self, filter: Option<&PeriodFilter>) -> Result<Self, DataError> {
-        let Some(filter) = filter else { return Ok(self.clone()) };
-        let mapping =
-            self.mapping.in_periods(filter, || self.open()).map_err(|e| e.with_file(&self.path))?;
-        Ok(Self { mapping, ..self.clone() })
+    /// If the table cannot be read, or lacks a column of the rules.
+    pub fn count_units(
+        &self,
+        filter: Option<&PeriodFilter>,
+    ) -> Result<(Self, UnitCounts), DataError> {
+        let records = self.snapshot()?;
+        let (mapping, counts) =
+            records.read_units(|source| records.mapping.count_units(filter, source))?;
+        Ok((Self { mapping, ..records }, counts))
     }
 
     /// Counts the rows in and outside a filter's periods.
     ///
     /// # Errors
-    /// If the table cannot be read, or lacks a column of the rule.
+    /// As [`Records::count_units`].
     pub fn count_periods(&self, filter: &PeriodFilter) -> Result<PeriodCounts, DataError> {
-        let records = self.snapshot()?.in_periods(Some(filter))?;
-        records.mapping.count_periods(records.open()?).map_err(|e| e.with_file(&self.path))
+        Ok(self.count_units(Some(filter))?.1.periods)
+    }
+
+    /// Counts the values of `identifier` that also occur in `other`, or that the node remembers of it.
+    ///
+    /// # Errors
+    /// If this table cannot be read, or lacks the column.
+    pub fn count_known_units(
+        &self,
+        identifier: &Identifier,
+        other: &Self,
+    ) -> Result<u64, DataError> {
+        self.read_units(|own| {
+            other.read_units(|theirs| {
+                self.mapping.count_known_units((identifier, own), (&other.mapping, theirs))
+            })
+        })
     }
 
     /// Counts the rows that `other`, another mapping of this table, would move out of their period or unopened month.
@@ -38,8 +79,8 @@ impl Records {
         // A database may return its rows in another order each time.
         let other = other.snapshot()?;
         let own = Self { mapping: self.mapping.clone(), ..other.clone() };
-        let after = other.mapping.months(filter, other.open()?)?;
-        let before = own.open().and_then(|table| own.mapping.months(filter, table));
+        let after = other.mapping.months(&filter.rule, other.open()?)?;
+        let before = own.open().and_then(|table| own.mapping.months(&filter.rule, table));
         // After a mapping that dates no row, the next one would have nothing to be compared with.
         if after.is_empty() {
             return Ok(before.unwrap_or_default().len());
@@ -54,6 +95,18 @@ impl Records {
             })
         };
         Ok(before.unwrap_or_default().into_iter().filter(is_moved).count())
+    }
+
+    fn read_units<T>(
+        &self,
+        read: impl FnOnce(UnitSource<'_>) -> Result<T, DataError>,
+    ) -> Result<T, DataError> {
+        let source = UnitSource {
+            open: &|| self.open(),
+            is_ordered: !self.is_external(),
+            first_months: self.first_months.as_deref(),
+        };
+        read(source).map_err(|error| error.with_file(&self.path))
     }
 }
 
@@ -73,6 +126,7 @@ mod tests {
                 person: person.map(str::to_owned),
             },
             periods: periods.split(',').map(|period| period.parse().unwrap()).collect(),
+            budget: Default::default(),
         }
     }
 
@@ -94,7 +148,7 @@ mod tests {
     }
 
     fn read_in(records: &Records, filter: &PeriodFilter) -> String {
-        read(&records.in_periods(Some(filter)).unwrap(), None)
+        read(&records.select_units(Some(filter)).unwrap(), None)
     }
 
     #[test]
@@ -121,7 +175,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let text =
             format!("text,entered\n{}", "a,2025-01-01\nb,2026-01-01\nc,\nd,2026,x\n".repeat(5000));
-        let records = table(dir.path(), &text, "").in_periods(Some(&filter(None, "2026"))).unwrap();
+        let records =
+            table(dir.path(), &text, "").select_units(Some(&filter(None, "2026"))).unwrap();
         let (mut table, mut batch, mut rows) =
             (records.open_mapped().unwrap(), Batch::default(), 0);
         table.select(&["text".to_owned()]).unwrap();
@@ -137,36 +192,11 @@ mod tests {
     }
 
     #[test]
-    fn a_person_is_in_one_period_whatever_is_filtered_or_deleted() {
-        let dir = tempfile::tempdir().unwrap();
-        let text =
-            "text,who,entered\na,1,2025\nb,2,2025\nc,3,2026\nd,1,2025\ne,2,2026\nf,3,\ng,,2026\n";
-        let of = |periods| filter(Some("who"), periods);
-        for mapping in ["", "rows = \"text != 'b'\""] {
-            let records = table(dir.path(), text, mapping);
-            let found =
-                ["2025", "2026", "2025,2026"].map(|periods| read_in(&records, &of(periods)));
-            assert_eq!(found, ["ad", "c", "acd"]);
-        }
-        let records = table(dir.path(), &text.replace("a,1,2025\n", ""), "");
-        assert_eq!(["2025", "2026"].map(|periods| read_in(&records, &of(periods))), ["d", "c"]);
-        let counts = records.count_periods(&of("2025,2026")).unwrap();
-        assert_eq!((counts.conflicting, counts.undated), (2, 2));
-
-        let selected = records.in_periods(Some(&of("2025,2026"))).unwrap();
-        table(dir.path(), &format!("{text}h,1,2026\n"), "");
-        assert_eq!(read(&selected, Some("who")), "acd", "the table changed after the first pass");
-        assert!(
-            selected.open_mapped().unwrap().with_person_column(Some("text")).select(&[]).is_err()
-        );
-    }
-
-    #[test]
     fn a_job_cannot_change_a_date_by_naming_it_as_its_identifier() {
         let dir = tempfile::tempdir().unwrap();
         let records =
             table(dir.path(), "text,entered\na,1.7.2026\n", "written.entered.date = 'M.D.YYYY'");
-        let january = records.in_periods(Some(&filter(None, "2026-01"))).unwrap();
+        let january = records.select_units(Some(&filter(None, "2026-01"))).unwrap();
         assert_eq!(read(&january, Some("entered")), "a");
     }
 
