@@ -21,7 +21,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from questions import say
-from scaling import files, jobs, memory, simulated
+from scaling import files, jobs, keys, memory, simulated
 from scaling.table import Row, Settings
 
 # A measurement that yields `None` is continued after all others.
@@ -31,6 +31,7 @@ MEASUREMENTS: dict[str, Callable[[Settings], Iterator[Row | None]]] = {
     "encodings": jobs.measure_encodings,
     "language": jobs.measure_language,
     "pictures": memory.measure_pictures,
+    "keys": keys.measure_keys,
     "passes": simulated.measure_passes,
     "speed": simulated.measure_speed,
     "texts": memory.measure_texts,

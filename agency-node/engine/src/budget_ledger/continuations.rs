@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::Operation;
+use tributary_job::{Job, Operation, Start};
 
 use super::BudgetLedger;
 use super::account::BudgetAccount;
@@ -20,6 +20,24 @@ impl BudgetLedger {
         });
         let tables = plans.filter(|plan| plan.jobs.contains(job)).flat_map(|plan| &plan.tables);
         tables.map(|(kind, table)| (*kind, table.as_str())).collect()
+    }
+
+    /// Returns the splits that a job with a key relies on: those that its own charges name, and those of the jobs before it.
+    pub fn splits_relied_on(&self, job: &Job) -> Vec<&str> {
+        let same_dataset = |start: &&Start| {
+            start.stages.last().is_some_and(|stage| stage.dataset == job.spec().dataset)
+        };
+        let predecessor = job.manifest().start.as_ref().filter(same_dataset);
+        let earlier = predecessor.map(|start| self.tables_of_plan(&start.job)).unwrap_or_default();
+        let mut charged = self.tables_read(&job.hash().to_string());
+        if let Some(continued) = ContinuedJob::from_job(job) {
+            charged.extend(self.tables_of_plan(&continued.job));
+        }
+        charged.retain(|(kind, _)| !kind.part().is_all());
+        // A later stage or an evaluation has its own budget, but would report training records as held out.
+        // Only the charges of a job with a key name a split.
+        charged.extend(earlier.into_iter().filter(|(_, named)| named.contains(':')));
+        charged.into_iter().map(|(_, named)| named).collect()
     }
 }
 

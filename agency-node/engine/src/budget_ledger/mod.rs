@@ -60,6 +60,7 @@ pub use limits::{BudgetLimit, BudgetStatus, format_share};
 pub use periods::budget_of;
 pub use plans::ContinuedJob;
 pub use reservation::{ChargedAttempt, Reservation};
+pub use shares::{PeriodBudgets, describe_left};
 pub use study::project_key;
 pub use tributary_dp::account::MIN_DELTA;
 pub use unit::ProtectedUnit;

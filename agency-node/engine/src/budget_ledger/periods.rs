@@ -5,7 +5,7 @@
 //! date: those from before the dataset had periods, and those on a dataset that shares the budget but has no date. Such a
 //! job is also charged to every open period, and a period that opens later [inherits](super::inheritance) its charges.
 
-use tributary_data::periods::{DateRule, PeriodFilter};
+use tributary_data::periods::{Budget, DateRule, PeriodFilter};
 use tributary_job::Job;
 use tributary_job::period::Period;
 use tributary_ledger::Entry;
@@ -98,15 +98,27 @@ impl BudgetLedger {
             (job.spec(), job.hash().to_string(), ContinuedJob::from_job(job));
         let periods =
             self.select_periods(&spec.dataset, &hash, &spec.periods, continued.as_ref())?;
-        Ok(self.date_rule(&spec.dataset).map(|rule| PeriodFilter { rule: rule.clone(), periods }))
+        Ok(self.filter_for(&spec.dataset, periods))
+    }
+
+    /// Returns the restriction to all open periods of a dataset, if its date is declared.
+    pub fn open_filter(&self, dataset: &str) -> Option<PeriodFilter> {
+        self.filter_for(dataset, self.periods(dataset))
+    }
+
+    pub(super) fn filter_for(&self, dataset: &str, periods: Vec<Period>) -> Option<PeriodFilter> {
+        let name = self.account_name(dataset)?;
+        let others = self.shared.keys().filter(|other| self.account_name(other) == Some(name));
+        let names = std::iter::once(name.to_owned()).chain(others.cloned()).collect();
+        let budget = Budget { names, open: self.periods(dataset) };
+        Some(PeriodFilter { rule: self.date_rule(dataset)?.clone(), periods, budget })
     }
 
     /// Returns the restriction under which a job has read its rows. There is none for a job that ran before the dataset had
     /// periods, or that never ran here.
     pub fn past_period_filter(&self, job: &Job) -> Option<PeriodFilter> {
         let periods = self.periods_of_job(&job.hash().to_string()).to_vec();
-        let rule = self.date_rule(&job.spec().dataset).filter(|_| !periods.is_empty())?;
-        Some(PeriodFilter { rule: rule.clone(), periods })
+        self.filter_for(&job.spec().dataset, periods).filter(|filter| !filter.periods.is_empty())
     }
 
     /// Returns the periods with which a job was accepted, or would be accepted now.

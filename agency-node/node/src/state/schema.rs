@@ -38,4 +38,5 @@ pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (240, "desk", include_str!("../../migrations/0240_desk.sql")),
     (241, "steward grants", include_str!("../../migrations/0241_steward_grants.sql")),
     (250, "evaluation sum", include_str!("../../migrations/0250_evaluation_sum.sql")),
+    (260, "first months", include_str!("../../migrations/0260_first_months.sql")),
 ];

@@ -1,15 +1,17 @@
-//! Follows single records and persons through random periods, jobs and restores.
+//! Follows single records and persons through random periods, exports, jobs and restores.
 //!
 //! The test keeps its own total for each privacy unit, which no restore resets. A Gaussian release with noise multiplier
-//! `z` adds exactly `1 / z^2` to the `mu^2` of each unit that the node's reader returns for it.
+//! `z` adds exactly `1 / z^2` to the `mu^2` of each unit that the node's reader returns for it, and `k^2 / z^2` to that of a
+//! record which it returns `k` times.
 
 use std::io::Cursor;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use rand_core::RngCore as _;
 use tributary_data::DataError;
-use tributary_data::periods::PeriodFilter;
+use tributary_data::mapping::identities::{FirstMonths, Settlement};
+use tributary_data::periods::{Budget, PeriodFilter};
 use tributary_data::records::{Origin, Records, Source};
 use tributary_data::source::{CsvDialect, CsvTable, Row, Table};
 use tributary_dp::SecretRng;
@@ -19,7 +21,7 @@ use crate::fixtures::date_rule;
 
 const NOISE: f64 = 3.0;
 
-/// Two datasets with the same rows and one budget.
+/// Two datasets with one budget, which have the same units but not always the same rows.
 const DATASETS: [&str; 2] = ["d", "copy"];
 
 #[derive(Debug)]
@@ -43,7 +45,68 @@ impl Origin for Csv {
     }
 }
 
+/// The list of first months of both datasets, as one of them sees it. A restore keeps it, because an outdated list is an open
+/// problem that only the steward can settle.
+#[derive(Debug)]
+struct List {
+    dataset: &'static str,
+    blocks: Blocks,
+}
+
+type Blocks = Arc<Mutex<Vec<(&'static str, Vec<u8>)>>>;
+
+impl FirstMonths for List {
+    fn secret(&self) -> Result<Vec<u8>, DataError> {
+        Ok(vec![7])
+    }
+
+    fn is_storing(&self) -> bool {
+        true
+    }
+
+    fn settle(
+        &self,
+        _: &str,
+        _: Option<&Budget>,
+        settlement: &mut Settlement<'_>,
+    ) -> Result<(), DataError> {
+        let mut blocks = self.blocks.lock().unwrap();
+        for is_own in [true, false] {
+            for (_, block) in
+                blocks.iter().filter(|(dataset, _)| (*dataset == self.dataset) == is_own)
+            {
+                settlement.recall(block, is_own)?;
+            }
+        }
+        blocks.extend(settlement.new_blocks().map(|block| (self.dataset, block)));
+        Ok(())
+    }
+}
+
+/// A row of the export.
+#[derive(Clone, Copy)]
+struct Exported {
+    unit: usize,
+    month: usize,
+    version: usize,
+    /// The dataset that lacks the row, if any.
+    absent_from: Option<&'static str>,
+}
+
+/// What the node does about repeated and redated records.
+#[derive(Clone, Copy, PartialEq)]
+enum Defence {
+    Both,
+    OnlyVersions,
+    /// Each row counts by its own date, as in release 0.7.0.
+    None,
+}
+
 struct Agency {
+    defence: Defence,
+    blocks: Blocks,
+    /// Whether each unit has been read in a period, if any job has read it.
+    is_read_in_period: BTreeMap<usize, bool>,
     rng: SecretRng,
     key: Identity,
     rule: DateRule,
@@ -52,7 +115,7 @@ struct Agency {
     entries: Vec<Entry>,
     /// The number of entries in the latest backup.
     backup: usize,
-    table: String,
+    table: Vec<Exported>,
     /// The `mu^2` of each unit. Unit `i` is entered in month `i`, and the last one in the current month.
     losses: Vec<f64>,
     /// The dataset and the rows of each job, as of its acceptance.
@@ -66,13 +129,16 @@ fn month(index: usize) -> String {
 }
 
 impl Agency {
-    fn new(seed: u8, unit: ProtectedUnit) -> Self {
+    fn new(seed: u8, unit: ProtectedUnit, defence: Defence) -> Self {
         let key = identity();
         let (mut ledger, mut entries) = new_ledger(&key, 4.0);
         entries.push(ledger.change_unit("d", unit, AT, &key).unwrap());
         entries.push(ledger.share("copy", "d", AT, &key).unwrap());
         let person = (unit == ProtectedUnit::Person).then(|| "unit".to_owned());
         Self {
+            defence,
+            blocks: Blocks::default(),
+            is_read_in_period: BTreeMap::new(),
             rng: SecretRng::danger_deterministic([seed; 32]),
             rule: DateRule { person, ..date_rule("entered") },
             cost: JobCost { unit, ..cost(NOISE, 2) },
@@ -80,8 +146,7 @@ impl Agency {
             key,
             ledger,
             entries,
-            // The first unit has no date.
-            table: "unit,entered\n0,\n".to_owned(),
+            table: Vec::new(),
             losses: vec![0.0],
             jobs: BTreeMap::new(),
             released: 0.0,
@@ -99,9 +164,35 @@ impl Agency {
     fn next_month(&mut self) {
         let new = self.losses.len();
         self.losses.push(0.0);
-        let returning = self.rule.person.is_some().then(|| 1 + self.below(new));
-        for unit in returning.into_iter().chain([new]) {
-            self.table += &format!("{unit},{}-01\n", month(unit));
+        self.table.push(Exported { unit: new, month: new, version: 0, absent_from: None });
+    }
+
+    /// Repeats, redates, splits or deletes the rows of a unit.
+    fn change_export(&mut self) {
+        let (now, at) = (self.losses.len() - 1, self.below(self.table.len().max(1)));
+        let Some(row) = self.table.get(at).copied() else { return };
+        let again = Exported { version: self.below(3), ..row };
+        let position = self.below(self.table.len());
+        // A job on rows of any date remembers nothing. The steward's declaration covers the units that only such jobs have read.
+        let may_move = self.is_read_in_period.get(&row.unit) != Some(&false);
+        match self.below(6) {
+            0 => self.table.insert(position, again),
+            _ if !may_move => {}
+            1 => self.table.insert(position, Exported { month: now, ..again }),
+            2 => self
+                .table
+                .iter_mut()
+                .filter(|other| other.unit == row.unit)
+                .for_each(|other| other.month = now),
+            3 => {
+                self.table[at].absent_from = Some(DATASETS[0]);
+                self.table.push(Exported { month: now, absent_from: Some(DATASETS[1]), ..again });
+            }
+            4 => _ = self.table.remove(at),
+            _ => {
+                self.table.retain(|other| other.unit != row.unit);
+                self.table.push(Exported { month: now, ..again });
+            }
         }
     }
 
@@ -134,10 +225,7 @@ impl Agency {
         if let Ok(entry) = self.ledger.reserve(dataset, &job, &cost, &self.now(), &self.key) {
             self.entries.extend(entry);
             let periods = self.ledger.periods_of_job(&job).to_vec();
-            let filter = self
-                .ledger
-                .date_rule(dataset)
-                .map(|rule| PeriodFilter { rule: rule.clone(), periods });
+            let filter = self.ledger.filter_for(dataset, periods);
             self.jobs.insert(job, (dataset, filter));
         }
     }
@@ -155,22 +243,37 @@ impl Agency {
         };
         self.entries.push(entry);
         self.released += NOISE.powi(-2);
-        for unit in self.read(filter.as_ref()) {
-            self.losses[unit] += NOISE.powi(-2);
+        for (unit, rows) in self.read(dataset, filter.as_ref()) {
+            let copies = if self.rule.person.is_some() { 1.0 } else { rows };
+            self.losses[unit] += (copies / NOISE).powi(2);
+            *self.is_read_in_period.entry(unit).or_default() |= filter.is_some();
         }
     }
 
-    fn read(&self, filter: Option<&PeriodFilter>) -> BTreeSet<usize> {
-        let source = Source::External(Arc::new(Csv(self.table.clone())));
-        let records =
-            Records::new(PathBuf::new(), source, None).unwrap().for_job(filter, &[]).unwrap();
+    /// Returns the number of rows that a job gets of each unit.
+    fn read(&self, dataset: &'static str, filter: Option<&PeriodFilter>) -> BTreeMap<usize, f64> {
+        // The first unit has no date.
+        let mut text = "unit,entered,version\n0,,0\n".to_owned();
+        for row in self.table.iter().filter(|row| row.absent_from != Some(dataset)) {
+            text += &format!("{},{}-01,{}\n", row.unit, month(row.month), row.version);
+        }
+        let has_versions = self.rule.person.is_none() && self.defence != Defence::None;
+        let mapping = has_versions
+            .then_some("key = { column = 'unit', repeats = 'versions', order = 'version' }");
+        let mut records =
+            Records::new(PathBuf::new(), Source::External(Arc::new(Csv(text))), mapping).unwrap();
+        if self.defence == Defence::Both {
+            records =
+                records.with_first_months(Arc::new(List { dataset, blocks: self.blocks.clone() }));
+        }
+        let records = records.for_job(filter, &[]).unwrap();
         let (mut table, mut row, mut units) =
-            (records.open_mapped().unwrap(), Row::default(), BTreeSet::new());
+            (records.open_mapped().unwrap(), Row::default(), BTreeMap::new());
         table.select(&["unit".to_owned()]).unwrap();
         while table.next(&mut row).unwrap() {
-            units.insert(
-                std::str::from_utf8(row.cell(0).text(&mut Vec::new())).unwrap().parse().unwrap(),
-            );
+            let unit =
+                std::str::from_utf8(row.cell(0).text(&mut Vec::new())).unwrap().parse().unwrap();
+            *units.entry(unit).or_default() += 1.0;
         }
         units
     }
@@ -210,32 +313,55 @@ impl Agency {
     }
 }
 
+/// Returns the agency after a random history.
+fn live(seed: u8, unit: ProtectedUnit, defence: Defence) -> Agency {
+    let mut agency = Agency::new(seed, unit, defence);
+    for step in 0..240 {
+        match agency.below(48) {
+            0..3 => agency.next_month(),
+            3..8 => agency.open_any(),
+            8..16 => agency.accept(format!("job {step}")),
+            16..18 => agency.backup = agency.entries.len(),
+            18 => agency.restore_export(),
+            19 => agency.restore_backup(),
+            20..28 => agency.change_export(),
+            _ => agency.release(step),
+        }
+    }
+    agency
+}
+
+fn limit() -> f64 {
+    BudgetLimit::new(4.0, 1e-6).unwrap().gaussian.unwrap().mu_squared
+}
+
 #[test]
 fn no_record_or_person_exceeds_the_limit_through_periods_jobs_and_restores() {
-    let limit = BudgetLimit::new(4.0, 1e-6).unwrap().gaussian.unwrap().mu_squared;
+    let limit = limit();
     let (mut exhausted_units, mut renewed_budgets) = (0, 0);
     for seed in 0..24 {
         let unit = if seed % 2 == 0 { ProtectedUnit::Record } else { ProtectedUnit::Person };
-        let mut agency = Agency::new(seed, unit);
-        for step in 0..200 {
-            match agency.below(40) {
-                0..3 => agency.next_month(),
-                3..8 => agency.open_any(),
-                8..16 => agency.accept(format!("job {step}")),
-                16..18 => agency.backup = agency.entries.len(),
-                18 => agency.restore_export(),
-                19 => agency.restore_backup(),
-                _ => agency.release(step),
-            }
-            assert!(
-                agency.losses.iter().all(|loss| *loss <= limit),
-                "seed {seed}, step {step}: {:?}",
-                agency.losses
-            );
-        }
+        let agency = live(seed, unit, Defence::Both);
+        assert!(
+            agency.losses.iter().all(|loss| *loss <= limit),
+            "seed {seed}: {:?}",
+            agency.losses
+        );
         exhausted_units += agency.losses.iter().skip(1).filter(|loss| **loss > 0.9 * limit).count();
         renewed_budgets += usize::from(agency.released > limit);
     }
     // Refusing everything would also keep the limit.
     assert!(exhausted_units >= 24 && renewed_budgets >= 12, "{exhausted_units}, {renewed_budgets}");
+}
+
+#[test]
+fn the_same_exports_exceed_the_limit_without_versions_or_without_the_list() {
+    for (unit, defence) in [
+        (ProtectedUnit::Record, Defence::None),
+        (ProtectedUnit::Record, Defence::OnlyVersions),
+        (ProtectedUnit::Person, Defence::OnlyVersions),
+    ] {
+        let exceeds = |seed| live(seed, unit, defence).losses.iter().any(|loss| *loss > limit());
+        assert!((0..24).any(exceeds), "{unit}");
+    }
 }

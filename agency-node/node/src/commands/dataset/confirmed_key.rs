@@ -1,10 +1,13 @@
 //! Keeps a dataset's confirmed key consistent with a new card or mapping. This module confirms no key.
 
 use anyhow::ensure;
+use tributary_data::mapping::identities::Identifier;
+use tributary_data::periods::PeriodFilter;
+use tributary_data::source::Table as _;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 
 use crate::datasets::records::Records;
-use crate::state::storage::{DatasetRow, Storage};
+use crate::state::storage::{DatasetRow, FirstMonthList, Storage};
 
 /// Returns a dataset's confirmed key. An unreadable card confirms none.
 pub(super) async fn confirmed(storage: &Storage, name: &str) -> anyhow::Result<Option<String>> {
@@ -46,6 +49,35 @@ pub(super) async fn describe_change(
         }
         _ => String::new(),
     })
+}
+
+/// Refuses a new mapping under which the list of first periods would no longer recognise the persons or records.
+pub(super) fn check_identifiers(
+    before: &DatasetRow,
+    (old, new): (&Records, &Records),
+    filter: &PeriodFilter,
+) -> anyhow::Result<()> {
+    let Some(identifier) = old.mapping().identifier(Some(filter)).filter(Identifier::names_units)
+    else {
+        return Ok(());
+    };
+    let (name, column) = (&before.name, &identifier.column);
+    // If the export has renamed the column, the old mapping no longer finds it.
+    let is_renamed = || {
+        old.open_mapped().and_then(|mut table| table.select(std::slice::from_ref(column))).is_err()
+    };
+    let is_same = new
+        .mapping()
+        .identifier(Some(filter))
+        .is_some_and(|other| other.scope() == identifier.scope())
+        && (old.reads_same_identifiers(new, column) || is_renamed());
+    ensure!(
+        is_same
+            || before.source.first_months.as_ref().map_or(Ok(true), FirstMonthList::is_empty)?,
+        "the node keeps each {column} in its first period, and the new mapping reads other identifiers. If all rows have their \
+         original dates, first run `tributary node dataset key {name} --renumbered`"
+    );
+    Ok(())
 }
 
 /// Refuses a new mapping that would give records other values of the confirmed key.

@@ -6,7 +6,7 @@ use tributary_job::catalogue::DatasetCard;
 use tributary_ledger::Entry;
 
 use super::ledger::insert_entry;
-use super::{Storage, StorageError, to_sql_integer};
+use super::{FirstMonthList, Storage, StorageError, to_sql_integer};
 
 /// A registered dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct DatasetRow {
     pub path: String,
     /// The declared, public record count.
     pub declared_records: u64,
-    /// Hash of the file's bytes at registration, hex; `None` if Tributary 0.1 registered the dataset. The hash never
+    /// Hash of the records' files at registration, hex; `None` if Tributary 0.1 registered the dataset. The hash never
     /// leaves the agency.
     pub content: Option<String>,
     /// How the dataset's records are read.
@@ -33,6 +33,12 @@ pub struct Source {
     pub mapping: Option<String>,
     /// The rules by which the dataset's published card reads cells. They are stored with the card.
     pub card_rules: CardRules,
+    /// The person column of that card.
+    pub person: Option<String>,
+    /// The key that the card confirms, unless it has a person column.
+    pub key: Option<String>,
+    /// What the node remembers of the persons or records, once the dataset is registered.
+    pub first_months: Option<FirstMonthList>,
 }
 
 impl Storage {
@@ -75,23 +81,24 @@ impl Storage {
                       LEFT JOIN card ON card.dataset = name ORDER BY name";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
         let dataset =
-            |(name, path, declared, content, kind, mapping, card): (_, _, i64, _, _, _, _)| {
+            |(name, path, declared, content, kind, mapping, card): (String, _, i64, _, _, _, _)| {
                 let corrupt = |_| StorageError::Corrupt("declared records".into());
                 let declared_records = u64::try_from(declared).map_err(corrupt)?;
-                Ok(DatasetRow {
-                    name,
-                    path,
-                    declared_records,
-                    content,
-                    source: Source { kind, mapping, card_rules: card_rules(card) },
-                })
+                let first_months = Some(FirstMonthList::new(&self.data_dir, &name));
+                let source = Source { kind, mapping, first_months, ..read_card(card) };
+                Ok(DatasetRow { name, path, declared_records, content, source })
             };
         rows.into_iter().map(dataset).collect()
     }
 }
 
-/// Returns the reading rules of a stored card. An unreadable card has none, and the engine refuses jobs on its dataset.
-fn card_rules(text: Option<String>) -> CardRules {
-    let card = text.and_then(|text| DatasetCard::from_canonical(&text).ok());
-    card.map(|card| CardRules::new(&card.codebook())).unwrap_or_default()
+/// Returns the parts of a source that a stored card decides. An unreadable card has none, and the engine refuses jobs on its
+/// dataset.
+fn read_card(text: Option<String>) -> Source {
+    let Some(card) = text.and_then(|text| DatasetCard::from_canonical(&text).ok()) else {
+        return Source::default();
+    };
+    let card_rules = CardRules::new(&card.codebook());
+    let key = card.key.filter(|_| card.person.is_none());
+    Source { card_rules, person: card.person, key, ..Source::default() }
 }

@@ -150,6 +150,7 @@ impl Storage {
         let mut transaction = self.pool.begin().await?;
         for entry in entries {
             insert_entry(&mut transaction, entry).await?;
+            super::first_months::note_gap(&mut transaction, entry).await?;
         }
         transaction.commit().await?;
         let Some(last) = entries.last() else { return Ok(()) };

@@ -12,6 +12,7 @@ mod consent;
 mod cursors;
 mod datasets;
 mod decisions;
+mod first_months;
 mod halt;
 mod ledger;
 mod models;
@@ -24,7 +25,7 @@ mod studies;
 mod withdrawn;
 mod write;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +46,7 @@ pub use crate::state::schema::FILE;
 
 pub use consent::Change;
 pub use datasets::{DatasetRow, Source};
+pub use first_months::FirstMonthList;
 pub use models::ModelRow;
 pub use people::PasskeyRow;
 pub use studies::StudyRow;
@@ -60,6 +62,7 @@ const CLIENT_STATE: &str = "own";
 #[derive(Debug, Clone)]
 pub struct Storage {
     pool: SqlitePool,
+    data_dir: PathBuf,
     ledger_head: LedgerHeadFile,
     audit_head: HeadFile,
     /// Signs entries of the audit log.
@@ -96,7 +99,7 @@ pub enum StorageError {
     Copy(CopyError),
     /// The policy in the ledger's copy cannot be put in force.
     #[error("the ledger's copy has a later policy than {path}, which cannot be replaced: {1}. Make its folder writable for the node's user, or save the current policy there", path = .0.display())]
-    Policy(std::path::PathBuf, std::io::Error),
+    Policy(PathBuf, std::io::Error),
     /// The audit log in the database does not reach the head recorded in its head file, or that file cannot be written.
     #[error(transparent)]
     AuditHead(#[from] HeadError),
@@ -155,6 +158,7 @@ impl Storage {
             (LedgerHeadFile::in_dir(data_dir), HeadFile::in_dir(data_dir));
         Ok(Self {
             pool,
+            data_dir: data_dir.to_owned(),
             ledger_head: ledger_head_file,
             audit_head,
             signer: None,

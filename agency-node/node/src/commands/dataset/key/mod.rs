@@ -6,23 +6,27 @@
 //! A job reads its key from the same cells throughout: a mapping cannot move a confirmed key, and a job ends with the
 //! confirmation under which it was first charged.
 
+mod repeats;
+#[cfg(test)]
+mod tests;
+
 use anyhow::{Context, ensure};
 use tributary_data::source::{FILE_NAME, Table as _};
 use tributary_job::Manifest;
 use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_messages::say;
-use tributary_profile::conformance::count_persons;
 
+pub(crate) use self::repeats::{REPEATS, parse_repeats};
 use super::card::{self, codebook};
 use super::{fit, unit};
 use crate::commands::support::context::{self, find_dataset};
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
 use crate::datasets::records::Records;
-use crate::state::storage::{DatasetRow, Storage};
+use crate::state::storage::{DatasetRow, FirstMonthList, Storage};
 
 // The options of `dataset key`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub struct KeyAction {
     /// Confirm that each record keeps its identifier in every export, and that the identifier is not a row number.
     #[arg(long)]
@@ -34,16 +38,49 @@ pub struct KeyAction {
     /// Take the confirmation back. Jobs that use the key end at this node. Do this before the identifiers change.
     #[arg(long, conflicts_with = "confirm")]
     revoke: bool,
+    /// State what rows with the same key are: versions of one record, of which only the last counts, or separate records.
+    #[arg(long, value_name = "MEANING", value_parser = REPEATS, conflicts_with = "revoke")]
+    repeats: Option<String>,
+    /// The column whose greatest number or date marks the last version. If left out, the last row of the last file is the last
+    /// version.
+    #[arg(long, value_name = "COLUMN", requires = "repeats")]
+    order: Option<String>,
+    /// State that equal identifiers here and in the dataset OTHER are a coincidence, as with two tables that each count from 1.
+    /// This cannot be undone.
+    #[arg(long, value_name = "OTHER")]
+    unrelated_to: Option<String>,
+    /// Do this before the identifiers are assigned anew. It revokes the key, and the node forgets the first periods of the old
+    /// identifiers, so each row must then have its original date.
+    #[arg(long, conflicts_with_all = ["confirm", "repeats"])]
+    renumbered: bool,
 }
 
 impl KeyAction {
     pub(super) async fn run(&self, dir: &DataDir, name: &str) -> anyhow::Result<()> {
-        let dataset = KeyedDataset::load(dir, name).await?;
+        let mut dataset = KeyedDataset::load(dir, name).await?;
+        let list = FirstMonthList::new(dir.path(), name);
+        if let Some(other) = &self.unrelated_to {
+            find_dataset(&dataset.storage.datasets().await?, other)?;
+            list.state_unrelated_to(other)?;
+            dataset.audit(&format!("its identifiers are unrelated to those of {other}")).await?;
+        }
+        if self.renumbered {
+            list.forget()?;
+            dataset
+                .audit("its identifiers are assigned anew, so their first periods are forgotten")
+                .await?;
+        }
         if self.confirm {
-            return dataset.confirm(self.column.as_deref()).await;
+            dataset.confirm(self.column.as_deref()).await?;
+            dataset = KeyedDataset::load(dir, name).await?;
+        }
+        if let Some(repeats) = &self.repeats {
+            return dataset.state_repeats(parse_repeats(repeats)?, self.order.clone()).await;
+        } else if self.confirm {
+            return dataset.offer_repeats(None).await;
         }
         match dataset.card.as_ref().zip(dataset.confirmed()) {
-            Some((card, _)) if self.revoke => {
+            Some((card, _)) if self.revoke || self.renumbered => {
                 dataset
                     .publish(DatasetCard {
                         key: None,
@@ -55,6 +92,7 @@ impl KeyAction {
             Some((_, key)) => println!("{name}: the key {key} is confirmed"),
             None => println!("{name} has no confirmed key; --confirm confirms one"),
         }
+        dataset.print_statement();
         Ok(())
     }
 }
@@ -146,7 +184,13 @@ impl<'a> KeyedDataset<'a> {
             );
         }
         self.check(&key).with_context(|| format!("{key:?} cannot be the key of {name}"))?;
-        self.print_counts(Some(&key));
+        if let Some(rule) = self.records.mapping().key_rule().filter(|_| self.person.is_none()) {
+            ensure!(
+                rule.column == key,
+                "the mapping's section [key] names {}: name {key} there first (`tributary node dataset map`)",
+                rule.column
+            );
+        }
         let mut described = Codebook { key: Some(key), ..card.codebook() }.with_hidden_key()?;
         if self.person.is_none() {
             // This also hides the column from which the mapping takes the key.
@@ -164,19 +208,11 @@ impl<'a> KeyedDataset<'a> {
         .await
     }
 
-    /// Prints how many keys are missing or repeated, unless they are persons. Other checks report an unreadable table.
-    pub(super) fn print_counts(&self, column: Option<&str>) {
-        let Some(key) = self.identifier(column).filter(|_| self.person.is_none()) else { return };
-        let Ok(counts) = count_persons(&self.records, &key) else { return };
-        println!(
-            "key {key} (shown only at this agency): {} missing, {} repeated",
-            counts.missing_rows, counts.repeated_rows
-        );
-        if counts.missing_rows + counts.repeated_rows > 0 {
-            println!(
-                "  A job with this key leaves out rows without it, and holds out rows with the same key together."
-            );
-        }
+    /// Prints one of the agency's statements, and writes it to the audit log.
+    async fn audit(&self, statement: &str) -> anyhow::Result<()> {
+        let outcome = format!("{}: the agency states that {statement}", self.row.name);
+        println!("{outcome}");
+        context::audit_command(&self.storage, "dataset key", &outcome).await
     }
 
     fn confirmed(&self) -> Option<&str> {

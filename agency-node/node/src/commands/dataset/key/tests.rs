@@ -1,0 +1,173 @@
+//! Tests the statements about keys together with the list of first periods, as a node's own readers use them.
+
+use std::path::PathBuf;
+
+use super::super::add::AddArgs;
+use super::*;
+use crate::budget_ledger::BudgetLedger;
+use crate::problems::units;
+
+const CARD: &str = "title = 't'\ndescription = 'd'\ncontact = { name = 'n', email = 'n@a.example' }\n\
+                    terms = { permission = 'GRU' }\n";
+
+struct Node {
+    root: tempfile::TempDir,
+    dir: DataDir,
+}
+
+impl Node {
+    fn new() -> Self {
+        let (root, dir) = crate::fixtures::enrolled_data_dir();
+        Self { root, dir }
+    }
+
+    /// Writes a table whose records 1, 2 and so on have these years.
+    fn export(&self, name: &str, years: &[u32]) -> PathBuf {
+        let rows: String = (1..)
+            .zip(years)
+            .map(|(id, year)| format!("{id},{id},1,{year}-05-01,{name}\n"))
+            .collect();
+        let path = self.root.path().join(format!("{name}.csv"));
+        std::fs::write(&path, format!("id,x,y,entered,site\n{rows}")).unwrap();
+        path
+    }
+
+    /// Registers a table with the key `id`, whose rows are versions, and the periods 2019 and 2020.
+    async fn add(&self, name: &str, years: &[u32], shares_budget_with: Option<&str>) {
+        let mut add = AddArgs::new(&self.dir, name, self.export(name, years), 4.0);
+        add.shares_budget_with = shares_budget_with.map(str::to_owned);
+        add.new_records = shares_budget_with.is_none() && name != "d";
+        add.run().await.unwrap();
+        let (storage, row) = (self.dir.storage().await.unwrap(), self.row(name).await);
+        card::publish_text(&self.dir, &storage, &row, CARD).await.unwrap();
+        let (column, repeats) = (Some("id".to_owned()), Some("versions".to_owned()));
+        KeyAction { confirm: true, column, repeats, ..KeyAction::default() }
+            .run(&self.dir, name)
+            .await
+            .unwrap();
+        self.period(name, "--date entered --confirm --open 2019,2020").await;
+    }
+
+    async fn period(&self, name: &str, options: &str) {
+        #[derive(clap::Parser)]
+        struct Command {
+            #[command(flatten)]
+            action: super::super::period::PeriodAction,
+        }
+        let command: Command =
+            clap::Parser::parse_from(["period"].into_iter().chain(options.split(' ')));
+        command.action.run(&self.dir, name, None).await.unwrap();
+    }
+
+    async fn state_unrelated(&self, name: &str, other: &str) {
+        KeyAction { unrelated_to: Some(other.to_owned()), ..KeyAction::default() }
+            .run(&self.dir, name)
+            .await
+            .unwrap();
+    }
+
+    async fn counts_by_period(&self, name: &str) -> Vec<u64> {
+        let (records, ledger) = (self.row(name).await.records().unwrap(), self.ledger().await);
+        records
+            .count_periods(&ledger.open_filter(name).unwrap())
+            .unwrap()
+            .used
+            .into_values()
+            .collect()
+    }
+
+    async fn row(&self, name: &str) -> DatasetRow {
+        find_dataset(&self.dir.storage().await.unwrap().datasets().await.unwrap(), name)
+            .unwrap()
+            .clone()
+    }
+
+    async fn ledger(&self) -> BudgetLedger {
+        BudgetLedger::replay(&self.dir.storage().await.unwrap().ledger_entries().await.unwrap())
+            .unwrap()
+    }
+
+    /// Returns the number of records that the daemon's reader gives a job on 2020.
+    async fn train_on_2020(&self, name: &str) -> usize {
+        let mut job = crate::fixtures::preparation(
+            crate::fixtures::Federation::new(crate::fixtures::JOB).job,
+        );
+        job.periods = self.ledger().await.open_filter(name);
+        job.periods.as_mut().unwrap().periods.remove(0);
+        (self.dir.sources().open(&[self.row(name).await], &[7; 32])[name].load)(&job).unwrap().len()
+    }
+
+    async fn problems(&self, name: &str) -> Vec<String> {
+        let (row, ledger) = (self.row(name).await, self.ledger().await);
+        let (records, all) =
+            (row.records().unwrap(), self.dir.storage().await.unwrap().datasets().await.unwrap());
+        let mut problems =
+            units::examine(self.dir.path(), &row, &records, &ledger).unwrap().problems;
+        problems.extend(units::find_known(self.dir.path(), (&row, &records), &all, &ledger));
+        problems.into_iter().map(|problem| problem.code).collect()
+    }
+}
+
+#[tokio::test]
+async fn a_job_fixes_the_periods_of_a_budget_and_a_preview_does_not() {
+    let node = Node::new();
+    node.add("d", &[2020, 2020, 2020], None).await;
+    assert!(node.problems("d").await.is_empty());
+    node.export("d", &[2019, 2019, 2020]);
+    assert_eq!(node.train_on_2020("d").await, 1);
+    node.export("d", &[2020, 2020, 2020, 2020]);
+    assert_eq!(node.train_on_2020("d").await, 2);
+
+    node.add("copy", &[2020, 2020, 2020], Some("d")).await;
+    assert_eq!(node.train_on_2020("copy").await, 1);
+    node.add("other", &[2020, 2020, 2020], Some("d")).await;
+    node.state_unrelated("other", "copy").await;
+    assert_eq!(node.counts_by_period("other").await, [2, 1]);
+    node.state_unrelated("d", "other").await;
+    assert_eq!(node.train_on_2020("other").await, 3);
+    let mapping = Some("columns.id.from = 'x'".to_owned());
+    KeyAction { revoke: true, ..KeyAction::default() }.run(&node.dir, "other").await.unwrap();
+    let error = super::super::check::store_mapping(&node.dir, &node.row("other").await, mapping)
+        .await
+        .unwrap_err();
+    assert!(format!("{error:#}").contains("--renumbered"), "{error:#}");
+    KeyAction { renumbered: true, ..KeyAction::default() }.run(&node.dir, "other").await.unwrap();
+    node.export("other", &[2019, 2020]);
+    assert_eq!(node.train_on_2020("other").await, 1);
+}
+
+#[tokio::test]
+async fn known_keys_under_a_new_budget_are_a_problem_even_after_their_deletion() {
+    let node = Node::new();
+    node.add("d", &[2019, 2020], None).await;
+    node.add("new", &[2019, 2020, 2020], None).await;
+    assert_eq!(node.problems("new").await, ["known_identifiers"]);
+    node.train_on_2020("d").await;
+    std::fs::remove_file(node.export("d", &[])).unwrap();
+    assert_eq!(node.problems("new").await, ["known_identifiers"]);
+    node.state_unrelated("new", "d").await;
+    assert!(node.problems("new").await.is_empty());
+}
+
+#[tokio::test]
+async fn lost_ledger_entries_outdate_the_list_until_the_steward_accepts_the_dates() {
+    let node = Node::new();
+    node.add("d", &[2019, 2020], None).await;
+    node.add("copy", &[2019], Some("d")).await;
+    let mut ledger = node.ledger().await;
+    let (head, identity) = (ledger.head().clone(), node.dir.identity().unwrap());
+    let lost = ledger.write_off(&head, &crate::clock::timestamp(), &identity).unwrap();
+    node.dir.storage().await.unwrap().append_all(&[lost]).await.unwrap();
+    assert_eq!(node.problems("d").await, ["outdated_periods"]);
+    node.period("d", "--accept-dates").await;
+    assert_eq!(node.problems("copy").await, ["outdated_periods"]);
+    assert!(node.problems("d").await.is_empty());
+
+    let backup = tempfile::tempdir().unwrap();
+    node.dir.storage().await.unwrap().snapshot(&backup.path().join("node.db")).await.unwrap();
+    node.export("d", &[2020, 2020]);
+    let restored = Storage::open(backup.path()).await.unwrap().datasets().await.unwrap();
+    let counts =
+        restored[1].records().unwrap().count_periods(&ledger.open_filter("d").unwrap()).unwrap();
+    assert_eq!(Vec::from_iter(counts.used.into_values()), [1, 1]);
+}
