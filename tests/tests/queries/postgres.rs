@@ -76,3 +76,44 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
         "{message}"
     );
 }
+
+#[test]
+fn a_dataset_keeps_its_time_zone_and_adopts_another_only_if_no_row_changes_its_period() {
+    let Some(server) = Server::start() else { return };
+    server.sql(
+        None,
+        "CREATE TABLE t AS SELECT timestamptz '2025-01-01 03:00Z' + i * interval '3 days' AS at FROM generate_series(0, 99) i; \
+         ALTER DATABASE postgres SET timezone = 'America/Los_Angeles'",
+    );
+    let federation = Federation::enrolled(&["north"]);
+    let node = &federation.nodes[0];
+    let write = |file: &str, text: &str| {
+        fs::write(node.dir().join(file), text).unwrap();
+        node.dir().join(file).to_str().unwrap().to_owned()
+    };
+    let connection = format!(
+        "socket = {:?}\ndatabase = 'postgres'\nuser = 'owner'\nquery = 'SELECT at::date AS day FROM t'",
+        server.path("")
+    );
+    let run = |arguments: &[&str]| call(&mut node.command(&[&["dataset"], arguments].concat()));
+    let has_problem = || run(&["check", "d"]).stderr.contains("[database_time_zone]");
+    let state = |zone: &str| {
+        let mapping = write("m.toml", &format!("[database]\ntimezone = '{zone}'"));
+        run(&["map", "d", "--mapping", &mapping])
+    };
+    let added = run(&["add", "d", "--path", &write("d.toml", &connection), "--format", "postgres"]);
+    assert!(added.ok().contains("time zone America/Los_Angeles"));
+    run(&["period", "d", "--date", "day", "--open", "..2024,2025", "--confirm"]).ok();
+    assert!(!has_problem());
+
+    server.sql(None, "ALTER DATABASE postgres SET timezone = 'Asia/Tokyo'");
+    assert!(run(&["map", "d", "--redetect"]).ok().contains("time zone America/Los_Angeles"));
+    assert!(has_problem());
+    state("Asia/Tokyo").refused(&["would move rows out of their period"]);
+    state("America/Los_Angeles").ok();
+    assert!(!has_problem());
+
+    server.sql(None, "DELETE FROM t WHERE at < '2025-01-02'");
+    state("Asia/Tokyo").ok();
+    assert!(run(&["map", "d"]).ok().contains("time zone Asia/Tokyo"));
+}

@@ -129,6 +129,15 @@ impl AddArgs {
             }
             BudgetSource::NewAccount(limit) => limit.unit,
         };
+        // The rows of a budget with periods must be dated alike in all its datasets.
+        let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
+        let is_dated_alike = |old: &&DatasetRow| {
+            would_share(&ledger, &budget, &old.name) && ledger.date_rule(&old.name).is_some()
+        };
+        let earlier = registered.iter().find(|old| old.name == name.as_str());
+        let earlier = earlier.or_else(|| registered.iter().find(is_dated_alike));
+        format_detection::store_sql_settings(&path, &mut source, earlier.map(|old| &old.source))
+            .with_context(failure_context)?;
         let detected_rows = format_detection::detect_format(unit, &path, &mut source)
             .with_context(failure_context)?;
         let records = source.records(&path).map_err(anyhow::Error::msg)?;
@@ -148,10 +157,11 @@ impl AddArgs {
         register_dataset(&dir, name, &path, &source, declared, &budget).await?;
         if self.new_records {
             share::state_separate(&dir, name).await?;
-        } else if let Some(warning) =
-            share::unstated_budgets(&dir.storage().await?).await?.get(name)
-        {
-            warning!("dataset_registration", "{warning}").emit();
+        } else {
+            let unstated = crate::problems::Inputs::load(&dir.storage().await?).await?.unstated;
+            for problem in unstated.iter().filter(|problem| problem.concerns(name)) {
+                warning!("dataset_registration", "{}. {}", problem.message, problem.remedy).emit();
+            }
         }
         if self.declared_records.is_none() {
             println!(
@@ -184,10 +194,10 @@ pub(super) async fn register_dataset(
 ) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     // Hash the files before taking the ledger lock, which pauses the daemon.
-    let content_hash = duplicates::content_hash(path);
-    let content_hash = content_hash.with_context(|| format!("reading {}", path.display()))?;
+    let content = duplicates::Content::read(path, source);
+    let content = content.with_context(|| format!("reading {}", path.display()))?;
     let datasets_before_lock = storage.datasets().await?;
-    let mut copies = duplicates::duplicates_of(path, &content_hash, &datasets_before_lock);
+    let mut copies = duplicates::duplicates_of(path, &content, &datasets_before_lock);
     let _ledger_lock = ledger_handover::lock_ledger(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
@@ -200,7 +210,7 @@ pub(super) async fn register_dataset(
         name: name.to_owned(),
         path: path.to_str().context("the path is not UTF-8")?.to_owned(),
         declared_records,
-        content: Some(content_hash.clone()),
+        content: Some(content.records.clone()),
         source: source.clone(),
     };
     let registered = storage.datasets().await?;
@@ -226,7 +236,7 @@ pub(super) async fn register_dataset(
     // The same records under two names must not have two budgets. Repeat the search for duplicates if the registered
     // datasets changed before the lock was taken.
     if registered != datasets_before_lock {
-        copies = duplicates::duplicates_of(path, &content_hash, &registered);
+        copies = duplicates::duplicates_of(path, &content, &registered);
     }
     for (other, duplicate_kind) in copies {
         if !would_share(&ledger, budget, &other.name) {
@@ -252,7 +262,7 @@ pub(super) async fn register_dataset(
         dataset: name.to_owned(),
         declared_records,
         dataset_version: version::from_content_hash(
-            &content_hash,
+            &content.whole,
             &version::source_salt(source, &storage.salt().await?),
         ),
         by: audit::describe_account(),

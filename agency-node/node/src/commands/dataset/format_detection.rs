@@ -14,6 +14,7 @@ use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::data_dir::DataDir;
 use crate::datasets::records::postgres::Review;
 use crate::datasets::records::{Kind, Records};
+use crate::datasets::sql_settings;
 use crate::state::storage::Source;
 
 /// The marker that precedes the detected settings in a mapping. It is stored and read back: never reword it.
@@ -37,9 +38,22 @@ pub(crate) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Resu
 
 /// Returns a source with the detected format and prints nothing, so that a table can be read before it is registered.
 pub(crate) fn preview(path: &Path, source: Source) -> anyhow::Result<Source> {
-    let detected = source.records(path).map_err(anyhow::Error::msg)?.register()?.stored;
+    let mut detected = source.records(path).map_err(anyhow::Error::msg)?.register()?.stored;
+    detected.extend(sql_settings::choose(path, &source, None)?);
     let mapping = source.mapping.clone().unwrap_or_default();
     Ok(Source { mapping: Some(format!("{mapping}{DETECTED_MARKER}{detected}")), ..source })
+}
+
+/// Adds the result of [`sql_settings::choose`] to the owner's mapping. It must precede [`detect_format`].
+pub(super) fn store_sql_settings(
+    path: &Path,
+    source: &mut Source,
+    earlier: Option<&Source>,
+) -> anyhow::Result<()> {
+    if let Some(section) = sql_settings::choose(path, source, earlier)? {
+        source.mapping = Some(format!("{}{DETECTED_MARKER}{section}", owner_settings(source).1));
+    }
+    Ok(())
 }
 
 /// Adds the detected format to the mapping and reports it. Returns how many rows were read, if that is known. Fails,
@@ -56,7 +70,7 @@ pub(super) fn detect_format(
     // Explicit settings take precedence.
     let explicit = Mapping::parse(&mapping)?;
     if kind == Kind::Postgres {
-        check_statement(path)?;
+        check_statement(&records)?;
     }
     let Registration { stored: detected_toml, findings, remarks } = match unit {
         ProtectedUnit::Person => records.register_for_persons()?,
@@ -156,16 +170,19 @@ pub(super) fn detect_format(
 
 /// Refuses a database dataset in which one row could make the statement fail or change other rows, unless its connection
 /// file accepts that. Prints the hazards that remain.
-fn check_statement(path: &Path) -> anyhow::Result<()> {
-    let Review { hazards, is_accepted } = Review::new(path)?;
+fn check_statement(records: &Records) -> anyhow::Result<()> {
+    let Review { hazards, is_accepted } = Review::new(records)?;
     let serious = hazards.iter().filter(|hazard| hazard.is_serious() && !is_accepted);
     let serious: String = serious.map(|hazard| format!("{}.\n", hazard.describe())).collect();
     anyhow::ensure!(
         serious.is_empty(),
         "{serious}If no row can have this effect in your database, set accept_row_effects = true in {}",
-        path.display()
+        records.path().display()
     );
     hazards.iter().for_each(|hazard| println!("warning: {}", hazard.describe()));
+    let settings = records.mapping().sql_settings();
+    let [zone, date_order] = settings.values();
+    println!("the statement is evaluated in the time zone {zone}, with the date order {date_order}");
     Ok(())
 }
 

@@ -159,12 +159,16 @@ impl Member {
         }
         let person = self.person.as_deref();
         let person = person.context("give the column that identifies a person: --person COLUMN")?;
-        check_person_column(&self.row.records().map_err(anyhow::Error::msg)?, person)?;
+        let records = self.row.records().map_err(anyhow::Error::msg)?;
+        records.mapping().check_no_versions()?;
+        check_person_column(&records, person)?;
         if old_unit != unit {
             let (_, mapping) = format_detection::owner_settings(&self.row.source);
             let mut source =
                 Source { mapping: Some(mapping.to_owned()), ..self.row.source.clone() };
-            format_detection::detect_format(unit, Path::new(&self.row.path), &mut source).context(
+            let path = Path::new(&self.row.path);
+            format_detection::store_sql_settings(path, &mut source, Some(&self.row.source))?;
+            format_detection::detect_format(unit, path, &mut source).context(
                 "with this unit, the mapping needs more settings (`tributary node dataset map`)",
             )?;
         }

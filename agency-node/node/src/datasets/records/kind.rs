@@ -54,7 +54,7 @@ impl From<Kind> for Source {
         match kind {
             Kind::File => Self::File,
             Kind::Format(format) => Self::Format(format),
-            Kind::Postgres => Self::External(Arc::new(postgres::Database)),
+            Kind::Postgres => Self::External(Arc::new(postgres::Database::default())),
         }
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn without_order(query: &str) -> &str {
 
 /// Returns the byte length of the leading comment, string, word or character. An unterminated token extends to the end
 /// of `text`.
-fn token_len(text: &str) -> usize {
+pub(super) fn token_len(text: &str) -> usize {
     let end_of_next = |from: usize, end: &str| {
         let found = text.get(from..).and_then(|rest| rest.find(end));
         found.map_or(text.len(), |at| from + at + end.len())

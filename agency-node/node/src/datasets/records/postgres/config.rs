@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tributary_data::DataError;
+use tributary_data::mapping::SqlSettings;
 use tributary_files::FileError;
 use zeroize::Zeroizing;
 
@@ -55,6 +57,9 @@ pub struct Config {
     pub statement_timeout_seconds: u32,
     /// How much of a researcher's query the database computes; `rows` if left out.
     pub questions: Option<PushdownMode>,
+    /// The settings that are stored with the dataset's mapping.
+    #[serde(skip)]
+    pub(super) settings: SqlSettings,
 }
 
 /// How much of a researcher's query the database computes.
@@ -112,6 +117,11 @@ impl Config {
         files.into_iter().flatten().for_each(|file| *file = config_dir.join(&*file));
         config.check()?;
         Ok(config)
+    }
+
+    /// Reads a file for a dataset whose statement runs under `settings`.
+    pub(super) fn load_with(path: &Path, settings: &SqlSettings) -> Result<Self, DataError> {
+        Ok(Self { settings: settings.clone(), ..Self::load(path).map_err(DataError::Database)? })
     }
 
     fn check(&self) -> Result<(), String> {

@@ -14,6 +14,7 @@ use super::command::without_terminator;
 use super::config::{Config, Tls};
 use super::connection_errors::redacted_error;
 use super::encoding::Conversion;
+use super::locks;
 use super::types::Type;
 
 /// Time limit for establishing the connection.
@@ -51,42 +52,15 @@ pub fn ignore_environment() {
 /// Connects, starts a read-only transaction, and declares the cursor `records` for the query without executing it. Also
 /// returns the column names and types.
 pub(super) async fn open(config: &Config) -> Result<(PgConnection, Description), String> {
-    let options = options(config)?;
-    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, options.connect()).await;
-    let connection = connecting.map_err(|_| {
-        "PostgreSQL: connecting took longer than 20 s: the server, or its connection pooler, is busy or unreachable"
-            .to_owned()
-    })?;
-    let mut connection = connection.map_err(|e| {
-        let has_no_password = config.password_file.is_none() && config.password_env.is_none();
-        // SQLSTATE 28P01 is `invalid_password`.
-        let is_password_error =
-            e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
-        let hint = if has_no_password && is_password_error {
-            ". The connection's configuration file names no password: set password_file or password_env"
-        } else {
-            ""
-        };
-        redacted_error("connecting", &e) + hint
-    })?;
-    let begin = format!(
-        "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{}s'; \
-         SET LOCAL datestyle = 'ISO'; SET LOCAL timezone = 'UTC'; SET LOCAL intervalstyle = 'postgres'; \
-         SET LOCAL bytea_output = 'hex'; SET LOCAL extra_float_digits = 2",
-        config.statement_timeout_seconds
-    );
-    let begun = sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await;
-    begun.map_err(|e| redacted_error("starting the transaction", &e))?;
-    let query = config.query.trim().trim_end_matches(';');
-    // An unnamed prepared statement allows only one SQL command, so a second command after a semicolon is rejected.
-    let declare = format!("DECLARE records NO SCROLL CURSOR FOR {query}");
-    let declared = sqlx::query(AssertSqlSafe(declare)).persistent(false).execute(&mut connection);
-    declared.await.map_err(|e| redacted_error("preparing the query", &e))?;
+    let mut connection = connect_within_limit(config, options(config)?.connect()).await?;
+    locks::begin(&mut connection, config).await?;
+    let declared = locks::declare(&mut connection, "records", config).await;
+    declared.map_err(|e| redacted_error("preparing the query", &e))?;
     // The next statement returns one row of NULLs with the columns of the configured query, without executing that
     // query.
     let columns = format!(
         "SELECT q.* FROM (SELECT 1) AS one LEFT JOIN ({}\n) AS q ON false",
-        without_terminator(query)
+        without_terminator(config.query.trim())
     );
     let columns = sqlx::raw_sql(AssertSqlSafe(columns)).fetch_one(&mut connection).await;
     let columns = columns.map_err(|e| redacted_error("reading the columns of the query", &e))?;
@@ -100,8 +74,31 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Description),
     Ok((connection, Description { columns, conversion: Conversion::from_name(&encoding) }))
 }
 
+/// Awaits a new connection, and explains its failure.
+pub(super) async fn connect_within_limit<T>(
+    config: &Config,
+    connecting: impl Future<Output = Result<T, sqlx::Error>>,
+) -> Result<T, String> {
+    let connection = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_| {
+        "PostgreSQL: connecting took longer than 20 s: the server, or its connection pooler, is busy or unreachable"
+            .to_owned()
+    })?;
+    connection.map_err(|e| {
+        let has_no_password = config.password_file.is_none() && config.password_env.is_none();
+        // SQLSTATE 28P01 is `invalid_password`.
+        let is_password_error =
+            e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
+        let hint = if has_no_password && is_password_error {
+            ". The connection's configuration file names no password: set password_file or password_env"
+        } else {
+            ""
+        };
+        redacted_error("connecting", &e) + hint
+    })
+}
+
 /// Builds the connection options from the configuration file alone, ignoring environment variables.
-fn options(config: &Config) -> Result<PgConnectOptions, String> {
+pub(super) fn options(config: &Config) -> Result<PgConnectOptions, String> {
     let options = BASE_OPTIONS.get_or_init(PgConnectOptions::new_without_pgpass).clone();
     let mut options = options
         .port(config.port)

@@ -9,7 +9,11 @@ mod command;
 mod config;
 mod connection;
 mod connection_errors;
+mod defaults;
 mod encoding;
+mod instants;
+mod key_source;
+mod locks;
 mod query_pushdown;
 mod reader;
 mod review;
@@ -22,6 +26,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use tributary_data::DataError;
+use tributary_data::mapping::SqlSettings;
 use tributary_data::query::pushdown;
 use tributary_data::records::{Origin, column_positions};
 use tributary_data::source::{Row, Table};
@@ -29,7 +34,9 @@ use tributary_data::source::{Row, Table};
 pub use self::config::{Config, PushdownMode, Tls};
 use self::connection::Description;
 pub use self::connection::ignore_environment;
+pub use self::defaults::default_settings;
 use self::encoding::Conversion;
+pub use self::key_source::key_source;
 use self::query_pushdown::PushdownSession;
 use self::reader::{Failure, RowRequest};
 pub use self::review::{Hazard, Review};
@@ -53,6 +60,8 @@ pub struct Query {
     /// Whether the last statement failed while the connection stayed usable.
     statement_failed: bool,
     batch: std::vec::IntoIter<Row>,
+    /// The cells of the current result that hold a `timestamptz`.
+    instants: Vec<usize>,
 }
 
 impl Query {
@@ -60,8 +69,8 @@ impl Query {
     ///
     /// # Errors
     /// Fails if the file is invalid, or the database is unreachable or rejects the query.
-    pub fn open(path: &Path) -> Result<Self, DataError> {
-        Self::connect(Config::load(path).map_err(DataError::Database)?)
+    pub fn open(path: &Path, settings: &SqlSettings) -> Result<Self, DataError> {
+        Self::connect(Config::load_with(path, settings)?)
     }
 
     fn connect(config: Config) -> Result<Self, DataError> {
@@ -82,13 +91,14 @@ impl Query {
             batches,
             statement_failed: false,
             batch: Vec::new().into_iter(),
+            instants: Vec::new(),
         })
     }
 
     /// Returns the first cell of each row of a statement, or `None` if the statement fails but the connection stays
     /// usable.
     fn first_column(&mut self, statement: String) -> Result<Option<Vec<String>>, DataError> {
-        self.request(RowRequest::Statement(statement))?;
+        self.request(RowRequest::Statement(statement), &[])?;
         let (mut row, mut texts) = (Row::default(), Vec::new());
         loop {
             match self.next(&mut row) {
@@ -100,8 +110,12 @@ impl Query {
         }
     }
 
-    /// Asks the reader thread for a new result set, whose rows then arrive in batches.
-    fn request(&mut self, row_request: RowRequest) -> Result<(), DataError> {
+    /// Asks the reader thread for a new result set, whose rows then arrive in batches. Their first cells come from
+    /// these `columns` of the agency's query.
+    fn request(&mut self, row_request: RowRequest, columns: &[usize]) -> Result<(), DataError> {
+        let is_instant = |column: &usize| self.types.get(*column) == Some(&Type::Instant);
+        self.instants =
+            (0..columns.len()).filter(|at| columns.get(*at).is_some_and(is_instant)).collect();
         self.statement_failed = false;
         self.requests.try_send(row_request).map_err(|_| DataError::Database(READER_ENDED.into()))
     }
@@ -112,13 +126,18 @@ const READER_ENDED: &str = "PostgreSQL: the reading thread ended unexpectedly";
 impl Table for Query {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         let column_indices = column_positions(&self.names, columns)?;
-        self.request(RowRequest::Columns(column_indices))
+        self.request(RowRequest::Columns(column_indices.clone()), &column_indices)
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         loop {
             if let Some(next) = self.batch.next() {
                 *row = next;
+                for at in &self.instants {
+                    if let Some(utc) = instants::in_utc(row.untrimmed_text(*at)) {
+                        row.set_text(*at, utc.as_bytes());
+                    }
+                }
                 return Ok(true);
             }
             match self.batches.recv() {
@@ -140,8 +159,8 @@ impl Table for Query {
 }
 
 /// The dataset origin that reads from the PostgreSQL database of a configuration file.
-#[derive(Debug)]
-pub struct Database;
+#[derive(Debug, Default)]
+pub struct Database(SqlSettings);
 
 impl Origin for Database {
     fn name(&self) -> &'static str {
@@ -149,15 +168,19 @@ impl Origin for Database {
     }
 
     fn open(&self, path: &Path) -> Result<Box<dyn Table>, DataError> {
-        Ok(Box::new(Query::open(path)?))
+        Ok(Box::new(Query::open(path, &self.0)?))
     }
 
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError> {
-        Ok(Some(Arc::new(SnapshotOrigin::take(path)?)))
+        Ok(Some(Arc::new(SnapshotOrigin::take(Query::open(path, &self.0)?)?)))
+    }
+
+    fn with_settings(&self, settings: SqlSettings) -> Option<Arc<dyn Origin>> {
+        Some(Arc::new(Self(settings)))
     }
 
     fn database(&self, path: &Path) -> Result<Option<Box<dyn pushdown::Database>>, DataError> {
-        let config = Config::load(path).map_err(DataError::Database)?;
+        let config = Config::load_with(path, &self.0)?;
         // The setting `questions` selects how much of a researcher's query the database computes. By default, the
         // database only returns rows.
         if matches!(config.questions, None | Some(PushdownMode::Rows)) {

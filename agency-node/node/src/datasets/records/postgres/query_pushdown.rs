@@ -1,5 +1,6 @@
-//! Pushes a researcher's query down to PostgreSQL, using one connection and one snapshot for all its statements.
+//! Pushes a researcher's query down to PostgreSQL, using one connection for all its statements.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use tributary_data::DataError;
 use tributary_data::query::pushdown::{CellType, Database, ResultShape, Selection};
 use tributary_data::source::{Row, Table as _};
@@ -40,13 +41,20 @@ pub(super) struct PushdownSession {
     agency_sql: String,
     /// Whether the database may skip rows by using its indexes (`questions = "indexed"`).
     uses_indexes: bool,
+    /// For each list of distinct values that has been read, the SQL condition that it is still the same.
+    unchanged_lists: Vec<String>,
 }
 
 impl PushdownSession {
     pub(super) fn open(config: Config) -> Result<Self, DataError> {
         let text = without_terminator(config.query.trim()).to_owned();
         let uses_indexes = config.questions == Some(PushdownMode::Indexed);
-        let mut session = Self { query: Query::connect(config)?, agency_sql: text, uses_indexes };
+        let mut session = Self {
+            query: Query::connect(config)?,
+            agency_sql: text,
+            uses_indexes,
+            unchanged_lists: Vec::new(),
+        };
         // In server encodings other than UTF8 and LATIN1, a cell may not convert to UTF-8, and the error would reveal
         // that the cell's row matched the researcher's filter.
         let encoding_check = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
@@ -115,7 +123,7 @@ impl Database for PushdownSession {
         if !plan.is_some_and(|plan| descends_an_index(&plan)) {
             return Ok(None);
         }
-        let Some(mut texts) = self.query.first_column(statement)? else { return Ok(None) };
+        let Some(mut texts) = self.query.first_column(statement.clone())? else { return Ok(None) };
         // The list is complete only if it ends with the NULL that stops the recursion, which is read as an empty text.
         if texts.pop().is_none_or(|end| !end.is_empty()) {
             return Ok(None);
@@ -123,15 +131,33 @@ impl Database for PushdownSession {
         let untruncated = |text: &String| {
             text.strip_prefix('=').filter(|text| text.len() < MAX_VALUE_BYTES).map(str::to_owned)
         };
-        Ok(texts.iter().map(untruncated).collect())
+        let values: Option<Vec<String>> = texts.iter().map(untruncated).collect();
+        self.unchanged_lists.extend(values.is_some().then(|| {
+            format!(
+                "sha256(convert_to(array_to_string(ARRAY({statement}), chr(10)), 'UTF8')) = decode('{}', 'hex')",
+                hex::encode(digest(&SHA256, texts.join("\n").as_bytes()))
+            )
+        }));
+        Ok(values)
     }
 
     fn begin(&mut self, selection: &Selection, shape: &ResultShape) -> Result<(), DataError> {
-        let statement = self.source().statement(selection, shape);
-        self.query.request(match shape {
-            ResultShape::Rows(_) => RowRequest::Cursor(statement),
-            ResultShape::Groups { .. } => RowRequest::Statement(statement),
-        })
+        let mut statement = self.source().statement(selection, shape);
+        // Each statement has its own snapshot, so the selection could miss a spelling that has just been written. A negative limit
+        // then aborts the request, and the node reads all rows.
+        if !self.unchanged_lists.is_empty() {
+            let is_unchanged = self.unchanged_lists.join(" AND ");
+            statement += &format!(" LIMIT (SELECT CASE WHEN {is_unchanged} THEN NULL ELSE -1 END)");
+        }
+        match shape {
+            ResultShape::Rows(columns) => {
+                self.query.request(RowRequest::Cursor(statement), columns)
+            }
+            ResultShape::Groups { columns, .. } => {
+                let columns = Vec::from_iter(columns.iter().map(|(column, _)| *column));
+                self.query.request(RowRequest::Statement(statement), &columns)
+            }
+        }
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {

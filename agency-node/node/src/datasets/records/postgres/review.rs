@@ -3,10 +3,9 @@
 //! The review reads the server's plan, which also shows the contents of views, and no row. It cannot see into functions,
 //! so it catches the usual mistakes and proves nothing.
 
-use std::path::Path;
-
 use serde_json::Value;
 use tributary_data::DataError;
+use tributary_data::records::Records;
 
 use super::Query;
 use super::command::without_terminator;
@@ -19,6 +18,10 @@ const TEXT_TYPES: [&str; 5] = ["text", "character", "bpchar", "name", "citext"];
 
 /// The functions that parse a text, and fail if they cannot.
 const PARSERS: [&str; 3] = ["to_date", "to_number", "to_timestamp"];
+
+/// Lists the volatile functions that are written in SQL or a procedural language, and return one value.
+const VOLATILE_FUNCTIONS: &str = "SELECT proname FROM pg_catalog.pg_proc JOIN pg_catalog.pg_language l ON l.oid = prolang \
+                                  WHERE provolatile = 'v' AND NOT proretset AND lanname NOT IN ('c', 'internal')";
 
 /// A way in which one row can matter beyond itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +40,8 @@ pub enum Hazard {
     Subquery,
     /// A join, a grouping or a subquery combines rows.
     Combination,
+    /// A volatile function takes a new snapshot for each call.
+    Volatile,
 }
 
 /// The result of reviewing a dataset's statement.
@@ -50,9 +55,9 @@ pub struct Review {
 
 impl Hazard {
     /// Returns whether the hazard prevents registration. A combination does not, because a join with a list of codes is
-    /// harmless and the plan does not tell it from other joins.
+    /// harmless and the plan does not tell it from other joins. Nor does a volatile function, which may read no table.
     pub fn is_serious(self) -> bool {
-        self != Self::Combination
+        !matches!(self, Self::Combination | Self::Volatile)
     }
 
     /// Describes the hazard with its remedy.
@@ -87,17 +92,21 @@ impl Hazard {
                 "the query joins or groups rows, or has a subquery. The noise covers one row of its result, \
                 so check that one record or person changes no other rows"
             }
+            Self::Volatile => {
+                "the query calls a VOLATILE function, which may see a table's old rows in one call and its new rows in \
+                the next. If it reads a table, run ALTER FUNCTION ... STABLE"
+            }
         }
     }
 }
 
 impl Review {
-    /// Reviews the statement of a connection file.
+    /// Reviews the statement of a dataset.
     ///
     /// # Errors
     /// Fails if the file is invalid, or the database is unreachable or rejects the statement.
-    pub fn new(path: &Path) -> Result<Self, DataError> {
-        let config = Config::load(path).map_err(DataError::Database)?;
+    pub fn new(records: &Records) -> Result<Self, DataError> {
+        let config = Config::load_with(records.path(), &records.mapping().sql_settings())?;
         let (is_accepted, statement) =
             (config.accept_row_effects, without_terminator(config.query.trim()).to_owned());
         let mut query = Query::connect(config)?;
@@ -127,6 +136,12 @@ impl Review {
         let mut hazards: Vec<Hazard> = steps.iter().flat_map(|step| step.hazards(&texts)).collect();
         hazards
             .extend((query.conversion == Conversion::FallibleServer).then_some(Hazard::Encoding));
+        let calls = plan.as_ref().map(Value::to_string).unwrap_or_default();
+        let volatile = query.first_column(VOLATILE_FUNCTIONS.to_owned())?.unwrap_or_default();
+        let is_called = |name: &String| {
+            ['"', ' ', '(', '.'].iter().any(|before| calls.contains(&format!("{before}{name}(")))
+        };
+        hazards.extend(volatile.iter().any(is_called).then_some(Hazard::Volatile));
         hazards.sort();
         hazards.dedup();
         Ok(Self { hazards, is_accepted })

@@ -46,14 +46,14 @@ impl fmt::Debug for Snapshot {
 }
 
 impl SnapshotOrigin {
-    /// Runs the SQL query in the configuration file `path`, and writes all resulting rows to the temporary file.
+    /// Runs the SQL query, and writes all resulting rows to the temporary file.
     ///
     /// # Errors
     /// Fails if the query fails or the temporary file cannot be written.
-    pub fn take(path: &Path) -> Result<Self, DataError> {
-        let mut query = Query::open(path)?;
+    pub fn take(mut query: Query) -> Result<Self, DataError> {
         let width = query.names.len();
-        query.request(RowRequest::Columns((0..width).collect()))?;
+        let columns = Vec::from_iter(0..width);
+        query.request(RowRequest::Columns(columns.clone()), &columns)?;
         let file = tempfile::tempfile().map_err(|e| storage_error(&e))?;
         let mut secret = Zeroizing::new([0; 32]);
         let key = aws_lc_rs::rand::fill(&mut *secret)

@@ -107,23 +107,24 @@ impl Source<'_> {
                 format!("coalesce({}, {cut}::text)", key(exact_key))
             }
             Classes::Moments { offsets, periods } => {
-                let timestamp_type = column_type.timestamp_type();
-                let [from, before] =
-                    [Classes::YEARS.start, Classes::YEARS.end].map(timestamp_literal);
-                let in_supported_years = format!(
-                    "{cell} >= '{from}'::{timestamp_type} AND {cell} < '{before}'::{timestamp_type}"
-                );
+                let [from, before] = [Classes::YEARS.start, Classes::YEARS.end]
+                    .map(|end| column_type.moment_constant(end));
+                let in_supported_years = format!("{cell} >= {from} AND {cell} < {before}");
                 let array = |seconds: &mut dyn Iterator<Item = i64>| {
-                    format!("('{{{}}}'::{timestamp_type}[])", list(seconds.map(timestamp_literal)))
+                    format!("('{{{}}}'::timestamp[])", list(seconds.map(timestamp_literal)))
                 };
-                // Use the node's time zone table, not the database's. The session's time zone is UTC.
-                let mut local_time = format!("{cell}::{timestamp_type}");
+                // Use the node's time zone table, and neither the database's nor the session's zone.
+                let mut local_time = if column_type == Type::Instant {
+                    format!("({cell} AT TIME ZONE 'UTC')")
+                } else {
+                    format!("{cell}::timestamp")
+                };
                 if !offsets.is_empty() {
                     let changes = array(&mut offsets.iter().map(|(from, _)| *from));
                     let utc_offset =
                         list(offsets.iter().map(|(_, utc_offset)| format!("{utc_offset} seconds")));
                     local_time = format!(
-                        "{cell} + ('{{{utc_offset}}}'::interval[])[width_bucket({cell}, {changes})]"
+                        "{local_time} + ('{{{utc_offset}}}'::interval[])[width_bucket({local_time}, {changes})]"
                     );
                 }
                 let mut period = |expression: String| {
@@ -143,7 +144,7 @@ impl Source<'_> {
                 };
                 let exact_key =
                     key(format!("CASE WHEN NOT ({in_supported_years}) THEN {cell} END"));
-                format!("coalesce({exact_key}::text, {period_start}::timestamp::text)")
+                format!("coalesce({exact_key}::text, {period_start}::text)")
             }
         }
     }
@@ -181,9 +182,8 @@ impl Source<'_> {
                 ])
             }
             Selection::Moments(at, from, before) => {
-                let timestamp_type = self.type_of(*at).timestamp_type();
                 let end = |operator: &str, end: i64| {
-                    format!("c{at} {operator} '{}'::{timestamp_type}", timestamp_literal(end))
+                    format!("c{at} {operator} {}", self.type_of(*at).moment_constant(end))
                 };
                 range([from.map(|from| end(">=", from)), before.map(|before| end("<", before))])
             }

@@ -110,9 +110,14 @@ impl Type {
         }
     }
 
-    /// Returns the timestamp type with which the column's cells are compared.
-    pub(super) fn timestamp_type(self) -> &'static str {
-        if self == Self::Instant { "timestamptz" } else { "timestamp" }
+    /// Formats Unix seconds as a constant with which the column's cells are compared, whatever the session's time zone.
+    pub(super) fn moment_constant(self, seconds: i64) -> String {
+        let moment = timestamp_literal(seconds);
+        if self == Self::Instant {
+            format!("'{moment}+00'::timestamptz")
+        } else {
+            format!("'{moment}'::timestamp")
+        }
     }
 }
 

@@ -21,12 +21,13 @@ const MAPPINGS: [(&str, &[&str]); 4] = [
         &["at", "dose"],
     ),
     (
-        "rows = \"i > 3 and s != 'lung'\"\nmissing = ['2020-01-01']\nfile.timezone = 'America/St_Johns'\n\
+        "rows = \"i > 3 and s != 'lung'\"\nmissing = ['2020-01-01']\ndatabase.timezone = 'America/St_Johns'\n\
          written.u = { decimal = ',' }\nwritten.r = { decimal = ',' }",
         &[],
     ),
     (
-        "file.timezone = '+05:45'\ncolumns.kg = { from = 'b', scale = -0.5, offset = 1 }\n\
+        "database = { timezone = 'Europe/Amsterdam', date_order = 'DMY' }\n\
+         file.timezone = '+05:45'\ncolumns.kg = { from = 'b', scale = -0.5, offset = 1 }\n\
          columns.top = { from = 'n', missing = ['Infinity'] }\n\
          columns.both = { expr = 'i + r' }\ncolumns.twice = { expr = 'i * 2' }\n\
          columns.organ = { from = 's', values = { 1 = 'heart', yes = 'lung', Heart = '9' }, default = 'x' }",

@@ -6,7 +6,9 @@ mod conformance;
 mod neighbours;
 mod query_pushdown;
 mod randomised;
+mod reloads;
 mod server;
+mod settings;
 
 use tributary_data::Assets;
 use tributary_job::JobSpec;
@@ -88,7 +90,7 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
     // Row 11 has only an `id`, so it has no label and is skipped.
     assert_eq!((data.len(), skipped.unknown_labels), (10, 1));
     assert_eq!(data.labels(&[0, 1]), [0.0, 1.0]);
-    let mut table = Query::open(&server.path("query.toml")).unwrap();
+    let mut table = Query::open(&server.path("query.toml"), &SqlSettings::default()).unwrap();
     assert_eq!(table.names().unwrap(), ["id", "x", "ill", "day", "r", "s"]);
     let rows = cells(&mut table, &["x", "day", "r", "s"]);
     assert_eq!(
@@ -186,6 +188,6 @@ fn unreachable_server_gives_a_connection_error() {
     let path = dir.path().join("query.toml");
     let text = "host = \"127.0.0.1\"\nport = 1\ntls = \"off\"\ndatabase = \"d\"\nuser = \"u\"\nquery = \"select 1\"";
     std::fs::write(&path, text).unwrap();
-    let error = Query::open(&path).err().unwrap().to_string();
+    let error = Query::open(&path, &SqlSettings::default()).err().unwrap().to_string();
     assert!(error.starts_with("PostgreSQL: connecting: "), "{error}");
 }

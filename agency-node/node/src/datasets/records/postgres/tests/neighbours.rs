@@ -65,12 +65,13 @@ fn a_text_that_has_no_utf8_form_costs_only_its_row() {
 
 #[test]
 fn the_review_finds_what_lets_one_row_fail_the_query_or_change_others() {
-    use Hazard::{Cast, Combination, Division, Limit, Subquery, Window};
+    use Hazard::{Cast, Combination, Division, Limit, Subquery, Volatile, Window};
     let Some(server) = Server::start() else { return };
     server.sql(
         None,
         "CREATE TABLE t (id int, age text, \"Day\" varchar(10), at timestamp, dose numeric, more jsonb); \
          CREATE TABLE codes (id int, name text); CREATE VIEW v AS SELECT age::int AS years FROM t; \
+         CREATE FUNCTION code_of(int) RETURNS text LANGUAGE sql AS 'SELECT name FROM codes WHERE id = $1'; \
          CREATE TABLE parts (id int, name text) PARTITION BY LIST (name); \
          CREATE TABLE base PARTITION OF parts FOR VALUES IN ('base'); CREATE TABLE rest PARTITION OF parts DEFAULT",
     );
@@ -81,6 +82,7 @@ fn the_review_finds_what_lets_one_row_fail_the_query_or_change_others() {
             &[],
         ),
         ("SELECT age::int FROM t", &[Cast]),
+        ("SELECT code_of(id) FROM t", &[Volatile]),
         ("SELECT id FROM t WHERE CAST(\"Day\" AS date) > '2020-01-01'", &[Cast]),
         ("SELECT to_date(\"Day\", 'YYYYMMDD') FROM t", &[Cast]),
         ("SELECT (more ->> 'age')::int FROM t", &[Cast]),
@@ -121,7 +123,6 @@ fn the_review_finds_what_lets_one_row_fail_the_query_or_change_others() {
         ("SELECT EXISTS (SELECT FROM codes c WHERE c.id > t.id) FROM t", &[Combination]),
         ("SELECT (SELECT name FROM codes c WHERE c.id = t.id LIMIT 1) FROM t", &[Combination]),
     ] {
-        server.records(query, "");
-        assert_eq!(Review::new(&server.path("query.toml")).unwrap().hazards, expected, "{query}");
+        assert_eq!(Review::new(&server.records(query, "")).unwrap().hazards, expected, "{query}");
     }
 }
