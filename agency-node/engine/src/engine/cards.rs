@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 
 use tributary_job::catalogue::card_digest;
 use tributary_job::extensions::plain_form;
-use tributary_job::{Job, JobSpec, Operation, Start};
+use tributary_job::{Job, JobSpec};
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 use tributary_wire::{Capability, DatasetName};
 
 use super::admission::deferral::Deferral;
-use super::{Engine, Output};
-use crate::budget_ledger::ContinuedJob;
+use super::{Engine, Output, SplitOrigin};
 use crate::consent::columns::{CardLookup, with_derived_columns};
 use crate::consent::studies::read_card;
 use crate::policy::Refusal;
@@ -65,40 +64,33 @@ impl Engine {
 
     /// Identifies the split of a job with a confirmed key, for its charges: the confirmation, followed by the split's origin.
     pub(super) fn split_identifier(&self, spec: &JobSpec) -> Option<String> {
-        let (confirmation, source) =
-            (self.key_confirmation(spec)?, self.setup.datasets.get(&spec.dataset)?);
-        Some(format!("{confirmation}:{}", (source.split_origin)()))
+        Some(format!("{}:{}", self.key_confirmation(spec)?, self.split_origin(spec)?.current))
+    }
+
+    fn split_origin(&self, spec: &JobSpec) -> Option<SplitOrigin> {
+        let source = self.setup.datasets.get(&spec.dataset)?;
+        Some((source.split_origin)(spec.data.key_column.as_ref()?))
     }
 
     /// Stops a job whose plan was charged under another split, since records may have changed sides.
     fn check_confirmation(&self, job: &Job, confirmation: &str) -> Result<(), Deferral> {
-        let same_dataset = |start: &&Start| {
-            start.stages.last().is_some_and(|stage| stage.dataset == job.spec().dataset)
-        };
-        let predecessor = job.manifest().start.as_ref().filter(same_dataset);
-        let earlier =
-            predecessor.map(|start| self.ledger.tables_of_plan(&start.job)).unwrap_or_default();
-        let mut charged = self.ledger.tables_read(&job.hash().to_string());
-        if let Some(continued) = ContinuedJob::from_job(job) {
-            charged.extend(self.ledger.tables_of_plan(&continued.job));
-        }
-        charged.retain(|(kind, _)| !kind.part().is_all());
-        // A later stage or an evaluation has its own budget, but would report training records as held out.
-        // Only the charges of a job with a key name a split.
-        charged.extend(earlier.into_iter().filter(|(_, named)| named.contains(':')));
-        let is_other = |(_, named): &(Operation, &str)| {
-            named.split_once(':').is_some_and(|(own, _)| own != confirmation)
-        };
+        let charged = self.ledger.splits_relied_on(job);
+        let is_other =
+            |named: &&str| named.split_once(':').is_some_and(|(own, _)| own != confirmation);
         if charged.iter().any(is_other) {
             let problem = "the key was confirmed anew after training began, so other records may be held out: train a new model, or use --from-job without [evaluation]";
             return Err(Refusal::new(RefusalCode::Unsupported, problem).into());
         }
-        let split = self.split_identifier(job.spec());
-        if charged.iter().all(|(_, named)| Some(*named) == split.as_deref()) {
+        let origin = self.split_origin(job.spec());
+        let is_same = |named: &&str| {
+            let digest = named.split_once(':').map(|(_, digest)| digest);
+            origin.as_ref().zip(digest).is_some_and(|(origin, digest)| origin.matches(digest))
+        };
+        if charged.iter().all(is_same) {
             return Ok(());
         }
         Err(Deferral::unreadable(format!(
-            "training began with another SQL statement for {}, or before the node's database was lost, so other records \
+            "training began with other SQL for the key of {}, or before the node's database was lost, so other records \
              may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
             job.spec().dataset
         )))
