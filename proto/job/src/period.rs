@@ -27,7 +27,10 @@ pub struct Period {
 
 /// Where a row's date of first entry is written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "a column's name, or the level of a folder's name, from 1")]
+#[serde(
+    untagged,
+    expecting = "first_entry must be a column's name, or the level of a folder's name, from 1"
+)]
 pub enum DateSource {
     /// A column, by its name after the mapping.
     Column(String),
