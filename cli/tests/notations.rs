@@ -33,7 +33,7 @@ fn ambiguous_rows_are_read_alone_as_in_their_training_table() {
     run(
         folder,
         &format!(
-            "new all.csv --target back --keep amount --keep seen {settings} --family logistic --out one"
+            "new all.csv --target back --keep amount --keep seen {settings} --family mlp --out one"
         ),
     );
     run(folder, "run one/scenario.toml --out first --no-comparisons");

@@ -25,6 +25,13 @@ pub fn detect_formats(
     expected: &Expectation<'_>,
 ) -> Result<Findings, DataError> {
     let mut table = open()?;
+    if table.names().is_none() {
+        // Column-oriented JSON looks like a single row. Its reader refuses it only when that row is read by its keys.
+        let mut start = open()?;
+        for _ in 0..2 {
+            start.next_texts(&mut |_, _| ())?;
+        }
+    }
     let names = columns.map(<[String]>::to_vec).or_else(|| table.names());
     let names = names.map(|names| without_typed(table.as_mut(), names, expected)).transpose()?;
     if names.as_ref().is_some_and(Vec::is_empty) {
