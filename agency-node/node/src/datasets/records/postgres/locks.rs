@@ -7,6 +7,7 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use sqlx::postgres::{PgConnection, PgRow};
 use sqlx::{AssertSqlSafe, Row as _};
 
@@ -73,18 +74,14 @@ async fn lock_tables(connection: &mut PgConnection, config: &Config) -> Result<(
     declare(connection, "locks", config).await?;
     // A plan may hold a text that has no UTF-8 form, which must not fail the transaction.
     let query = without_terminator(&config.query);
-    let plan = run(connection, &format!("SAVEPOINT plan; EXPLAIN (VERBOSE) {query}")).await;
+    let plan =
+        run(connection, &format!("SAVEPOINT plan; EXPLAIN (VERBOSE, FORMAT JSON) {query}")).await;
     run(connection, "ROLLBACK TO plan; RELEASE plan").await?;
     // A function locks its tables only when it runs.
     let plan = plan.unwrap_or_default();
-    let mut lines = plan.iter().filter_map(|row| row.try_get::<&str, _>(0).ok());
-    let scans_own_function =
-        |line: &str| line.contains("Function Scan on ") && !line.contains(" on pg_catalog.");
-    let mut calls = Vec::new();
-    while lines.any(scans_own_function) {
-        calls.extend(lines.find_map(|line| line.trim_start().strip_prefix("Function Call: ")));
-    }
-    for call in calls {
+    let plan = plan.first().and_then(|row| row.try_get_unchecked::<&str, _>(0).ok());
+    let plan: Value = plan.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    for call in plan.pointer("/0/Plan").map(table_functions).unwrap_or_default() {
         let called =
             run(connection, &format!("SAVEPOINT called; SELECT FROM {call} LIMIT 1")).await;
         match called {
@@ -96,6 +93,14 @@ async fn lock_tables(connection: &mut PgConnection, config: &Config) -> Result<(
         run(connection, "RELEASE called").await?;
     }
     run(connection, "CLOSE locks; SET LOCAL lock_timeout TO DEFAULT").await.map(drop)
+}
+
+/// Returns the calls of the functions that a plan reads rows from, except PostgreSQL's own.
+fn table_functions(node: &Value) -> Vec<&str> {
+    let field = |name: &str| node.get(name)?.as_str();
+    let own = field("Function Call").filter(|_| field("Schema") != Some("pg_catalog"));
+    let children = node.get("Plans").and_then(Value::as_array).into_iter().flatten();
+    own.into_iter().chain(children.flat_map(table_functions)).collect()
 }
 
 fn is_lock_conflict(error: &sqlx::Error) -> bool {
