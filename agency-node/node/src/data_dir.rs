@@ -17,12 +17,12 @@ use tributary_training::TrainerKind;
 use tributary_training::remote::{Library, Program};
 use tributary_transport::NodeCredentials;
 
+use crate::config::policy_file;
 use crate::config::{Config, OwnTls};
 use crate::datasets::sources::Sources;
 use crate::datasets::usable;
 use crate::engine::{EngineSetup, Recency};
 use crate::policy::Policy;
-use crate::policy_file;
 use crate::state::ledger_copy::{LedgerCopy, LedgerCopyConfig};
 use crate::state::ledger_head::LedgerHeadFile;
 use crate::state::lock::{DirLock, LockError};

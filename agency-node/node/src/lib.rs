@@ -14,7 +14,6 @@ pub mod datasets;
 #[cfg(test)]
 mod fixtures;
 pub mod monitoring;
-pub mod policy_file;
 mod prepared;
 mod problems;
 pub mod program;

@@ -81,7 +81,6 @@ fn a_job_has_a_key_only_while_every_agency_confirms_it() {
     let dataset = |command: &str| {
         fixture.run(&format!("tributary node dataset {command} visits --data-dir c"))
     };
-    expect_words("check", &dataset("check").ok(), &["1 missing, 2 repeated"]);
     // A card file confirms nothing.
     let card = dataset("card --show").ok();
     fixture.write("plain.toml", &card);

@@ -297,7 +297,7 @@ fn the_doctors_outcomes_are_what_requests_meet() {
     // The finished query's page states its cost, in the measure of every other output.
     let show = "tributary node study show $(tributary node study list --all --data-dir a | head -c 12) --data-dir a";
     federation.wait_until(&format!(
-        "{show} | grep -q 'has ended, and cost 0.4 % of the budget; 99.6 % of the budget is left'"
+        "{show} | grep -q 'has ended, and cost 0.4 % of the budget; 99.6 % is left'"
     ));
     for command in ["budget show", "status"] {
         let output = run(&format!("tributary node {command} --data-dir a")).ok();

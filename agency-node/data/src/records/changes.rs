@@ -90,11 +90,11 @@ impl Records {
             )
         }));
         let ReadableRows { rows, unreadable, .. } = table;
-        if unreadable > 0 {
-            let remark =
-                format!("{unreadable} of the {rows} rows examined cannot be read and are skipped");
-            // If most rows are unreadable, the file's format has changed; otherwise individual rows are at fault.
-            if 2 * unreadable > rows { changed.push(remark) } else { outliers.push(remark) }
+        // If most rows are unreadable, the file's format has changed. Otherwise the row account has them.
+        if 2 * unreadable > rows {
+            changed.push(format!(
+                "{unreadable} of the {rows} rows examined cannot be read and are skipped"
+            ));
         }
         FormatChanges { changed, outliers }
     }

@@ -18,7 +18,7 @@ mod policy;
 mod renew;
 pub(crate) mod requests;
 pub(crate) mod settings;
-mod setup;
+pub(crate) mod setup;
 pub(crate) mod status;
 pub(crate) mod steward;
 pub(crate) mod support;
@@ -160,7 +160,7 @@ enum Command {
                 PossibleValuesParser::new(TrainerKind::NAMES).try_map(|name| name.parse::<TrainerKind>()))]
         trainer: Option<TrainerKind>,
     },
-    /// Show the daemon, identity, datasets, jobs in progress and pending requests. Fails if the daemon is not running,
+    /// Show the daemon, identity, open problems, datasets, jobs in progress and pending requests. Fails if the daemon is not running,
     /// has no session with the aggregator or has no policy. --wait waits until it has all three.
     Status {
         #[command(flatten)]

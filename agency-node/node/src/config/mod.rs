@@ -1,6 +1,7 @@
 //! `node.toml`: where the aggregator is and how this node runs. Unknown fields are refused.
 
 mod desk;
+pub mod policy_file;
 mod prepared;
 
 use std::net::SocketAddr;

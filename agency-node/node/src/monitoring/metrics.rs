@@ -170,7 +170,7 @@ impl Metrics {
             ),
             period_share_left: set.register(
                 "budget_period_share_left",
-                "Share of an open period's budget that is neither spent nor reserved",
+                "Share of an open period's budget, or of an undivided one, that is neither spent nor reserved",
             ),
             epsilon_left: set.register(
                 "budget_epsilon_left",
@@ -367,7 +367,14 @@ impl Metrics {
             self.share_left.get_or_create(&dataset).set(status.share_left);
             self.epsilon_left.get_or_create(&dataset).set(status.left);
             self.epsilon_spent.get_or_create(&dataset).set(status.spent);
-            for (period, status) in engine.ledger().period_budgets(name) {
+            let periods = engine.ledger().period_budgets(name);
+            let whole = DatasetPeriod { dataset: name.to_owned(), period: String::new() };
+            if periods.is_empty() {
+                self.period_share_left.get_or_create(&whole).set(status.share_left);
+            } else {
+                self.period_share_left.remove(&whole);
+            }
+            for (period, status) in periods {
                 let labels = DatasetPeriod { dataset: name.to_owned(), period: period.to_string() };
                 self.period_share_left.get_or_create(&labels).set(status.share_left);
             }

@@ -106,7 +106,7 @@ impl ProblemWatch {
         let list = OpenProblems::from_findings(&inputs, &self.storage, datasets).await?;
         self.metrics.set_open_problems(&list.problems);
         for problem in list.problems.iter().filter(|problem| !self.logged.contains(problem)) {
-            tracing::warn!("{problem}");
+            tracing::warn!("{}", problem.to_log_line());
         }
         self.logged = list.problems;
         if self.audit().await? || has_closed_datasets {

@@ -7,8 +7,8 @@ use tributary_job::catalogue::DatasetCard;
 use super::problem::Problem;
 use super::unstated;
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
+use crate::config::policy_file;
 use crate::data_dir::DataDir;
-use crate::policy_file;
 use crate::state::storage::{DatasetRow, Storage};
 
 /// The registrations, cards and budgets of a node.
@@ -25,6 +25,8 @@ pub(crate) struct Inputs {
     pub(crate) unstated: Vec<Problem>,
     /// The retired and withdrawn datasets.
     closed: BTreeSet<String>,
+    /// The datasets that the node may no longer read.
+    pub(super) withdrawn: BTreeSet<String>,
     person_columns: BTreeMap<String, String>,
 }
 
@@ -48,7 +50,8 @@ impl Inputs {
             last_command: storage.last_dataset_command().await?,
             unstated,
             ledger,
-            closed: retired.into_keys().chain(withdrawn.into_keys()).collect(),
+            closed: retired.into_keys().chain(withdrawn.keys().cloned()).collect(),
+            withdrawn: withdrawn.into_keys().collect(),
             person_columns: policy.map(|policy| policy.person_columns).unwrap_or_default(),
         })
     }

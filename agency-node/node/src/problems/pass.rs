@@ -9,9 +9,10 @@ use tributary_profile::conformance::{self, Conformance, FindingKind};
 use super::basis::Basis;
 use super::inputs::Inputs;
 use super::problem::{CHANGED_FORMAT, Effect, MISSING_COLUMN, UNREADABLE_SOURCE};
-use super::stored::Findings;
+use super::stored::{Findings, Remark};
 use super::{copies, database, source, units, values};
 use crate::clock::timestamp;
+use crate::datasets::declared::shortfall_warning;
 use crate::datasets::duplicates::Content;
 use crate::state::storage::DatasetRow;
 
@@ -24,7 +25,7 @@ pub(super) fn run(
     let mut findings = Findings { basis, checked: Some(timestamp()), ..Findings::default() };
     let card = inputs.cards.get(&row.name).map(String::as_str);
     let of_source = source::find(row, card, Extent::Full);
-    let has_cause = of_source.is_some();
+    let has_cause = of_source.as_ref().is_some_and(|problem| problem.effect.fails_checks());
     findings.problems.extend(of_source);
     source::find_outdated_texts(row, &mut findings);
     let records = row.records().and_then(|records| records.snapshot().map_err(|e| e.to_string()));
@@ -59,7 +60,7 @@ pub(super) fn skim(inputs: &Inputs, row: &DatasetRow, mut findings: Findings) ->
     let card = inputs.cards.get(&row.name).map(String::as_str);
     let found = source::find(row, card, Extent::FirstRows);
     if found.is_some() || !source::is_database(row) {
-        let replaced = [UNREADABLE_SOURCE, MISSING_COLUMN, CHANGED_FORMAT];
+        let replaced = [UNREADABLE_SOURCE, MISSING_COLUMN, CHANGED_FORMAT, source::MISREAD_CELLS];
         findings.problems.retain(|problem| !replaced.contains(&problem.code.as_str()));
     }
     findings.problems.extend(found);
@@ -79,7 +80,9 @@ fn read_rows(
     findings.problems.extend(database::find(row));
     findings.problems.extend(copies::find(row, records, has_identity));
     let (data_dir, ledger) = (inputs.dir.path(), &inputs.ledger);
-    findings.problems.extend(units::find_known(data_dir, (row, records), &inputs.datasets, ledger));
+    let mut others = inputs.datasets.clone();
+    others.retain(|other| !inputs.withdrawn.contains(&other.name));
+    findings.problems.extend(units::find_known(data_dir, (row, records), &others, ledger));
     findings.problems.extend(source::find_row_effects(row));
     source::find_misread_rows(name, records, findings);
 
@@ -87,6 +90,8 @@ fn read_rows(
     let is_loss_explained = used.problems.iter().any(|problem| problem.effect == Effect::LostRows);
     findings.problems.extend(used.problems);
     findings.problems.extend(values::find_excess(row, used.rows));
+    // An agency may declare far more on purpose, so this is no problem.
+    findings.remarks.extend(shortfall_warning(row.declared_records, used.rows).map(Remark::Rows));
     findings.counts = used.lines;
 
     let codebook = inputs.card(name).map(|card| card.codebook()).unwrap_or_default();

@@ -116,6 +116,17 @@ impl Problem {
         self.dataset.as_deref().or(self.subject.as_deref()).unwrap_or_default()
     }
 
+    /// Returns the line for a service's log, which must hold no data. The path of a record's file may name a person or a label.
+    pub(crate) fn to_log_line(&self) -> String {
+        if !["copied_files", "unusable_files", "outdated_texts"].contains(&self.code.as_str()) {
+            return self.to_string();
+        }
+        let (name, code) = (self.owner(), &self.code);
+        format!(
+            "dataset {name}: some files have a problem [{code}]. Remedy: see `tributary node dataset check {name}`"
+        )
+    }
+
     /// Returns the message, preceded by the dataset.
     pub(crate) fn describe(&self) -> String {
         let message = self.message.trim_end_matches('.');

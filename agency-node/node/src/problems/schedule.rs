@@ -1,6 +1,6 @@
 //! Decides when the daemon repeats the pass over a dataset, and runs it. No finding about rows affects that decision.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use tributary_data::source::Row;
@@ -11,7 +11,7 @@ use super::inputs::Inputs;
 use super::problem::UNREADABLE_SOURCE;
 use super::stored::{Findings, Stored};
 use super::{pass, source};
-use crate::datasets::sources::ReadCounts;
+use crate::datasets::sources::{ReadCounts, database_turn};
 use crate::state::storage::DatasetRow;
 
 /// The ratio of the pause after a pass to its duration, which keeps the load at a tenth of a core.
@@ -25,6 +25,9 @@ const SETTLING_RATIO: u32 = 10;
 
 /// How long a source that keeps changing postpones its pass, and how soon an unreadable one is tried again.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How many intervals an idle database is only opened before all its rows are read again.
+const PROBES_PER_PASS: u32 = 24;
 
 /// The intervals of `node.toml`.
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +45,8 @@ pub(crate) struct Schedule {
     /// Since when the findings are known to be outdated.
     outdated_since: Option<Instant>,
     last_pass: Option<LastPass>,
+    /// The passes in a row that have only opened an idle database.
+    probes: u32,
 }
 
 #[derive(Debug)]
@@ -87,9 +92,26 @@ impl Schedule {
         if self.is_pass_due(observation, Instant::now()) {
             let is_quick = basis.is_small() || self.has_new_failure(reads);
             let _turn = (!is_quick).then(|| TURN.lock().unwrap_or_else(PoisonError::into_inner));
+            let database = basis.has_database.then(|| database_turn(row.path.as_ref()));
+            let turn = database.as_ref().map(|turn| turn.try_write());
+            if matches!(turn, Some(Err(TryLockError::WouldBlock))) {
+                // A job is reading. The pass remains due.
+                return;
+            }
+            let is_idle = self.last_pass.as_ref().is_some_and(|last| last.reads == reads)
+                && stored
+                    .as_ref()
+                    .is_some_and(|stored| stored.basis == basis && !stored.is_unreadable());
+            self.probes =
+                if is_idle && basis.has_database { (self.probes + 1) % PROBES_PER_PASS } else { 0 };
             let (start, settings) = (Instant::now(), basis.settings.clone());
-            let saved =
-                Stored::save_findings(data_dir, &row.name, read(inputs, row, basis, stored));
+            let findings = if self.probes == 0 && row.declared_records <= MAX_RECORDS_PER_NODE {
+                pass::run(inputs, row, basis).0
+            } else {
+                probe(inputs, row, basis, stored)
+            };
+            drop(turn);
+            let saved = Stored::save_findings(data_dir, &row.name, findings);
             let mut rest = start.elapsed() * REST_RATIO;
             if let Err(error) = saved {
                 tracing::warn!("cannot store the open problems of {}: {error}", row.name);
@@ -134,12 +156,9 @@ impl Schedule {
     }
 }
 
-/// Runs the pass. A table that is declared too large for training is only opened, because its identities may not fit into
-/// the daemon's memory.
-fn read(inputs: &Inputs, row: &DatasetRow, basis: Basis, stored: Option<Findings>) -> Findings {
-    if row.declared_records <= MAX_RECORDS_PER_NODE {
-        return pass::run(inputs, row, basis).0;
-    }
+/// Only opens a source, and keeps the earlier findings about its rows. The identifiers of a table that is declared too large
+/// for training may not fit into the daemon's memory.
+fn probe(inputs: &Inputs, row: &DatasetRow, basis: Basis, stored: Option<Findings>) -> Findings {
     let mut earlier = stored.unwrap_or_default();
     earlier.is_outdated |= earlier.basis != basis;
     earlier.problems.retain(|problem| problem.code != UNREADABLE_SOURCE);

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use tributary_data::records::{Extent, Records};
+use tributary_data::records::{Extent, FormatChanges, Records};
 use tributary_data::source::non_records::Depth;
 
 use super::problem::{CHANGED_FORMAT, Effect, Fix, MISSING_COLUMN, Problem, UNREADABLE_SOURCE};
@@ -14,6 +14,8 @@ use crate::datasets::header::{self, Mismatch};
 use crate::datasets::records::Kind;
 use crate::datasets::records::postgres::{Hazard, Review};
 use crate::state::storage::DatasetRow;
+
+pub(super) const MISREAD_CELLS: &str = "misread_cells";
 
 pub(super) fn is_database(row: &DatasetRow) -> bool {
     Kind::parse(&row.source.kind) == Ok(Kind::Postgres)
@@ -59,9 +61,13 @@ pub(super) fn find(row: &DatasetRow, card: Option<&str>, extent: Extent) -> Opti
             Fix::EditMapping,
         ),
         None => {
-            let changed = row.records().ok()?.format_changes(extent).changed;
+            let FormatChanges { changed, outliers } = row.records().ok()?.format_changes(extent);
             if changed.is_empty() {
-                return None;
+                let message =
+                    format!("some rows or cells may be misread ({})", outliers.join("; "));
+                let remedy = "Correct them in the export".to_owned();
+                let problem = Problem::new(MISREAD_CELLS, name, Effect::Attention, message, remedy);
+                return (!outliers.is_empty()).then_some(problem);
             }
             let message = format!(
                 "the export no longer matches its stored format, so cells may be misread or missing ({})",
@@ -82,7 +88,7 @@ pub(super) fn unreadable(row: &DatasetRow, error: &dyn Display) -> Problem {
         |remedy| Problem::new(UNREADABLE_SOURCE, name, Effect::Unreadable, message, remedy);
     if is_database(row) {
         problem(format!(
-            "Restore the database or the role's access to it, or correct the settings in {}",
+            "Remove that cause, such as a stopped database or a revoked grant, or correct the settings in {}",
             row.path
         ))
     } else {

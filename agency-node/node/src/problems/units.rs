@@ -6,12 +6,13 @@ use time::OffsetDateTime;
 use tributary_data::DataError;
 use tributary_data::mapping::identities::{Identifier, Meaning, UnitCounts};
 use tributary_data::periods::{Month, PeriodFilter};
+use tributary_data::source::Table as _;
 use tributary_value::number::format_thousands;
 
 use super::problem::{Effect, Problem};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
-use crate::datasets::periods;
 use crate::datasets::records::Records;
+use crate::datasets::{codebooks, periods};
 use crate::state::storage::{DatasetRow, FirstMonthList};
 
 /// The result of [`examine`].
@@ -30,6 +31,8 @@ pub(crate) struct Examined {
 struct Judge<'a> {
     name: &'a str,
     counts: &'a UnitCounts,
+    /// Whether only the codebook names the key, so that no job uses it.
+    is_unconfirmed: bool,
     problems: Vec<Problem>,
 }
 
@@ -45,9 +48,12 @@ pub(crate) fn examine(
     if unit == Some(ProtectedUnit::Person) {
         records.mapping().check_no_versions()?;
     }
+    let proposed = find_proposed_key(data_dir, row, records);
+    let records = records.clone().with_confirmed_key(row.source.key.clone().or(proposed.clone()));
     let identifier = records.mapping().identifier(filter.as_ref());
     let (records, counts) = records.count_units(filter.as_ref())?;
-    let mut judge = Judge { name, counts: &counts, problems: Vec::new() };
+    let mut judge =
+        Judge { name, counts: &counts, is_unconfirmed: proposed.is_some(), problems: Vec::new() };
     if let Some(identifier) = &identifier {
         judge.judge_identifiers(identifier);
         // Under the other units, a record's copies belong to the same person or agency.
@@ -69,6 +75,16 @@ pub(crate) fn examine(
         counts,
         problems,
     })
+}
+
+/// Returns the codebook's key if the table has that column, and the agency has stated nothing about it. Its repeats matter too.
+fn find_proposed_key(data_dir: &Path, row: &DatasetRow, records: &Records) -> Option<String> {
+    let is_open = row.source.key.is_none()
+        && row.source.person.is_none()
+        && records.mapping().key_rule().is_none();
+    let key = codebooks::received(data_dir, &row.name)?.key.filter(|_| is_open)?;
+    records.mapping().check_person(&key).ok()?;
+    records.open_mapped().ok()?.select(std::slice::from_ref(&key)).ok().map(|()| key)
 }
 
 impl Examined {
@@ -127,7 +143,7 @@ pub(crate) fn find_known(
 
 impl Judge<'_> {
     fn judge_identifiers(&mut self, identifier: &Identifier) {
-        let (name, column, counts) = (self.name, &identifier.column, self.counts);
+        let (column, counts) = (&identifier.column, self.counts);
         let who = if identifier.names_units() {
             "no job gets them"
         } else {
@@ -135,40 +151,54 @@ impl Judge<'_> {
         };
         self.add_loss(
             "missing_identifiers",
-            counts.unidentified + counts.keyless,
-            &format!("rows have no usable {column}, so {who}"),
+            counts.unidentified + if self.is_unconfirmed { 0 } else { counts.keyless },
+            &format!("rows are malformed, or their {column} is missing or was rounded by a spreadsheet, so {who}"),
             format!(
                 "supply {column} in the export, or leave these rows out with `rows` in the mapping"
             ),
         );
-        self.add_loss(
-            "unordered_versions",
-            counts.unordered,
-            "records have versions that the stated order cannot tell apart, so an earlier one may count",
-            format!(
-                "give each version a number or a timestamp, written alike in all rows, and name its column: `tributary node \
-                 dataset key {name} --repeats versions --order COLUMN`"
-            ),
-        );
-        if counts.respelled > 0 {
+        self.judge_versions(column);
+    }
+
+    fn judge_versions(&mut self, column: &str) {
+        let (name, counts) = (self.name, self.counts);
+        if counts.unordered + counts.tied > 0 {
             let message = format!(
-                "{} values of {column} occur in several spellings, which differ in case or zeros, and count as one record each",
-                format_thousands(counts.respelled)
+                "{} records have versions that the stated order cannot tell apart, so an earlier one may count",
+                self.describe_share(counts.unordered.max(counts.tied))
             );
-            let remedy = "write each key alike in all rows. If the spelling tells records apart, export another key";
-            self.problems.push(Problem::new(
-                "respelled_keys",
-                name,
-                Effect::Attention,
-                message,
-                remedy.to_owned(),
-            ));
+            let remedy = format!(
+                "give each version its own number or timestamp, written alike in all rows, and name that column: `tributary node \
+                 dataset key {name} --repeats versions --order COLUMN`"
+            );
+            // Tied rows of one file are often mere copies.
+            let effect = Effect::of_loss(counts.unordered, self.total());
+            self.problems.push(Problem::new("unordered_versions", name, effect, message, remedy));
         }
+        self.add_loss(
+            "respelled_keys",
+            counts.respelled,
+            &format!("values of {column} occur in several spellings, such as upper and lower case, and count as one record each"),
+            "write each key alike in all rows. If the spelling tells records apart, export another key".to_owned(),
+        );
+        self.add_loss(
+            "placeholder_keys",
+            counts.placeholders,
+            &format!("rows are taken for earlier versions, but their {column} looks like a placeholder, such as 0 or 999"),
+            format!("give each of these records its own {column}"),
+        );
+        self.add_loss(
+            "undecided_rows",
+            counts.undecided,
+            "records are left out because their last version lacks a value that the mapping's `rows` reads",
+            "say in `rows` what a missing value means, as in `missing(op) or op != 'D'`".to_owned(),
+        );
     }
 
     fn judge_watched_key(&mut self, Identifier { column, meaning }: &Identifier) {
         let (name, counts) = (self.name, self.counts);
         let command = format!("tributary node dataset key {name} --repeats");
+        let confirm = if self.is_unconfirmed { " --confirm" } else { "" };
         if *meaning == Meaning::Unstated && counts.repeated > 0 {
             let budgets = match counts.spanning {
                 0 => String::new(),
@@ -181,7 +211,7 @@ impl Judge<'_> {
                 format_thousands(counts.most_repeats)
             );
             let remedy = format!(
-                "run `{command} versions` if only the last row with a key should count, or `{command} separate` if such rows \
+                "run `{command} versions{confirm}` if only the last row with a key should count, or `{command} separate` if such rows \
                  are separate records"
             );
             self.problems.push(Problem::new(
@@ -314,7 +344,11 @@ impl Judge<'_> {
 
     /// Returns the rows that the agency means jobs to get.
     fn total(&self) -> u64 {
-        let UnitCounts { used, periods, unidentified, .. } = self.counts;
-        used + periods.undated + periods.unopened.values().sum::<u64>() + unidentified
+        let UnitCounts { used, periods, unidentified, undecided, placeholders, .. } = self.counts;
+        used + periods.undated
+            + periods.unopened.values().sum::<u64>()
+            + unidentified
+            + undecided
+            + placeholders
     }
 }

@@ -10,11 +10,11 @@ use tributary_training::TrainerKind;
 
 use crate::budget_ledger::BudgetLedger;
 use crate::config::Config;
+use crate::config::policy_file::{PolicyError, PolicyWatcher};
 use crate::data_dir::DataDir;
 use crate::datasets::duplicates;
 use crate::engine::{Engine, EngineSetup, Now, Output, Recency};
 use crate::monitoring::metrics::Metrics;
-use crate::policy_file::{PolicyError, PolicyWatcher};
 use crate::session::OperatorState;
 use crate::state::audit::{self, Event};
 use crate::state::disk::Outage;

@@ -1,4 +1,4 @@
-//! The first pass over a table, which groups its rows by identifier. It keeps no cell, and 26 to 46 bytes of each row.
+//! The first pass over a table, which groups its rows by identifier. It keeps no cell, and 28 to 48 bytes of each row.
 
 use std::num::NonZeroU16;
 
@@ -25,8 +25,6 @@ pub(super) type ShortMonth = (NonZeroU16, u8);
 #[derive(Clone)]
 pub(super) struct Hasher {
     key: Vec<u8>,
-    /// Jobs tell persons apart exactly, and the split ignores the case of keys.
-    ignores_case: bool,
 }
 
 /// What is known about a row.
@@ -35,6 +33,8 @@ pub(super) struct RowFacts {
     pub(super) month: Option<ShortMonth>,
     /// Whether the mapping's row filter keeps it.
     pub(super) is_selected: bool,
+    /// Whether that filter has no answer, because a cell is missing or invalid.
+    pub(super) is_undecided: bool,
     pub(super) is_malformed: bool,
     pub(super) is_identified: bool,
     /// In a unit's first row: the month that the node remembers, and whether this dataset's own list has it.
@@ -88,9 +88,8 @@ impl Hasher {
     /// from length extension.
     pub(super) fn hash(&self, identifier: &[u8], buffer: &mut Vec<u8>) -> Tagged {
         buffer.clone_from(&self.key);
-        match std::str::from_utf8(identifier).map(trim_key) {
-            Ok(text) if self.ignores_case => buffer.extend(text.to_lowercase().as_bytes()),
-            Ok(text) => buffer.extend(text.as_bytes()),
+        match std::str::from_utf8(identifier) {
+            Ok(text) => buffer.extend(normalise(text).as_bytes()),
             Err(_) => buffer.extend(identifier),
         }
         Tagged::new(digest(&SHA256, buffer).as_ref(), 0)
@@ -107,10 +106,7 @@ impl Census {
         let meaning = identifier.as_ref().map(|identifier| identifier.meaning);
         let secret = source.first_months.map(|list| list.secret()).transpose()?.unwrap_or_default();
         let key = digest(&SHA256, &[b"tributary/identifier/v1", &secret[..]].concat());
-        let hasher = Hasher {
-            key: key.as_ref()[..16].to_vec(),
-            ignores_case: meaning != Some(Meaning::Person),
-        };
+        let hasher = Hasher { key: key.as_ref()[..16].to_vec() };
         let rule = mapping.key_rule().filter(|_| meaning == Some(Meaning::Record));
         let mut versions = rule.map(Versions::new);
         let columns = ScannedColumns {
@@ -126,7 +122,8 @@ impl Census {
             identified.extend(hash.map(|hash| hash.with_number(number)));
             rows.push(RowFacts {
                 month: row.month.and_then(shorten),
-                is_selected: row.is_selected,
+                is_selected: row.verdict == Some(true),
+                is_undecided: row.verdict.is_none(),
                 is_malformed: row.is_malformed,
                 is_identified: hash.is_some(),
                 ..RowFacts::default()
@@ -188,11 +185,19 @@ impl Census {
     }
 }
 
-/// Removes what exports add to an identifier: `0017` and `17.0` become `17`. The held-out split ignores more, such as the
-/// end of `1,000`, because it only keeps records together.
-fn trim_key(text: &str) -> &str {
+/// Removes what exports do to an identifier: `01700`, `1700.0` and `1,700` become `1700`, and `P17` becomes `p17`.
+fn normalise(text: &str) -> String {
     let text = text.trim();
-    text.strip_suffix(".0").unwrap_or(text).trim_start_matches('0')
+    let mut text = text.strip_suffix(".0").unwrap_or(text).to_lowercase();
+    let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
+    let is_grouped = text.split_once(',').is_some_and(|(first, rest)| {
+        (1..=3).contains(&first.len())
+            && is_digits(first)
+            && rest.split(',').all(|group| group.len() == 3 && is_digits(group))
+    });
+    text.retain(|letter| !is_grouped || letter != ',');
+    text.drain(..text.len() - text.trim_start_matches('0').len());
+    text
 }
 
 pub(super) fn shorten((year, month): Month) -> Option<ShortMonth> {

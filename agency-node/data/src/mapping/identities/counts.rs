@@ -19,6 +19,14 @@ pub struct UnitCounts {
     pub superseded: u64,
     /// The records whose last version the stated order does not decide.
     pub unordered: u64,
+    /// The records for which only the order of one file's rows decides between equal values.
+    pub tied: u64,
+    /// The file whose rows win a tie.
+    pub last_file: Option<String>,
+    /// The records that the mapping's filter leaves out only because their last version lacks a cell.
+    pub undecided: u64,
+    /// The rows that were replaced under a key such as `0` or `999`, which has more rows than any other.
+    pub placeholders: u64,
     /// The records whose versions write the key differently, such as `017` and `17`.
     pub respelled: u64,
     /// The used rows whose own date lies outside their unit's period.
@@ -52,7 +60,28 @@ impl Census {
                 self.count_watched(group, &mut counts);
             }
         }
+        if let Some(versions) = &self.versions {
+            counts.last_file.clone_from(&versions.last_file);
+            counts.placeholders = self.count_placeholders();
+        }
         counts
+    }
+
+    fn count_placeholders(&self) -> u64 {
+        let nines =
+            (2..=18).flat_map(|digits| ["9".repeat(digits), format!("-{}", "9".repeat(digits))]);
+        let texts =
+            ["0", "-1", "-9", "unknown", "none", "tbd"].map(str::to_owned).into_iter().chain(nines);
+        let suspects: Vec<u128> =
+            texts.map(|text| self.hasher.hash(text.as_bytes(), &mut Vec::new()).hash()).collect();
+        let is_suspect =
+            |group: &&[Tagged]| group.first().is_some_and(|row| suspects.contains(&row.hash()));
+        let usual =
+            self.groups().filter(|group| !is_suspect(group)).map(<[_]>::len).max().unwrap_or(1);
+        self.groups()
+            .filter(|group| group.len() > usual && is_suspect(group))
+            .map(|group| group.len() as u64 - 1)
+            .sum()
     }
 
     fn count_unit(&self, group: &[Tagged], counts: &mut UnitCounts) {
@@ -64,6 +93,9 @@ impl Census {
                 .unwrap_or_default();
             counts.superseded += (group.len() - rows.len()) as u64;
             counts.unordered += u64::from(versions.is_unordered(group));
+            counts.tied += u64::from(versions.is_tied_in_file(group));
+            counts.undecided +=
+                rows.iter().filter(|row| self.facts(**row).is_undecided).count() as u64;
             counts.respelled += u64::from(versions.is_respelled(group));
         }
         let period_of = |month| self.filter.as_ref()?.period_of(month?);

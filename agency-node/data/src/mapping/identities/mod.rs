@@ -131,7 +131,8 @@ impl Mapping {
         let (column, meaning) = match (person, self.key_rule()) {
             (Some(person), _) => (person, Meaning::Person),
             (None, Some(rule)) if self.has_versions() => (&rule.column, Meaning::Record),
-            (None, Some(rule)) => (&rule.column, Meaning::Records),
+            // An unconfirmed key may change with every export, so there is nothing to watch.
+            (None, Some(_)) => (self.confirmed_key.as_ref()?, Meaning::Records),
             (None, None) => (self.confirmed_key.as_ref()?, Meaning::Unstated),
         };
         Some(Identifier { column: column.trim().to_owned(), meaning })

@@ -22,7 +22,7 @@ pub(in crate::mapping) struct ScannedRow<'a> {
     pub(in crate::mapping) month: Option<Month>,
     /// The row with the cell that orders versions, and that cell's position.
     pub(in crate::mapping) order: Option<(&'a Row, usize)>,
-    /// Whether the mapping's row filter keeps it.
-    pub(in crate::mapping) is_selected: bool,
+    /// Whether the mapping's row filter keeps it. Without an answer it does not.
+    pub(in crate::mapping) verdict: Option<bool>,
     pub(in crate::mapping) is_malformed: bool,
 }

@@ -133,6 +133,7 @@ fn timestamps_are_ordered_as_instants() {
         ("1.10.2026", "2.9.2026"),
         ("20260340", "20260301"),
         ("0", ""),
+        ("1772000000000000049", "1772000000000000000"),
     ] {
         let records =
             table(dir.path(), &format!("text,id,changed\na,1,{later}\nb,1,{earlier}\n"), VERSIONS);
@@ -142,6 +143,33 @@ fn timestamps_are_ordered_as_instants() {
         "text,id,changed\na,1,2026-03-01\nb,1,46100\nc,2,soon\nd,2,later\ne,3,\nf,K,1\ng,k,2\n";
     let (_, counts) = table(dir.path(), text, VERSIONS).count_units(None).unwrap();
     assert_eq!((counts.unordered, counts.respelled), (2, 1));
+}
+
+#[test]
+fn doubtful_keys_orders_and_filters_are_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let count = |rows: &str| {
+        let mapping = format!("{VERSIONS}rows = \"text != 'deleted'\"");
+        table(dir.path(), &format!("text,id,changed\n{rows}"), &mapping)
+            .count_units(None)
+            .unwrap()
+            .1
+    };
+    for (first, second, unordered) in [
+        ("1.9", "1.10", 1),
+        ("1.9", "2.10", 0),
+        ("2026-03-01 10:00", "2026-03-01", 1),
+        ("2026-03-01 10:00", "2026-03-01T10:30:00+01:00", 1),
+        ("2026-03-01 10:00", "2026-03-03", 0),
+    ] {
+        assert_eq!(count(&format!("a,1,{first}\nb,1,{second}\n")).unordered, unordered, "{second}");
+    }
+    assert_eq!(count("a,1,5\nb,1,5\nc,2,5\n").tied, 1);
+    assert_eq!(count("a,2.02500E+11,1\nb,2E+11,1\nc,1E211,1\n").unidentified, 2);
+    assert_eq!(count("a,1,1\n,1,2\na,2,1\ndeleted,2,2\n").undecided, 1);
+    assert_eq!(count("a,0,1\nb,0,2\nc,000,3\nd,5,1\ne,5,2\n").placeholders, 2);
+    assert_eq!(count("a,0,1\nb,0,2\nd,5,1\ne,5,2\n").placeholders, 0);
+    assert_eq!(count("a,10000,1\nb,\"10,000\",2\nc,\"10,00\",1\n").used, 2);
 }
 
 #[test]
@@ -196,10 +224,10 @@ fn a_unit_stays_in_the_period_of_its_earliest_date_when_first_read() {
         table(dir.path(), &format!("text,who,entered\n{rows}"), mapping)
             .with_first_months(list.clone())
     };
-    let first = "a,1,2026\nb,1,2025\nc,2,2026\nd,2,\ne,,2026\nf,3,2027\n";
+    let first = "a,1,2026\nb,1,2025\nc,P,2026\nd,P,\ne,,2026\nf,3,2027\n";
     assert_eq!(by_year(&export(first, "rows = \"text != 'b'\""), Some("who")), ["a", "cd"]);
     // Old rows are deleted, an earlier row arrives, and a date that no job has used is corrected.
-    let second = export("a,01,2026\nc,2,2026\ng,2,2025\nf,3,2025\n", "");
+    let second = export("a,01,2026\nc,p,2026\ng,p,2025\nf,3,2025\n", "");
     assert_eq!(by_year(&second, Some("who")), ["af", "cg"]);
     assert_eq!(second.count_units(Some(&filter(Some("who"), "2025,2026"))).unwrap().1.held, 2);
 
@@ -225,9 +253,10 @@ fn a_job_on_one_period_remembers_the_units_of_all() {
 
 #[test]
 fn a_key_that_names_no_single_record_is_watched_and_moves_no_row() {
-    for (statement, key) in
-        [("key = { column = 'id', repeats = 'separate' }", None), ("", Some("id".to_owned()))]
-    {
+    for (statement, key) in [
+        ("key = { column = 'id', repeats = 'separate' }", Some("id".to_owned())),
+        ("", Some("id".to_owned())),
+    ] {
         let (dir, list) = (tempfile::tempdir().unwrap(), Arc::new(Memory::default()));
         let export = |rows: &str| {
             let records = table(dir.path(), &format!("text,id,entered\n{rows}"), statement);

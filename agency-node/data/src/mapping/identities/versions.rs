@@ -10,26 +10,34 @@ use super::scanned::ScannedRow;
 use super::{KeyRule, UnitSource};
 use crate::error::DataError;
 use crate::holdout::ContentHash;
-use crate::source::{Names, Number, Row};
+use crate::source::{Cell, Names, Number, Row};
 
-/// What a cell of the order's column holds. Unreadable cells come first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Scale {
+/// How a cell of the order's column is written.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Notation {
+    #[default]
     Unreadable,
     Number,
-    Time,
+    /// A number with one decimal. Beside `1.10`, `1.9` may be a release number.
+    Tenths,
+    Day,
+    LocalTime,
+    /// A timestamp with a UTC offset.
+    Instant,
 }
 
 /// A row's place in the order.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Place {
-    scale: Scale,
+    notation: Notation,
     /// A number, or seconds since 1970.
     value: f64,
+    /// What `value` has lost of a 64-bit integer.
+    remainder: i16,
     /// Decides between equal values: the rank of the row's file or, in a database, a hash of its cells.
     tie: u32,
     /// A hash of the key as it is written.
-    spelling: u16,
+    spelling: u8,
 }
 
 /// The places of all rows of a table.
@@ -40,6 +48,8 @@ pub(super) struct Versions {
     locations: Vec<u32>,
     /// The table's files, in the order of reading.
     paths: Vec<String>,
+    /// The file whose rows win a tie.
+    pub(super) last_file: Option<String>,
 }
 
 impl Versions {
@@ -51,6 +61,7 @@ impl Versions {
             places: Vec::new(),
             locations: Vec::new(),
             paths: Vec::new(),
+            last_file: None,
         }
     }
 
@@ -61,11 +72,11 @@ impl Versions {
         {
             self.paths.push(path.to_owned());
         }
-        let (scale, value) = row.order.and_then(read_order).unwrap_or((Scale::Unreadable, 0.0));
-        let spelling = ContentHash::digest(row.identifier.unwrap_or_default()) as u16;
+        let place = row.order.and_then(read_order).unwrap_or_default();
+        let spelling = ContentHash::digest(row.identifier.unwrap_or_default()) as u8;
         self.locations.push(row.location);
         let tie = self.paths.len().saturating_sub(1) as u32;
-        self.places.push(Place { scale, value, tie, spelling });
+        self.places.push(Place { tie, spelling, ..place });
     }
 
     /// Completes the order after the last row.
@@ -110,12 +121,19 @@ impl Versions {
     /// Whether the stated order does not say which of a record's rows is the last.
     pub(super) fn is_unordered(&self, group: &[Tagged]) -> bool {
         let Some(last) = self.places_of(group).nth(self.find_last(group)) else { return false };
-        let is_unreadable = self.has_column && last.scale == Scale::Unreadable;
+        let is_unreadable = self.has_column && last.notation == Notation::Unreadable;
         let is_rival = |other: Place| {
             let is_tied = other.compare_values(&last).is_eq() && other.tie != last.tie;
-            is_unreadable || other.scale != last.scale || (is_tied && !self.is_ordered)
+            is_unreadable || !other.is_comparable(&last) || (is_tied && !self.is_ordered)
         };
         group.len() > 1 && self.places_of(group).any(is_rival)
+    }
+
+    /// Whether one file has several rows with a record's greatest value. They may be copies, or be sorted newest first.
+    pub(super) fn is_tied_in_file(&self, group: &[Tagged]) -> bool {
+        let Some(last) = self.places_of(group).nth(self.find_last(group)) else { return false };
+        let is_tied = |other: &Place| other.compare_values(&last).is_eq() && other.tie == last.tie;
+        self.has_column && self.is_ordered && self.places_of(group).filter(is_tied).count() > 1
     }
 
     /// Whether a record's rows write its key differently.
@@ -133,6 +151,7 @@ impl Versions {
         let paths = std::mem::take(&mut self.paths);
         let mut sorted: Vec<(usize, &String)> = paths.iter().enumerate().collect();
         sorted.sort_by_cached_key(|(_, path)| pad_numbers(path));
+        self.last_file = sorted.last().map(|(_, path)| (*path).clone());
         let mut ranks = vec![0; paths.len()];
         for (rank, (file, _)) in (0..).zip(sorted) {
             ranks[file] = rank;
@@ -144,21 +163,58 @@ impl Versions {
 }
 
 impl Place {
+    /// Orders unreadable cells before numbers, and those before times.
+    fn rank(&self) -> u8 {
+        match self.notation {
+            Notation::Unreadable => 0,
+            Notation::Number | Notation::Tenths => 1,
+            Notation::Day | Notation::LocalTime | Notation::Instant => 2,
+        }
+    }
+
     fn compare_values(&self, other: &Self) -> Ordering {
-        self.scale.cmp(&other.scale).then(self.value.total_cmp(&other.value))
+        let values = self.value.total_cmp(&other.value).then(self.remainder.cmp(&other.remainder));
+        self.rank().cmp(&other.rank()).then(values)
+    }
+
+    /// Whether the order of two values holds, whatever their different notations mean.
+    fn is_comparable(&self, other: &Self) -> bool {
+        match (self.rank(), other.rank()) {
+            _ if self.notation == other.notation => true,
+            (1, 1) => {
+                self.value.trunc() != other.value.trunc()
+                    || self.value.fract() * other.value.fract() == 0.0
+            }
+            (2, 2) => (self.value - other.value).abs() >= SECONDS_PER_DAY as f64,
+            _ => false,
+        }
     }
 }
 
-/// Reads the cell at a position as a number or an instant. A number comes first, because a counter may look like `20270301`.
-fn read_order((row, at): (&Row, usize)) -> Option<(Scale, f64)> {
-    if let Number::Finite(number) = row.number(at) {
-        return Some((Scale::Number, number));
+/// Reads the cell at a position as a number or a time. A number comes first, because a counter may look like `20270301`.
+fn read_order((row, at): (&Row, usize)) -> Option<Place> {
+    let text = std::str::from_utf8(row.untrimmed_text(at)).ok()?.trim();
+    if let Number::Finite(value) = row.number(at) {
+        let exact =
+            if let Cell::Integer(exact) = row.cell(at) { Some(exact) } else { text.parse().ok() };
+        let remainder = exact.map_or(0, |exact: i64| (i128::from(exact) - value as i128) as i16);
+        let has_tenths = text.split_once('.').is_some_and(|(_, decimals)| decimals.len() == 1);
+        let notation = if has_tenths { Notation::Tenths } else { Notation::Number };
+        return Some(Place { notation, value, remainder, ..Place::default() });
     }
-    let text = std::str::from_utf8(row.untrimmed_text(at)).ok()?;
     let (moment, offset) = Moment::parse_date_with_offset(text)?;
+    let notation = match (moment.seconds, offset) {
+        (None, _) => Notation::Day,
+        (_, None) => Notation::LocalTime,
+        _ => Notation::Instant,
+    };
     let seconds = moment.days * SECONDS_PER_DAY + i64::from(moment.seconds.unwrap_or(0))
         - i64::from(offset.unwrap_or(0));
-    Some((Scale::Time, seconds as f64 + read_fraction(text).unwrap_or(0.0)))
+    Some(Place {
+        notation,
+        value: seconds as f64 + read_fraction(text).unwrap_or(0.0),
+        ..Place::default()
+    })
 }
 
 /// Reads the fraction of a second in a timestamp, which a [`Moment`] drops.

@@ -53,8 +53,17 @@ impl IdentifierReader<'_> {
             |_| {},
         );
         self.card_rule.into_iter().for_each(|rule| rule.apply_to_person(&mut self.cell, 0));
-        self.cell.is_valid_identifier(0).then(|| self.cell.cell(0).text(&mut self.scratch))
+        let text = self.cell.cell(0).text(&mut self.scratch);
+        (self.cell.is_valid_identifier(0) && !is_rounded(text)).then_some(text)
     }
+}
+
+/// Whether a spreadsheet has rounded an identifier, as in `2.02500E+11`, which gives many units the same one.
+fn is_rounded(text: &[u8]) -> bool {
+    let [b'1'..=b'9', rest @ .., b'E' | b'e', b'+', b'0'..=b'9', b'0'..=b'9'] = text else {
+        return false;
+    };
+    matches!(rest, [] | [b'.' | b',', ..]) && rest.iter().skip(1).all(u8::is_ascii_digit)
 }
 
 impl Mapping {
@@ -81,7 +90,7 @@ impl Mapping {
             if super::is_malformed(&input) {
                 visit(ScannedRow {
                     line,
-                    is_selected: true,
+                    verdict: Some(true),
                     is_malformed: true,
                     ..ScannedRow::default()
                 });
@@ -89,7 +98,7 @@ impl Mapping {
             }
             table.prepare(&mut input, CellLayout::Row);
             table.write_row(&input, &mut row);
-            let (is_selected, path) = (table.is_selected(&input), table.inner.file_path());
+            let (verdict, path) = (table.apply_filter(&input), table.inner.file_path());
             visit(ScannedRow {
                 line,
                 location,
@@ -97,7 +106,7 @@ impl Mapping {
                 identifier: table.identifier.as_mut().and_then(|reader| reader.read(&input)),
                 month: columns.date.and_then(|date| date.read(&row, path, &table.zone)),
                 order: columns.order.map(|_| (&row, 0)),
-                is_selected,
+                verdict,
                 is_malformed: false,
             });
         }

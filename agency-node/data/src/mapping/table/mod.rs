@@ -11,6 +11,7 @@ use self::identified::{IdentifierReader, Locator};
 use super::Mapping;
 use super::card_rules::CellRule;
 use super::elements;
+use super::expression::Value;
 use super::fields::Unmapped;
 use super::identities::Pass;
 use super::missing::MissingCodes;
@@ -244,7 +245,7 @@ impl<'a> MappedTable<'a> {
             let location = self.locator.locate(path, input.line());
             if !is_malformed(input) {
                 self.prepare(input, CellLayout::Row);
-                if self.is_admitted(input, location) && self.is_selected(input) {
+                if self.is_admitted(input, location) && self.apply_filter(input) == Some(true) {
                     self.write_row(input, row);
                     return Ok(true);
                 }
@@ -259,10 +260,13 @@ impl<'a> MappedTable<'a> {
         Ok(false)
     }
 
-    /// Whether the row filter keeps a prepared source row.
-    fn is_selected(&self, input: &Row) -> bool {
-        let filter = self.mapping.row_filter.as_ref();
-        filter.is_none_or(|filter| filter.holds(input, &self.filter_positions, &self.zone))
+    /// Returns whether the row filter keeps a prepared source row, or `None` if a cell is missing or invalid.
+    fn apply_filter(&self, input: &Row) -> Option<bool> {
+        let Some(filter) = &self.mapping.row_filter else { return Some(true) };
+        match filter.value(input, &self.filter_positions, &self.zone) {
+            Value::Boolean(keeps) => Some(keeps),
+            _ => None,
+        }
     }
 
     /// Maps a prepared source row to `row`.

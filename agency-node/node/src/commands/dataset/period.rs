@@ -87,14 +87,27 @@ impl PeriodAction {
         // Fail before the table is read. These entries are not stored.
         Self::write_entries(&mut trial, dir, name, &rule, &opening)?;
         let filter = trial.open_filter(name).context("the date was not declared")?;
+        if self.accept_dates {
+            return accept_dates(dir, &storage, row, &filter).await;
+        }
         let examined = print_counts(dir, row, &trial)?;
+        // Two budgets with periods can no longer be merged.
+        if !opening.is_empty() && trial.periods(name).iter().all(|period| opening.contains(period))
+        {
+            let (records, withdrawn) =
+                (row.records().map_err(anyhow::Error::msg)?, storage.withdrawn().await?);
+            let mut others = storage.datasets().await?;
+            others.retain(|other| !withdrawn.contains_key(&other.name));
+            if let Some(problem) =
+                units::find_known(dir.path(), (row, &records), &others, &trial).first()
+            {
+                bail!("{}: {}; nothing was changed", problem.message, problem.remedy);
+            }
+        }
         if let Some(problem) = examined.second_budget().filter(|_| !opening.is_empty()) {
             bail!("{}: {}; nothing was changed", problem.message, problem.remedy);
         }
         let counts = examined.counts.periods;
-        if self.accept_dates {
-            return accept_dates(dir, &storage, row, &filter).await;
-        }
         if only_counts {
             return Ok(());
         }

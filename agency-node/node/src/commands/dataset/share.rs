@@ -32,7 +32,8 @@ pub(super) async fn state_separate(dir: &DataDir, name: &str) -> anyhow::Result<
     }
     println!("{outcome}");
     drop(ledger_lock);
-    let rows = storage.datasets().await?;
+    let (mut rows, withdrawn) = (storage.datasets().await?, storage.withdrawn().await?);
+    rows.retain(|row| row.name == name || !withdrawn.contains_key(&row.name));
     let row = context::find_dataset(&rows, name)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
     for problem in units::find_known(dir.path(), (row, &records), &rows, &ledger) {

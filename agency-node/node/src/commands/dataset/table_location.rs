@@ -64,7 +64,7 @@ impl TableLocationArgs {
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
 /// file. If `stored` has any of the three, `lines_above` and `positions` are inherited in the same way.
-/// `skip_rows`, `pattern` and the size of pictures are always inherited.
+/// `skip_rows`, `pattern`, the size of pictures and the section `[key]` are always inherited.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
@@ -82,7 +82,11 @@ pub(super) fn inherit_table_location(
     if let (Some(size), None) = (picture(&stored), picture(&parsed)) {
         keys.insert("picture".to_owned(), toml::Value::try_from(size)?);
     }
-    merge_file_settings(new, keys)
+    let Some(rule) = stored.key_rule().filter(|_| parsed.key_rule().is_none()) else {
+        return merge_file_settings(new, keys);
+    };
+    let new = format!("{}\n[key]\n{}", new.unwrap_or_default(), toml::to_string(rule)?);
+    merge_file_settings(Some(new), keys)
 }
 
 /// Returns the mapping with these keys under `[file]`.
@@ -119,6 +123,9 @@ mod tests {
         assert!(part("[file]\nformat = \"csv\"\n", fixed).layout.is_none());
         let pictures = Some("[file]\npicture = { width = 3, height = 2 }\n");
         assert!(inherit_table_location(None, pictures).unwrap().unwrap().contains("width = 3"));
+        let versions = Some("[key]\ncolumn = 'id'\nrepeats = 'versions'\n");
+        let inherited = inherit_table_location(Some("missing = ['-9']".into()), versions).unwrap();
+        assert!(Mapping::parse(&inherited.unwrap()).unwrap().has_versions());
         // A location that was detected, not configured, is not inherited.
         assert_eq!(part("", "[found.part]\nsheet = \"2024\"\n"), Part::default());
     }

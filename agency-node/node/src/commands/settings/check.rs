@@ -35,7 +35,7 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     }
     // Do not read large tables, which could exceed the service manager's start timeout.
     for problem in OpenProblems::load(&storage).await?.problems {
-        warning!("settings_check", "{problem}").emit();
+        warning!("settings_check", "{}", problem.to_log_line()).emit();
     }
     for DatasetState { row, .. } in states.into_iter().filter(DatasetState::is_offered) {
         if let Some(problem) = exposed_key(&row) {

@@ -30,7 +30,12 @@ impl Source {
     pub fn records(&self, path: &Path) -> Result<Records, String> {
         let records =
             Records::new(path.to_owned(), Kind::parse(&self.kind)?, self.mapping.as_deref())?;
-        Ok(records.with_card_rules(self.card_rules.clone()))
+        let records =
+            records.with_card_rules(self.card_rules.clone()).with_confirmed_key(self.key.clone());
+        Ok(match self.first_months.clone() {
+            Some(list) => records.with_first_months(std::sync::Arc::new(list)),
+            None => records,
+        })
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use tributary_data::Assets;
 
 use self::reader::Reader;
-pub(crate) use self::reads::{ReadCounts, Reads};
+pub(crate) use self::reads::{ReadCounts, Reads, database_turn};
 use super::records::Kind;
 use super::split_origin;
 use crate::config::{Config, default_folder_check_seconds};

@@ -129,6 +129,8 @@ impl Reader {
         periods: Option<&PeriodFilter>,
         read: impl FnOnce(Records) -> Result<T, DataError>,
     ) -> Result<T, DatasetProblem> {
+        let turn = self.is_database.then(|| super::database_turn(records.path()));
+        let _turn = turn.as_ref().map(|turn| turn.read().unwrap_or_else(PoisonError::into_inner));
         let result = records.for_job(periods, &self.salt).and_then(read);
         result.map_err(|error| dataset_problem(records.path(), error))
     }

@@ -1,7 +1,9 @@
-//! Counts the reads after which the daemon examines a dataset again. Nothing that reads for a job looks at the counts.
+//! Counts the reads after which the daemon examines a dataset again, and keeps both from a database at once.
+//! Nothing that reads for a job looks at the counts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use crate::engine::DatasetProblem;
 
@@ -16,6 +18,13 @@ pub(crate) struct ReadCounts {
     pub(crate) snapshots: u64,
     /// The reads that failed because the source was unreadable.
     pub(crate) failures: u64,
+}
+
+/// Returns the lock by which the daemon's pass and its jobs take turns at the database that a file describes. A role may be
+/// limited to one connection, and a job whose connection failed would be refused. Jobs share the lock.
+pub(crate) fn database_turn(path: &Path) -> Arc<RwLock<()>> {
+    static ALL: Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>> = Mutex::new(BTreeMap::new());
+    ALL.lock().unwrap_or_else(PoisonError::into_inner).entry(path.to_owned()).or_default().clone()
 }
 
 impl Reads {

@@ -4,7 +4,6 @@
 //! This module stores lines and bytes without interpreting them. A failed write, such as on a full or read-only disk,
 //! stops the node before anything is sent.
 
-mod advice;
 mod audit;
 mod cards;
 mod checkpoints;
@@ -81,7 +80,7 @@ pub enum StorageError {
     /// A database error.
     #[error(
         "state database: {0}; the node has sent nothing that it did not store first. {advice}",
-        advice = advice::advice(.0)
+        advice = advice(.0)
     )]
     Database(sqlx::Error),
     /// The schema is from a newer version or was tampered with.
@@ -127,6 +126,25 @@ impl From<CopyError> for StorageError {
 impl From<sqlx::migrate::MigrateError> for StorageError {
     fn from(error: sqlx::migrate::MigrateError) -> Self {
         Self::Migration(error)
+    }
+}
+
+/// Returns the remedy for an error, depending on whether the database file is damaged, is locked, or cannot be written
+/// for another reason.
+fn advice(error: &sqlx::Error) -> &'static str {
+    let code = match error {
+        sqlx::Error::Database(error) => error.code().and_then(|code| code.parse::<u32>().ok()),
+        _ => None,
+    };
+    // https://www.sqlite.org/rescode.html: the low byte is the primary code.
+    match code.map(|code| code & 0xff) {
+        // `SQLITE_CORRUPT` or `SQLITE_NOTADB`.
+        Some(11 | 26) => {
+            "Move the file aside and keep it, restore a backup (`tributary node backup restore`), then start the node again"
+        }
+        // `SQLITE_BUSY` or `SQLITE_LOCKED`.
+        Some(5 | 6) => "Stop the program that has locked the file, then start the node again",
+        _ => "Free disk space or fix the permissions: a running node then resumes automatically",
     }
 }
 

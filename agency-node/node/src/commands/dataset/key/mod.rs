@@ -41,8 +41,8 @@ pub struct KeyAction {
     /// State what rows with the same key are: versions of one record, of which only the last counts, or separate records.
     #[arg(long, value_name = "MEANING", value_parser = REPEATS, conflicts_with = "revoke")]
     repeats: Option<String>,
-    /// The column whose greatest number or date marks the last version. If left out, the last row of the last file is the last
-    /// version.
+    /// The column whose greatest number or date marks the last version. Without one (`--order ''`), the last row of the
+    /// last file is the last version.
     #[arg(long, value_name = "COLUMN", requires = "repeats")]
     order: Option<String>,
     /// State that equal identifiers here and in the dataset OTHER are a coincidence, as with two tables that each count from 1.

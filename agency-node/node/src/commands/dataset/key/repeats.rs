@@ -57,11 +57,19 @@ impl KeyedDataset<'_> {
         repeats: Repeats,
         order: Option<String>,
     ) -> anyhow::Result<()> {
-        let mapping = self.mapping_with(repeats, order)?;
+        let stated = self.records.mapping().key_rule().filter(|rule| rule.repeats == repeats);
+        let order = order.or_else(|| stated?.order.clone()).filter(|order| !order.is_empty());
+        let mapping = self.mapping_with(repeats, order.clone())?;
         check::store_mapping(self.dir, &self.row, Some(mapping)).await?;
         let stored = KeyedDataset::load(self.dir, &self.row.name).await?;
         stored.print_statement();
-        let lines = periods::label_counts(&stored.records.count_units(None)?.1);
+        let (_, counts) = stored.records.count_units(None)?;
+        if let Some(file) = counts.last_file.as_ref().filter(|_| order.is_none()) {
+            println!(
+                "files are ordered by name, so {file} is taken for the newest. If it is not, add --order COLUMN"
+            );
+        }
+        let lines = periods::label_counts(&counts);
         if !lines.is_empty() {
             println!("{}", periods::describe(&self.row.name, None, &lines));
         }
@@ -90,7 +98,9 @@ impl KeyedDataset<'_> {
             "the rows of {name} belong to persons, and all rows of a person count: export only the last versions"
         );
         let stated = self.records.mapping().key_rule().map(|rule| rule.column.as_str());
-        let column = self.confirmed().or(stated).with_context(|| {
+        // Only versions need identifiers that never change.
+        let proposed = self.identifier(None).filter(|_| repeats == Repeats::Separate);
+        let column = self.confirmed().or(stated).or(proposed.as_deref()).with_context(|| {
             format!("{name} has no confirmed key: add --confirm, and --column COLUMN if no codebook names one")
         })?;
         if let Some(order) = &order {

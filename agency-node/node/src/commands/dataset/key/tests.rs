@@ -45,10 +45,15 @@ impl Node {
             .run(&self.dir, name)
             .await
             .unwrap();
-        self.period(name, "--date entered --confirm --open 2019,2020").await;
+        let opened = self.period(name, "--date entered --confirm --open 2019,2020").await;
+        assert_eq!(
+            opened.is_ok(),
+            name != "new",
+            "known keys must keep the budgets mergeable: {opened:?}"
+        );
     }
 
-    async fn period(&self, name: &str, options: &str) {
+    async fn period(&self, name: &str, options: &str) -> anyhow::Result<()> {
         #[derive(clap::Parser)]
         struct Command {
             #[command(flatten)]
@@ -56,7 +61,7 @@ impl Node {
         }
         let command: Command =
             clap::Parser::parse_from(["period"].into_iter().chain(options.split(' ')));
-        command.action.run(&self.dir, name, None).await.unwrap();
+        command.action.run(&self.dir, name, None).await
     }
 
     async fn state_unrelated(&self, name: &str, other: &str) {
@@ -159,7 +164,7 @@ async fn lost_ledger_entries_outdate_the_list_until_the_steward_accepts_the_date
     let lost = ledger.write_off(&head, &crate::clock::timestamp(), &identity).unwrap();
     node.dir.storage().await.unwrap().append_all(&[lost]).await.unwrap();
     assert_eq!(node.problems("d").await, ["outdated_periods"]);
-    node.period("d", "--accept-dates").await;
+    node.period("d", "--accept-dates").await.unwrap();
     assert_eq!(node.problems("copy").await, ["outdated_periods"]);
     assert!(node.problems("d").await.is_empty());
 
