@@ -38,7 +38,8 @@ def measure_keys(settings: Settings) -> Iterator[Row]:
         with Agencies(settings.programs, folder, settings.timeout) as agencies:
             agencies.install(STAYS, [count, MIN_RECORDS, MIN_RECORDS])
             agencies.run_at(agencies.largest, f"dataset declare notes --declared-records {2 * count}")
-            yield Row(f"{count:,} records without a key", measure_node(agencies, readings=1))
+            agencies.run_at(agencies.largest, "dataset key notes --repeats separate")
+            yield Row(f"{count:,} records without a confirmed key", measure_node(agencies, readings=1))
             agencies.run_at(agencies.largest, "dataset key notes --confirm --repeats versions --order changed")
             agencies.run_at(agencies.largest, "dataset period notes --date entered --confirm --open 2024,2025")
             result = measure_node(agencies, readings=2)
@@ -48,7 +49,7 @@ def measure_keys(settings: Settings) -> Iterator[Row]:
 
 def measure_node(agencies: Agencies, readings: int) -> str:
     """Times the check of the stopped node, and then its queries. The first query stores the list of first periods."""
-    command = [agencies.programs / "tributary", "node", "dataset", "check", "notes", "--data-dir", agencies.largest]
+    command = [str(agencies.programs / "tributary"), "node", "dataset", "check", "notes", "--data-dir", agencies.largest]
     start = time.monotonic()
     process = subprocess.Popen(command, cwd=agencies.folder, stdout=subprocess.DEVNULL)
     with PeakMemory(process.pid) as peak:

@@ -194,7 +194,8 @@ fn persons_and_files_are_confirmed_like_keys_and_nothing_else_is_guessed() {
     fixture.write("visits.card.toml", "columns.text.about = 'A note.'");
     let options = "--path visits --preset models --epsilon-limit 8 --min-survivors 3 --confirm-key";
     let setup = fixture.setup("c", "c", &format!("{PUBLISH} {options}")).ok();
-    expect_words("setup", &setup, &["the key file_name is confirmed", "0 missing, 1 repeated"]);
+    expect_words("setup", &setup, &["the key file_name is confirmed", "repeated_keys"]);
+    key("c", "--repeats separate").ok();
     fixture.run("tributary node dataset check visits --data-dir c").ok();
 }
 

@@ -19,7 +19,9 @@ use super::columns::{CardLookup, unshown_columns};
 use super::error::VersionError;
 use super::pins::{PinStatus, fingerprint_of, pin_status};
 use super::{ApprovalSummary, Consent, Decision};
-use crate::budget_ledger::{BudgetLedger, ContinuedJob, JobCost, PeriodBudgets, ProtectedUnit, most_used};
+use crate::budget_ledger::{
+    BudgetLedger, ContinuedJob, JobCost, PeriodBudgets, ProtectedUnit, most_used,
+};
 use crate::contribution;
 use crate::policy::{Policy, resources};
 

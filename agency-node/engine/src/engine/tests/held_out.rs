@@ -139,7 +139,9 @@ fn job_with_a_key_ends_with_the_confirmation_under_which_it_was_charged() {
     federation.restart(0);
     confirm(&mut federation.engines[0], "first");
     assert_eq!(federation.answer(0), JobDecision::Accepted);
-    for (current, earlier, is_accepted) in [("other", "old", false), ("new", "", true), ("", "old", true)] {
+    for (current, earlier, is_accepted) in
+        [("other", "old", false), ("new", "", true), ("", "old", true)]
+    {
         let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
         source.split_origin = std::sync::Arc::new(move |key| {
             assert_eq!(key, "id");

@@ -199,7 +199,9 @@ fn budget_section(budget: &BudgetImpact, has_ended: bool) -> Section {
     let mut section = Section::new("Budget").paragraph(describe_cost(&budget.shares, has_ended));
     if !budget.periods.is_empty() {
         let periods = tributary_job::period::list(&budget.periods);
-        section = section.paragraph(format!("The job reads these periods, and each is charged that cost: {periods}."));
+        section = section.paragraph(format!(
+            "The job reads these periods, and each is charged that cost: {periods}."
+        ));
     }
     if has_ended {
         return section;

@@ -182,7 +182,9 @@ fn check_statement(records: &Records) -> anyhow::Result<()> {
     hazards.iter().for_each(|hazard| println!("warning: {}", hazard.describe()));
     let settings = records.mapping().sql_settings();
     let [zone, date_order] = settings.values();
-    println!("the statement is evaluated in the time zone {zone}, with the date order {date_order}");
+    println!(
+        "the statement is evaluated in the time zone {zone}, with the date order {date_order}"
+    );
     Ok(())
 }
 

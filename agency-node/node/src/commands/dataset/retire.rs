@@ -57,6 +57,7 @@ mod tests {
             source: Source::default(),
         };
         storage.add_dataset(&row, None).await.unwrap();
+        let row = storage.datasets().await.unwrap().remove(0);
         let unknown = retire(&dir, "e", false).await.unwrap_err().to_string();
         assert!(unknown.contains("no dataset e"), "{unknown}");
         for _ in 0..2 {

@@ -281,7 +281,9 @@ impl Steps {
                     "--card, --codebook and --person need --dataset: this node has several datasets"
                 );
                 ensure!(
-                    !self.answers.confirm_key && !self.answers.confirm_date && self.answers.repeats.is_none(),
+                    !self.answers.confirm_key
+                        && !self.answers.confirm_date
+                        && self.answers.repeats.is_none(),
                     "--confirm-key, --repeats or --confirm-date needs --dataset: this node has several datasets"
                 );
                 self.write_policy(dir, BTreeMap::new()).await?;
@@ -327,7 +329,10 @@ impl Steps {
         }
         let keyed = KeyedDataset::load(dir, &dataset.name).await?;
         if let Some(repeats) = &self.answers.repeats {
-            keyed.state_repeats(parse_repeats(repeats)?, self.answers.order.clone()).await.context("--repeats")?;
+            keyed
+                .state_repeats(parse_repeats(repeats)?, self.answers.order.clone())
+                .await
+                .context("--repeats")?;
         } else if !dataset.had_card || self.answers.confirm_key {
             keyed.offer_repeats(self.terminal).await?;
         }

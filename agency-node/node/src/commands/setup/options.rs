@@ -224,8 +224,15 @@ impl Answers {
         if let Some(epsilon) = self.epsilon_limit {
             add::budget_limit(epsilon, add::DEFAULT_DELTA).context("--epsilon-limit")?;
         }
-        self.repeats.as_deref().map(crate::commands::dataset::key::parse_repeats).transpose().context("repeats")?;
-        ensure!(self.order.is_none() || self.repeats.as_deref() == Some("versions"), "--order needs --repeats versions");
+        self.repeats
+            .as_deref()
+            .map(crate::commands::dataset::key::parse_repeats)
+            .transpose()
+            .context("repeats")?;
+        ensure!(
+            self.order.is_none() || self.repeats.as_deref() == Some("versions"),
+            "--order needs --repeats versions"
+        );
         ensure!(
             self.datasets.is_empty() || self.datasets.len() == self.paths.len().max(1),
             "give one --dataset for each --path"

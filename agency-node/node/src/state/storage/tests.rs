@@ -59,6 +59,8 @@ async fn jobs_and_datasets_survive_reopening() {
     storage.persist(&answered).await.unwrap();
     storage.close().await;
     let storage = Storage::open(dir.path()).await.unwrap();
+    let first_months = Some(FirstMonthList::new(storage.dir(), "d"));
+    let row = DatasetRow { source: Source { first_months, ..row.source }, ..row };
     assert_eq!(storage.datasets().await.unwrap(), [row]);
     let open = storage.open_jobs().await.unwrap().remove(0);
     assert_eq!(open.state, Some((vec![1], vec![2])));
