@@ -17,6 +17,9 @@ from .usage import PeakMemory, read_processor_seconds
 # One record in this many has a second version.
 RECORDS_PER_REPEAT = 100
 
+# The time for which a node must use less than a tenth of a core to count as idle.
+IDLE_SECONDS = 3
+
 
 def write_stays(path: Path, site: str, count: int) -> None:
     with path.open("w") as file:
@@ -47,6 +50,12 @@ def measure_keys(settings: Settings) -> Iterator[Row]:
             yield Row("the same with versions and periods", f"{result}; database {stored / 1e6:.0f} MB")
 
 
+def is_idle(process: int) -> bool:
+    used = read_processor_seconds(process)
+    time.sleep(IDLE_SECONDS)
+    return read_processor_seconds(process) - used < 0.1 * IDLE_SECONDS
+
+
 def measure_node(agencies: Agencies, readings: int) -> str:
     """Times the check of the stopped node, and then its queries. The first query stores the list of first periods."""
     command = [str(agencies.programs / "tributary"), "node", "dataset", "check", "notes", "--data-dir", agencies.largest]
@@ -59,6 +68,8 @@ def measure_node(agencies: Agencies, readings: int) -> str:
     for name in agencies.names:
         agencies.start_node(name)
     agencies.run_aggregator("doctor --data-dir aggregator --wait")
+    # A node examines its datasets when it starts, which would count towards the first query.
+    agencies.wait("the node is idle", lambda: is_idle(agencies.process), agencies.timeout)
     seconds = []
     with PeakMemory(agencies.process) as peak:
         for _ in range(readings):
