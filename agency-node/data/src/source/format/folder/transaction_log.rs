@@ -105,10 +105,12 @@ fn subfolders(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// Whether a name is like `v3.metadata.json` or `00003-UUID.gz.metadata.json`. Search indexes describe a document in a
-/// file such as `report.pdf.metadata.json`, which is no version.
+/// file such as `report.pdf.metadata.json` or `visits.metadata.json`, which is no version.
 fn is_iceberg_version(name: &str) -> bool {
     let stem = name.trim_end_matches(".gz").strip_suffix(".metadata.json");
-    stem.is_some_and(|stem| !stem.trim_end_matches(".gz").contains('.'))
+    let Some(stem) = stem.map(|stem| stem.trim_end_matches(".gz")) else { return false };
+    let number = stem.strip_prefix('v').or_else(|| Some(stem.split_once('-')?.0));
+    !stem.contains('.') && number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 #[cfg(test)]
@@ -152,6 +154,7 @@ mod tests {
     fn the_metadata_of_documents_are_no_log() {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), "metadata/1.pdf.metadata.json", b"{}");
+        write(dir.path(), "metadata/visits.metadata.json", b"{}");
         assert_eq!(TransactionLog::find(dir.path(), None), None);
     }
 }
