@@ -77,7 +77,7 @@ impl OpenProblems {
     }
 
     /// Returns the problems of one dataset.
-    pub(crate) fn of<'a>(&'a self, dataset: &'a str) -> impl Iterator<Item = &'a Problem> {
+    pub(crate) fn for_dataset<'a>(&'a self, dataset: &'a str) -> impl Iterator<Item = &'a Problem> {
         self.problems.iter().filter(move |problem| problem.concerns(dataset))
     }
 

@@ -24,7 +24,7 @@ pub(crate) enum Effect {
     Unreadable,
     /// Jobs lose many rows or values that the agency meant them to use.
     LostRows,
-    /// Somebody should act, but results are right.
+    /// The agency's staff should act, but results are right.
     Attention,
 }
 

@@ -416,14 +416,14 @@ fn print_brief(brief: &impl Serialize, list: &OpenProblems, dataset: &str) -> an
         brief: &'a Brief,
         open_problems: Vec<&'a Problem>,
     }
-    print_json(&Shown { brief, open_problems: list.of(dataset).collect() })
+    print_json(&Shown { brief, open_problems: list.for_dataset(dataset).collect() })
 }
 
 /// Returns a request's warnings about its dataset: the open problems, and whether they may be incomplete.
 pub(crate) fn describe_problems(list: &OpenProblems, dataset: &str) -> Vec<String> {
     let outdated = list.datasets.get(dataset).filter(|findings| findings.is_outdated);
     let age = outdated.map(|findings| findings.describe_age(dataset));
-    list.of(dataset).map(ToString::to_string).chain(age).collect()
+    list.for_dataset(dataset).map(ToString::to_string).chain(age).collect()
 }
 
 /// The result of inspecting a table for a job.

@@ -43,7 +43,11 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     if json {
         let describe = |problem: &Problem| format!("{}. {}", problem.message, problem.remedy);
         let find = |dataset: &str, codes: &[&str]| {
-            overview.open.of(dataset).find(|it| codes.contains(&it.code.as_str())).map(describe)
+            overview
+                .open
+                .for_dataset(dataset)
+                .find(|it| codes.contains(&it.code.as_str()))
+                .map(describe)
         };
         let broken = overview.open.problems.iter().filter(|it| it.code == BROKEN_EXPORT);
         let data: Vec<_> = overview

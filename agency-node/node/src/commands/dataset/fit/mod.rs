@@ -96,7 +96,7 @@ pub(crate) async fn check(
     let mut datasets = Stored::read(dir.path()).datasets;
     datasets.insert(name.to_owned(), findings);
     let list = OpenProblems::from_findings(&inputs, &storage, datasets).await?;
-    list.of(name).for_each(|problem| warning!("open_problem", "{problem}").emit());
+    list.for_dataset(name).for_each(|problem| warning!("open_problem", "{problem}").emit());
 
     let verdict = match job {
         Some(job) => {
@@ -111,7 +111,7 @@ pub(crate) async fn check(
             None => format!("the daemon has found no blocking problem in {name}"),
         }),
     }?;
-    let blocking = list.of(name).filter(|problem| problem.effect.fails_checks());
+    let blocking = list.for_dataset(name).filter(|problem| problem.effect.fails_checks());
     let blocking = Vec::from_iter(BTreeSet::from_iter(blocking.map(|it| it.code.as_str())));
     ensure!(blocking.is_empty(), "{name} has blocking problems: {}", blocking.join(", "));
     println!("{verdict}");

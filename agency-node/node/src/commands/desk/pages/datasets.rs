@@ -43,7 +43,7 @@ pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
 fn row(dataset: &DatasetState, ledger: &BudgetLedger, list: &OpenProblems) -> [Text; 6] {
     let row = &dataset.row;
     let read_as = row.records().map_or_else(|problem| problem, |records| records.description());
-    let status = match (&dataset.withdrawn, &dataset.retired, list.of(&row.name).next()) {
+    let status = match (&dataset.withdrawn, &dataset.retired, list.for_dataset(&row.name).next()) {
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
         (None, None, Some(problem)) => format!("open problem: {}", problem.code),

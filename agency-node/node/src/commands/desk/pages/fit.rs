@@ -41,7 +41,7 @@ fn render(name: &str, list: &OpenProblems, findings: &Findings) -> Markup {
     let counts = Table::new_numeric(format!("Rows of {name}"), ["kind", "rows"]);
     let counts = counts.rows(findings.counts.clone());
     html! {
-        @for problem in list.of(name) { p.problem { (message(&problem.to_string())) "." } }
+        @for problem in list.for_dataset(name) { p.problem { (message(&problem.to_string())) "." } }
         @for remark in &findings.remarks { p { (message(remark.text())) "." } }
         @for table in [shares, counts] { @if !table.rows.is_empty() { (table) } }
         p.note {

@@ -38,7 +38,10 @@ pub(super) async fn of_request(
     if may_see(desk_request, Some(context), dataset) {
         return Ok(describe_problems(&list, dataset));
     }
-    Ok(list.of(dataset).map(|problem| describe(desk_request, Some(context), problem)).collect())
+    Ok(list
+        .for_dataset(dataset)
+        .map(|problem| describe(desk_request, Some(context), problem))
+        .collect())
 }
 
 fn may_see(desk_request: &DeskRequest, context: Option<&CommandContext>, dataset: &str) -> bool {
