@@ -141,9 +141,11 @@ fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
         .wait_for_text("texts", &[&format!("tcp tributary-aggregator ended: job {job} is done")]);
     servers.wait_for_json("chat.jsonl", &["\"ended\"", &hash]);
 
+    // A mail's subject comes from its first notice, so the release's notice must not share a mail with the withdrawal.
+    servers.wait_for_json("mail.jsonl", &["stewards@example.gov", "was received and verified"]);
+
     // Untrusted text, here a withdrawal reason, must be escaped in chat and mail notifications.
     north.call(&["dataset", "withdraw", "--name", "toy", "--reason", INJECTION_TEXT, "--yes"]).ok();
-    // Notices about the job's release may arrive before or after this one.
     let chats = servers.wait_for_json("chat.jsonl", &["\"dataset-withdrawn\""]);
     let chat = chats.iter().find(|notice| notice["kind"] == "withdrawn").unwrap();
     let text = chat["text"].as_str().unwrap();
