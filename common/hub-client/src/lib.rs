@@ -21,7 +21,7 @@ use tributary_files::base_model::INDEX;
 pub use cache::cached_file;
 pub use client::Client;
 pub use incomplete::{ExpectedFile, copy_verified};
-pub use role::{is_encoder, refuse_timm};
+pub use role::{is_encoder, refuse_unsupported};
 pub use settings::MAX_DOWNLOAD_VARIABLE;
 pub use tributary_files::base_model::{
     CHAT_TEMPLATE, CONFIG, GENERATION_CONFIG, MODULES, PREPROCESSOR_CONFIG, PROMPTS_CONFIG,
@@ -37,12 +37,16 @@ pub enum HubError {
     /// The name is neither a valid model name nor a directory.
     #[error("{0:?} is neither a model name, such as distilbert/distilgpt2, nor a local folder")]
     Name(String),
-    /// The model belongs to the timm library.
-    #[error(
-        "{0} is a model of the timm library, which is not supported: choose one in the format of transformers, such as \
-         microsoft/resnet-18"
-    )]
-    Timm(String),
+    /// No job can use a model of this kind.
+    #[error("{name} is {kind}, which is not supported: choose {remedy}")]
+    Unsupported {
+        /// The model's name or folder.
+        name: String,
+        /// What the model is.
+        kind: String,
+        /// What to choose instead.
+        remedy: &'static str,
+    },
     /// The hub does not have a file.
     #[error(
         "{url}: not found (HTTP status 404); check the model's name, and that it has this file"

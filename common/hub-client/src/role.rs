@@ -12,10 +12,13 @@ use crate::{CONFIG, HubError, PREPROCESSOR_CONFIG, download_folder, find, input_
 const OTHER_ENCODERS: [&str; 8] =
     ["mpnet", "electra", "esm", "longformer", "big_bird", "funnel", "roformer", "luke"];
 
+/// Parts of the types of paired encoders. Others are recognised by the scale of their contrastive loss.
+const PAIRED_ENCODERS: [&str; 4] = ["clip", "siglip", "clap", "align"];
+
 /// Returns whether a model, given by its name on the hub or its folder, is an encoder of texts, proteins or images.
 ///
 /// # Errors
-/// If the model's configuration is not available, or [`HubError::Timm`].
+/// If the model's configuration is not available, or [`HubError::Unsupported`].
 pub fn is_encoder(name: &str) -> Result<bool, HubError> {
     // The folder of a job's model has a card instead of a configuration.
     let folder = std::path::Path::new(name);
@@ -38,20 +41,36 @@ pub fn is_encoder(name: &str) -> Result<bool, HubError> {
         Some(config) => config,
         None => read_json(&found?.folder.join(CONFIG))?,
     };
-    refuse_timm(name, &config)?;
+    refuse_unsupported(name, &config)?;
     Ok(describes_encoder(&config))
 }
 
-/// Refuses a model of the timm library, whose configuration does not describe its layers.
+/// Refuses a model of the timm library, whose configuration does not describe its layers, and a pair of encoders that
+/// embeds texts together with pictures or sounds, which would be mistaken for a language model.
 ///
 /// # Errors
-/// [`HubError::Timm`].
-pub fn refuse_timm(name: &str, config: &Value) -> Result<(), HubError> {
-    let is_timm = match config.get("model_type").and_then(Value::as_str) {
-        Some(model_type) => model_type == "timm_wrapper",
-        None => ["architecture", "pretrained_cfg"].iter().any(|key| config.get(key).is_some()),
-    };
-    if is_timm { Err(HubError::Timm(name.to_owned())) } else { Ok(()) }
+/// [`HubError::Unsupported`].
+pub fn refuse_unsupported(name: &str, config: &Value) -> Result<(), HubError> {
+    let refuse = |kind, remedy| Err(HubError::Unsupported { name: name.to_owned(), kind, remedy });
+    let has = |key: &str| config.get(key).is_some();
+    let model_type = config.get("model_type").and_then(Value::as_str);
+    if model_type.map_or(has("architecture") || has("pretrained_cfg"), |t| t == "timm_wrapper") {
+        let remedy = "one in the format of transformers, such as microsoft/resnet-18";
+        return refuse("a model of the timm library".to_owned(), remedy);
+    }
+    let model_type = model_type.unwrap_or_default();
+    let is_paired = has("logit_scale_init_value")
+        || PAIRED_ENCODERS.iter().any(|part| model_type.contains(part));
+    if is_paired && (has("text_config") || has("vision_config")) {
+        let kind = format!(
+            "a pair of encoders for texts and other media, like CLIP (model_type {model_type})"
+        );
+        return refuse(
+            kind,
+            "an encoder of only pictures or only texts, such as facebook/dinov2-small",
+        );
+    }
+    Ok(())
 }
 
 fn describes_encoder(config: &Value) -> bool {
@@ -93,6 +112,20 @@ mod tests {
         }
         let timm = json!({ "architecture": "resnet18", "num_classes": 1000 });
         std::fs::write(folder.path().join(CONFIG), timm.to_string()).unwrap();
-        assert!(matches!(is_encoder(name), Err(HubError::Timm(_))));
+        assert!(matches!(is_encoder(name), Err(HubError::Unsupported { .. })));
+    }
+
+    #[test]
+    fn paired_encoders_are_refused_by_name_but_language_models_that_see_are_not() {
+        let of_type = |name| json!({ "model_type": name, "text_config": {}, "vision_config": {} });
+        let mut novel = of_type("novel");
+        novel["logit_scale_init_value"] = 2.6.into();
+        for (config, name) in
+            [(of_type("clip"), "clip"), (of_type("siglip2"), "siglip2"), (novel, "novel")]
+        {
+            let error = refuse_unsupported("base", &config).unwrap_err().to_string();
+            assert!(error.contains(&format!("model_type {name}")), "{error}");
+        }
+        refuse_unsupported("base", &of_type("gemma3")).unwrap();
     }
 }

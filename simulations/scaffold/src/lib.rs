@@ -85,7 +85,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     job_options.codes = options.codes.as_deref().map(read_codes).transpose()?.unwrap_or_default();
     // Loading the scenario below reports a base model that is not available.
     job_options.tuning.is_encoder = match options.base.as_deref().map(is_encoder) {
-        Some(Err(error @ HubError::Timm(_))) => {
+        Some(Err(error @ HubError::Unsupported { .. })) => {
             return Err(SimulationError::Settings(error.to_string()));
         }
         found => matches!(found, Some(Ok(true))),

@@ -302,7 +302,8 @@ pub(super) async fn draft(
     let draft = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
-    let (text, notes) = draft.map_err(anyhow::Error::msg)?;
+    let (text, notes) =
+        draft.map_err(|text| drafting::failure_code(request, &entries).error(text))?;
     let is_classifier = request.options.tuning.base.is_some()
         && tributary_drafting::is_classifier(&request.options);
     tributary_messages::events::emit(
@@ -337,7 +338,7 @@ fn with_kind_of_base(mut request: DraftRequest) -> anyhow::Result<DraftRequest> 
     let tuning = &mut request.options.tuning;
     match tuning.base.as_deref().map(tributary_hub_client::is_encoder) {
         Some(Ok(is_encoder)) => tuning.is_encoder = is_encoder,
-        Some(Err(error @ HubError::Timm(_))) => return Err(error.into()),
+        Some(Err(error @ HubError::Unsupported { .. })) => return Err(error.into()),
         // A folder without a configuration holds a tuned language model, or is reported when the job is pinned.
         None | Some(Err(HubError::File { .. })) => {}
         Some(Err(_)) if is_decided => {}

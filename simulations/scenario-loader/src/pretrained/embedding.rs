@@ -6,13 +6,24 @@ use std::path::Path;
 
 use serde_json::Value as Json;
 use toml::{Table, Value};
-use tributary_hub_client::{CONFIG, MODULES, PROMPTS_CONFIG, SENTENCE_CONFIG, TOKENIZER};
+use tributary_hub_client::{
+    CONFIG, MODULES, PROMPTS_CONFIG, SENTENCE_CONFIG, TOKENIZER, TOKENIZER_CONFIG, is_commit,
+};
 use tributary_job::family::Pooling;
 
 use super::template::optional_json;
 
 const REMEDY: &str = "Choose another encoder, or set model.pooling to \"mean\" or \"first\" to use this one's transformer \
                       without it";
+
+/// The sentence with which the model cards of E5, and of encoders that were tuned from it, state its prompts.
+const E5_INSTRUCTION: &str = r#"should start with "query: " or "passage: ""#;
+
+/// The SHA-256 of the weights of e5-small-v2 and e5-base-v2, which identify a copy that has lost its name and its card.
+const E5_WEIGHTS: [&str; 2] = [
+    "45bfa60070649aae2244fbc9d508537779b93b6f353c17b0f95ceccb1c5116c1",
+    "d0d559c47d5f71b1d280b13b62a2657f3e3bc70c0786f9ab91a36545e6a8f693",
+];
 
 /// How an encoder computes the embedding of a text.
 #[derive(Debug, Default)]
@@ -39,8 +50,8 @@ impl Embedding {
         };
         let settings = optional_json(&folder.join(SENTENCE_CONFIG))?;
         let mut embedding = Self {
-            max_tokens: settings["max_seq_length"].as_i64(),
-            prompts: read_prompts(folder, name)?,
+            max_tokens: settings["max_seq_length"].as_i64().or(tokenizer_limit(folder)?),
+            prompts: read_prompts(folder, name, model)?,
             ..Self::default()
         };
         for (kind, path) in list_modules(folder)? {
@@ -155,19 +166,44 @@ fn list_pooling_modes(settings: &Json) -> Vec<&str> {
     }
 }
 
-/// Reads an encoder's prompts. E5 states them only in the text of its model card, so it is recognised by its name.
-fn read_prompts(folder: &Path, name: &str) -> Result<Json, String> {
+/// Returns the tokenizer's limit, in which newer releases of sentence-transformers save the length, unless it only repeats
+/// the architecture's. RoBERTa has two positions that no token uses.
+fn tokenizer_limit(folder: &Path) -> Result<Option<i64>, String> {
+    let limit = optional_json(&folder.join(TOKENIZER_CONFIG))?["model_max_length"].as_i64();
+    let positions = optional_json(&folder.join(CONFIG))?["max_position_embeddings"].as_i64();
+    let usable = positions.unwrap_or(i64::MAX).saturating_sub(2);
+    Ok(limit.filter(|limit| (1..usable).contains(limit)))
+}
+
+/// Reads an encoder's prompts. E5 states them only in the text of its model card.
+fn read_prompts(folder: &Path, name: &str, model: &Table) -> Result<Json, String> {
     let settings = optional_json(&folder.join(PROMPTS_CONFIG))?;
     let mut prompts = settings["prompts"].as_object().into_iter().flatten();
-    let name = name.trim_end_matches('/').rsplit('/').next().unwrap_or_default().to_lowercase();
-    let is_e5 = ["e5-", "multilingual-e5-"].iter().any(|start| name.starts_with(start))
-        && !name.contains("instruct");
-    if is_e5 && prompts.all(|(_, prompt)| prompt == "") {
+    if prompts.all(|(_, prompt)| prompt == "") && is_e5(folder, name, model)? {
         return Ok(
             serde_json::json!({ "prompts": { "query": "query: ", "passage": "passage: " } }),
         );
     }
     Ok(settings)
+}
+
+/// Recognises E5 by its name, the names of its folder and of its origin, its model card or its weights.
+fn is_e5(folder: &Path, name: &str, model: &Table) -> Result<bool, String> {
+    let config = optional_json(&folder.join(CONFIG))?;
+    let real_folder = folder.canonicalize().unwrap_or_default();
+    let origin = config["_name_or_path"].as_str().unwrap_or_default();
+    let has_name = |path: &str| {
+        // Caches keep a model in OWNER--NAME/COMMIT or in models--OWNER--NAME/snapshots/COMMIT.
+        let is_name = |part: &&str| !["", "snapshots"].contains(part) && !is_commit(part);
+        let name = path.rsplit('/').find(is_name).and_then(|part| part.rsplit("--").next());
+        let name = name.unwrap_or_default().to_lowercase();
+        name.trim_start_matches("multilingual-").starts_with("e5-") && !name.contains("instruct")
+    };
+    let card = std::fs::read_to_string(folder.join("README.md")).unwrap_or_default();
+    let weights = model.get("base").and_then(Value::as_str).unwrap_or_default();
+    Ok([name, origin, &*real_folder.to_string_lossy()].into_iter().any(has_name)
+        || card.contains(E5_INSTRUCTION)
+        || E5_WEIGHTS.contains(&weights))
 }
 
 /// Returns whether a tokenizer itself converts texts to lower case.
@@ -240,6 +276,41 @@ mod tests {
         assert_eq!(with("other", prompts.clone(), ""), "");
         prompts["default_prompt_name"] = "own".into();
         assert_eq!(with("other", prompts, ""), "prefix=\"Own: \"");
+    }
+
+    #[test]
+    fn e5_keeps_its_prompt_in_any_folder() {
+        let has_prompt = |name: &str, (file, text): (&str, &str), base: &str| {
+            let folder = tempfile::tempdir().unwrap();
+            std::fs::write(folder.path().join(file), text).unwrap();
+            let model = Table::from_iter([("base".to_owned(), Value::from(base))]);
+            Embedding::read(folder.path(), name, &model).unwrap().prompts["prompts"]["query"]
+                == "query: "
+        };
+        let (plain, commit) = ((CONFIG, "{}"), "0f".repeat(20));
+        let cached = |name| format!("/hub/models--intfloat--{name}/snapshots/{commit}");
+        assert!(has_prompt(&cached("multilingual-e5-large"), plain, ""));
+        assert!(!has_prompt(&cached("multilingual-e5-large-instruct"), plain, ""));
+        assert!(has_prompt("own", (CONFIG, r#"{"_name_or_path": "intfloat/e5-large"}"#), ""));
+        let card = r#"# Each input text should start with "query: " or "passage: "."#;
+        assert!(has_prompt("own", ("README.md", card), ""));
+        assert!(has_prompt("own", plain, E5_WEIGHTS[0]));
+        assert!(!has_prompt("/e5-study/minilm", plain, ""));
+    }
+
+    #[test]
+    fn the_length_is_the_librarys_or_else_the_tokenizers() {
+        let folder = tempfile::tempdir().unwrap();
+        let length_with = |file: &str, text: &str| {
+            std::fs::write(folder.path().join(file), text).unwrap();
+            Embedding::read(folder.path(), "own", &Table::new()).unwrap().max_tokens
+        };
+        assert_eq!(length_with(CONFIG, r#"{"max_position_embeddings": 514}"#), None);
+        assert_eq!(length_with(TOKENIZER_CONFIG, r#"{"model_max_length": 512}"#), None);
+        let unlimited = r#"{"model_max_length": 1000000000000000019884624838656}"#;
+        assert_eq!(length_with(TOKENIZER_CONFIG, unlimited), None);
+        assert_eq!(length_with(TOKENIZER_CONFIG, r#"{"model_max_length": 64}"#), Some(64));
+        assert_eq!(length_with(SENTENCE_CONFIG, r#"{"max_seq_length": 128}"#), Some(128));
     }
 
     #[test]

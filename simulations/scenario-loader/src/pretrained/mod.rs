@@ -101,7 +101,7 @@ pub fn find(
     // The inspector is needed for a model that runs in the transformers trainer instead of a built-in one. Check that
     // this trainer supports the model before downloading any weights. A pinned job has already been checked.
     let check_supported = |config: &Json| {
-        tributary_hub_client::refuse_timm(&name, config).map_err(|error| error.to_string())?;
+        tributary_hub_client::refuse_unsupported(&name, config).map_err(|error| error.to_string())?;
         if pinned.is_none() && inspector.is_needed(config) {
             inspector.describe(config)?;
         }
@@ -195,7 +195,7 @@ fn complete(
 ) -> Result<String, String> {
     let to_message = |error: HubError| error.to_string();
     let config = read_json(&model.folder.join(CONFIG)).map_err(to_message)?;
-    tributary_hub_client::refuse_timm(name, &config).map_err(to_message)?;
+    tributary_hub_client::refuse_unsupported(name, &config).map_err(to_message)?;
     let defaults = AdapterDefaults::new(job);
     let text = job.get("data").and_then(|data| data.get("text"));
     let has_text_pairs = text.is_some_and(|text| text.get("pair").is_some());

@@ -192,6 +192,12 @@ pub(super) fn alphabet(folder: &Path) -> Result<(Table, Alphabet), String> {
 /// The size and normalisation of the images that a base model expects.
 pub(super) fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
     let settings = read_json(&folder.join(PREPROCESSOR_CONFIG)).map_err(|e| e.to_string())?;
+    if let Some((key, value)) = unapplied_setting(&settings) {
+        return Err(format!(
+            "the base model prepares pictures with {key} = {value} ({PREPROCESSOR_CONFIG}), which is not supported: \
+             choose another base model"
+        ));
+    }
     let side = |key: &str| {
         let sizes = ["crop_size", "size"].iter().filter_map(|name| settings.get(name));
         let mut sizes = sizes.chain(config.get("image_size"));
@@ -217,4 +223,50 @@ pub(super) fn pixels(folder: &Path, config: &Json) -> Result<Pixels, String> {
         mean: per_channel("image_mean", 0.0)?,
         std: per_channel("image_std", 1.0)?,
     })
+}
+
+/// Returns a setting that changes the values of pixels in another way than scaling them to `[0, 1]` and normalising them.
+fn unapplied_setting(settings: &Json) -> Option<(&String, &Json)> {
+    settings.as_object()?.iter().find(|(key, value)| match key.as_str() {
+        "do_rescale" => **value == false,
+        "rescale_factor" => {
+            value.as_f64().is_some_and(|factor| (255.0 * factor - 1.0).abs() > 1e-4)
+        }
+        // A job resizes the whole picture, and has no segmentation maps.
+        "do_normalize" | "do_resize" | "do_center_crop" | "do_convert_rgb" | "do_reduce_labels" => {
+            false
+        }
+        // EfficientNet shifts the values, and divides them by their standard deviation twice.
+        "rescale_offset" | "include_top" => **value == true,
+        other => other.starts_with("do_") && **value == true,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn picture_settings_that_a_job_does_not_apply_are_refused_by_name() {
+        let folder = tempfile::tempdir().unwrap();
+        let read = |key: &str, value: &Json| {
+            let mut settings = json!({ "size": 8, "image_mean": 0.5, "image_std": 0.5, "do_rescale": true,
+                "rescale_factor": 1.0 / 255.0, "do_center_crop": true });
+            settings[key] = value.clone();
+            std::fs::write(folder.path().join(PREPROCESSOR_CONFIG), settings.to_string()).unwrap();
+            pixels(folder.path(), &json!({}))
+        };
+        assert_eq!(read("do_flip_channel_order", &json!(false)).unwrap().height, 8);
+        for (key, value) in [
+            ("do_rescale", json!(false)),
+            ("rescale_factor", json!(0.5)),
+            ("do_flip_channel_order", json!(true)),
+            ("rescale_offset", json!(true)),
+        ] {
+            let error = read(key, &value).unwrap_err();
+            assert!(error.contains(&format!("{key} = {value}")), "{error}");
+        }
+    }
 }
