@@ -30,6 +30,7 @@ jobs:
           - web
           - tuning
           - device
+          - versions
           - transformers
           - benchmarks
           - packages

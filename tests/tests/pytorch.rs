@@ -101,6 +101,19 @@ fn tuned_models_pool_as_their_encoders_were_published() {
 }
 
 #[test]
+#[ignore = "slow: it needs the oldest and the newest PyTorch"]
+fn both_ends_of_the_range_of_pytorch_train_models() {
+    let Some(interpreters) = std::env::var_os("TRIBUTARY_RANGE_PYTHONS") else {
+        return println!("skipped: `cargo xtask test --part versions` runs this");
+    };
+    if tributary_federation::trainers::trainer_is_built() {
+        for interpreter in std::env::split_paths(&interpreters) {
+            python::run_package_tests(&interpreter, &["tuning/test_own_pytorch.py"]);
+        }
+    }
+}
+
+#[test]
 #[ignore = "slow: it needs PyTorch"]
 fn the_language_demo_runs() {
     run(&["tuning/test_demo.py"]);

@@ -25,7 +25,7 @@ use crate::engine::{EngineSetup, Recency};
 use crate::policy::Policy;
 use crate::state::ledger_copy::{LedgerCopy, LedgerCopyConfig};
 use crate::state::ledger_head::LedgerHeadFile;
-use crate::state::lock::{DirLock, LockError};
+use crate::state::lock::{self, DirLock, LockError};
 use crate::state::releases::ReleaseStore;
 use crate::state::storage::{DatasetRow, Storage};
 use crate::trainers::Trainers;
@@ -222,6 +222,7 @@ impl DataDir {
     /// Opens or creates the database without any check and without the ledger's copy. Only an enrolment, a restore or a
     /// recovery may call this.
     pub(crate) async fn open_or_create_database(&self) -> anyhow::Result<Storage> {
+        lock::require_same_machine(&self.0)?;
         Storage::open(&self.0)
             .await
             .with_context(|| format!("opening the state database in {}", self.0.display()))
@@ -263,11 +264,13 @@ impl DataDir {
 
     /// Returns this node's trainer configuration.
     pub fn trainers(&self, config: &Config, kind: TrainerKind, policy: &Policy) -> Trainers {
+        let own_key = config.tls.iter().map(|tls| self.0.join(&tls.key));
         let program = Program {
             library: Library::Libtorch,
             path: config.trainer_program.as_ref().map(|path| self.0.join(path)),
             compute: config.compute(policy),
             assets: self.assets().folder().map(Path::to_owned),
+            secrets: own_key.chain([self.0.clone()]).collect(),
             timeout: Duration::from_secs(config.trainer_seconds),
         };
         Trainers {

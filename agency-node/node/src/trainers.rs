@@ -390,6 +390,7 @@ mod tests {
             path: Some("/no/such/program".into()),
             compute: Compute { device, ..Compute::default() },
             assets: None,
+            secrets: Vec::new(),
             timeout: Duration::from_secs(1),
         };
         let transformers_program = Some("/no/such/python".into());

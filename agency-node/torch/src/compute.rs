@@ -1,6 +1,8 @@
 //! Process-wide compute settings, which are configured once, before the first trainer is built.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use tch::{Cuda, Device, Kind};
@@ -49,6 +51,10 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
             return Err(TrainerError::Backend { trainer: NAME, message });
         }
     };
+    if device.is_cuda() && loaded_libraries().iter().any(|file| file.ends_with("libtorch_hip.so")) {
+        // This turns off AMD's MIOpen, which needs a writable cache. libtorch then uses its own convolutions.
+        Cuda::set_user_enabled_cudnn(false);
+    }
     let wants_mixed_precision = compute.precision != Precision::Full;
     let matmul_kind =
         if wants_mixed_precision && has_bfloat16(device) { Kind::BFloat16 } else { Kind::Float };
@@ -75,13 +81,13 @@ pub fn runtime() -> Runtime {
     }
     let gpus = usize::try_from(Cuda::device_count()).unwrap_or(0);
     let problem = (gpus == 0).then(|| no_gpu_reason().to_owned());
+    Runtime { version, gpus, problem, libraries: loaded_libraries(), ..Runtime::default() }
+}
+
+fn loaded_libraries() -> BTreeSet<PathBuf> {
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
     let files = maps.lines().filter_map(|line| line.get(line.find('/')?..));
-    let libraries = files
-        .filter(|file| file.ends_with(".so") || file.contains(".so."))
-        .map(Into::into)
-        .collect();
-    Runtime { version, gpus, problem, libraries, ..Runtime::default() }
+    files.filter(|file| file.ends_with(".so") || file.contains(".so.")).map(Into::into).collect()
 }
 
 fn no_gpu_reason() -> &'static str {

@@ -4,6 +4,7 @@
 //! the conformance suite. It must not depend on noise, privacy budgets, files or peers, and it draws no random
 //! numbers.
 
+mod calling_thread;
 mod compute;
 mod frozen_cache;
 mod graph;

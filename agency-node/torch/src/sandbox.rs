@@ -15,7 +15,7 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
     SeccompRule, TargetArch,
 };
-use tributary_training::remote::Confinement;
+use tributary_training::remote::{Confinement, PrivatePaths};
 
 /// The result of restricting file access: the restriction was either applied or found to be unavailable.
 #[derive(Debug)]
@@ -28,8 +28,7 @@ pub struct FileLock {
 /// use the GPU's device files and load libraries, because CUDA loads GPU kernels on first use.
 ///
 /// # Errors
-/// Fails if Linux supports Landlock but refuses these rules, or if the node's data directory is inside a library folder
-/// that must stay readable for the GPU.
+/// Fails if Linux supports Landlock but refuses these rules.
 pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<FileLock, String> {
     let (mut files, mut devices) = (readable_asset_paths(assets), Vec::new());
     if let Some(gpu) = gpu {
@@ -38,23 +37,10 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         let torch_folders =
             std::env::split_paths(&library_path).filter(|folder| folder.is_absolute());
         let torch_folders = torch_folders.flat_map(|folder| [folder.join("../../nvidia"), folder]);
-        let libraries = gpu.readable.iter().cloned().chain(torch_folders);
-        let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
-        // The parent of the base model directory is the data directory, which holds the node's keys. It must not lie
-        // within a library folder that the sandbox leaves readable.
-        let data_dir = assets
-            .and_then(Path::parent)
-            .filter(|_| !gpu.is_simulation)
-            .and_then(|folder| folder.canonicalize().ok());
-        if let Some(folder) =
-            libraries.iter().find(|library| data_dir.iter().any(|dir| dir.starts_with(library)))
-        {
-            return Err(format!(
-                "the data directory is in {}, which a trainer on a GPU must read: move the data directory elsewhere",
-                folder.display()
-            ));
-        }
-        files.extend(libraries);
+        // The parent of the base model directory is the data directory, which holds the node's keys.
+        let data_dir = assets.and_then(Path::parent).filter(|_| !gpu.is_simulation);
+        let private = PrivatePaths::new(data_dir.map(Path::to_owned).as_slice());
+        files.extend(gpu.clone().opening(torch_folders, &private).readable);
         devices.clone_from(&gpu.devices);
     }
     keep_proc_entries(files.iter().chain(&devices));
@@ -198,13 +184,8 @@ mod tests {
         [&key, &device].iter().for_each(|file| std::fs::write(file, "x").unwrap());
         let mut gpu = Confinement::new(true);
         gpu.devices.push(device.clone());
-        let exposed = Confinement { readable: vec![dir.path().to_owned()], ..gpu.clone() };
+        gpu.readable.push(dir.path().to_owned());
         let sandboxed_thread = std::thread::spawn(move || {
-            assert!(
-                lock_files(Some(&assets), Some(&exposed))
-                    .unwrap_err()
-                    .contains("move the data directory")
-            );
             let lock = lock_files(Some(&assets), Some(&gpu)).unwrap();
             std::fs::write(&device, "y").unwrap();
             std::fs::read_dir("/usr/lib").unwrap();

@@ -1,7 +1,7 @@
 //! Flushes subnormal numbers to zero while a network is computed.
 //!
 //! Some processors take many times as long for them, so a network could show a record through a round's duration. The
-//! setting belongs to a thread. libtorch computes on the calling thread, including the backward pass on the CPU.
+//! setting belongs to a thread. libtorch computes on the calling thread, including the backward pass.
 
 #![allow(
     unsafe_code,

@@ -34,8 +34,8 @@ fn check_version(found: (u64, u64)) -> Result<(), String> {
     match found {
         REQUIRED_VERSION => Ok(()),
         (found_major, found_minor) => Err(format!(
-            "found libtorch {found_major}.{found_minor}, but this program needs {major}.{minor}: run `pip install \
-             \"torch=={major}.{minor}.*\"`, or set LIBTORCH to a folder with that version"
+            "found libtorch {found_major}.{found_minor}, but this program needs {major}.{minor}: run `tributary \
+             get-libtorch`, which leaves any PyTorch as it is, or set LIBTORCH to a folder with that version"
         )),
     }
 }
@@ -48,6 +48,6 @@ mod tests {
     fn only_the_required_libtorch_version_is_accepted() {
         check().unwrap();
         let error = check_version((2, 12)).unwrap_err();
-        assert!(error.contains("found libtorch 2.12") && error.contains("torch==2.13"));
+        assert!(error.contains("found libtorch 2.12") && error.contains("get-libtorch"));
     }
 }

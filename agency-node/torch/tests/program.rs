@@ -25,6 +25,7 @@ fn process(path: &Path) -> Arc<ProcessPool> {
         path: Some(path.to_owned()),
         compute: Compute::default(),
         assets: None,
+        secrets: Vec::new(),
         timeout: Duration::from_secs(300),
     }))
 }

@@ -115,6 +115,7 @@ impl Fixture {
             path: Some(self.folder.join("trainer")),
             compute,
             assets: Some(self.folder.clone()),
+            secrets: Vec::new(),
             timeout: Duration::from_secs(300),
         }
     }

@@ -1,12 +1,15 @@
 """Enters the transformers trainer's sandbox with the path and system call rules from stdin, and prints what it allows.
 
-    python confined.py FOLDER
+    python confined.py FOLDER [make | runtime]
 
-FOLDER has ``assets/base``, ``key`` and ``device``. Run by agency-node/training/src/remote/python_tests.rs; needs no PyTorch.
+``make`` fills FOLDER with a node's data directory, a home folder and packages, and ``runtime`` reports where those packages
+lie. Run by agency-node/training/src/remote/python_tests.rs; needs no PyTorch.
 """
 
 import ctypes
 import errno
+import importlib.machinery
+import importlib.util
 import json
 import os
 import socket
@@ -16,6 +19,55 @@ import threading
 from pathlib import Path
 
 from tributary.transformers_trainer import sandbox
+from tributary.transformers_trainer.sandbox import modules
+
+FILES = {
+    "device": "x",
+    "node/assets/base": "x",
+    "node/key": "x",
+    "home/.ssh/id": "x",
+    "home/project/editable/__init__.py": "",
+    "store/linked/__init__.py": "import editable, needed, linked.part.inner",
+    "store/linked/part/inner.py": "",
+    "store/linked-1.dist-info/METADATA": "Name: linked\nRequires-Dist: needed\nRequires-Dist: editable\nRequires-Dist: unused; extra == 'a'",
+    "store/needed/__init__.py": "",
+    "store/unused/__init__.py": "",
+    "site/broken.py": "raise RuntimeError('built for another PyTorch')",
+}
+
+#: One package is linked file by file and the others as a whole. Stray links lead to private places.
+LINKS = {
+    **{f"site/{name}": f"store/{name}" for name in ["linked/__init__.py", "linked/part/inner.py", "linked-1.dist-info", "needed", "unused"]},
+    "site/linked/home": "home",
+    "site/linked/key": "node/key",
+    "store/needed/root": ".",
+}
+
+
+class EditableFinder:
+    """Finds a package outside the search path, as the finder of an editable installation does."""
+
+    @staticmethod
+    def find_spec(name, path=None, target=None):
+        return importlib.machinery.PathFinder.find_spec(name, [f"{sys.argv[1]}/home/project"])
+
+
+def make(folder):
+    for name in [*FILES, *LINKS]:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+    for name, text in FILES.items():
+        (folder / name).write_text(text)
+    for name, target in LINKS.items():
+        (folder / name).symlink_to(folder / target)
+
+
+def is_absent(name):
+    """Whether a library seems not to be installed, both to a search and to an import."""
+    try:
+        __import__(name)
+    except ModuleNotFoundError:
+        return importlib.util.find_spec(name) is None
+    return False
 
 
 def attempt(action):
@@ -39,14 +91,23 @@ def change_metadata(path):
 
 
 def main():
-    folder, confinement = Path(sys.argv[1]), json.load(sys.stdin)
-    files = sandbox.lock_files(confinement, str(folder / "assets"))
+    folder, command = Path(sys.argv[1]), sys.argv[2:3]
+    if command == ["make"]:
+        return make(folder)
+    sys.path += [str(folder / name) for name in ["site", "home", "."]]
+    sys.meta_path.append(EditableFinder)
+    used = modules.used_by(["linked"])
+    modules.hide_others(used)
+    if command == ["runtime"]:
+        return print(json.dumps({"version": "", "gpus": 0, "modules": modules.locations(used)}))
+    confinement = json.load(sys.stdin)
+    files = sandbox.lock_files(confinement, str(folder / "node/assets"))
     # This thread starts before the seccomp filter is installed, as the threads of GPU libraries do.
     results, filtered = {}, threading.Event()
 
     def in_thread():
         filtered.wait()
-        results.update({"thread's key": attempt((folder / "key").read_text), "thread's socket": attempt(socket.socket)})
+        results.update({"thread's key": attempt((folder / "node/key").read_text), "thread's socket": attempt(socket.socket)})
 
     thread = threading.Thread(target=in_thread)
     thread.start()
@@ -54,16 +115,20 @@ def main():
     filtered.set()
     thread.join()
     actions = {
-        "base": (folder / "assets/base").read_text,
+        "base": (folder / "node/assets/base").read_text,
         "device": lambda: (folder / "device").write_text("x"),
         "import": lambda: __import__("decimal"),
-        "key": (folder / "key").read_text,
+        "key": (folder / "node/key").read_text,
+        "linked packages": lambda: __import__("linked"),
+        "unused package": (folder / "site/unused/__init__.py").read_text,
+        "home": (folder / "site/linked/home/.ssh/id").read_text,
+        "home's listing": lambda: os.listdir(folder / "home"),
         "listing": lambda: os.listdir(folder),
-        "new file": lambda: (folder / "assets/new").write_text("x"),
-        "changed base": lambda: (folder / "assets/base").write_text("y"),
+        "new file": lambda: (folder / "node/assets/new").write_text("x"),
+        "changed base": lambda: (folder / "node/assets/base").write_text("y"),
         "caller's environment": Path(f"/proc/{os.getppid()}/environ").read_bytes,
-        "mode": lambda: (folder / "key").chmod(0o777),
-        "metadata": lambda: change_metadata(folder / "key"),
+        "mode": lambda: (folder / "node/key").chmod(0o777),
+        "metadata": lambda: change_metadata(folder / "node/key"),
         "socket": socket.socket,
         "socket pair": lambda: socket.socketpair(type=socket.SOCK_DGRAM),
         "program": lambda: subprocess.run([sys.executable, "-V"], check=False),
@@ -71,7 +136,8 @@ def main():
     }
     results.update({name: attempt(action) for name, action in actions.items()})
     possible = sorted(name for name, result in results.items() if result == "possible")
-    print(json.dumps({"files": files, "calls": calls, "tried": len(results), "possible": possible}))
+    absent = [name for name in ["broken", "needed"] if is_absent(name)]
+    return print(json.dumps({"files": files, "calls": calls, "tried": len(results), "possible": possible, "absent": absent}))
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ cuda = types.SimpleNamespace(is_available=lambda: count > 0, device_count=lambda
 COMMAND = """
 from tributary.transformers_trainer import program, runtime
 describe = runtime.describe
-runtime.describe = lambda looks_for_gpu, _: describe(looks_for_gpu, lambda: None)
+runtime.describe = lambda looks_for_gpu, _, packages: describe(looks_for_gpu, lambda: None, packages)
 program.main()
 """
 

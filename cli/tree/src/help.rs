@@ -64,6 +64,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             ("check-config", "Check a scenario and print its plan, without running it"),
             ("report", "Regenerate the report of a results folder"),
             ("convert", "Convert documents, or a SAS, Stata or SPSS file"),
+            ("get-libtorch", "Install the trainer's libtorch beside your own PyTorch"),
             ("completions", "Print a completion script for a shell"),
             ("help", "Print this message or the help of a command"),
         ],

@@ -102,5 +102,5 @@ class Versions(unittest.TestCase):
 
     def test_the_package_asks_for_the_tested_range(self) -> None:
         project = (Path(__file__).parents[3] / "pyproject.toml").read_text(encoding="utf-8")
-        for name in versions.TESTED:
+        for name in [*versions.TESTED, "torch"]:
             self.assertIn(f'"{versions.requirement(name)}"', project)

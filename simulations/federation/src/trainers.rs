@@ -149,7 +149,14 @@ fn launch_settings(library: Library) -> Program {
         Some((path, _)) if library == Library::Libtorch => (Library::Proxy, Some(path.clone())),
         _ => (library, None),
     };
-    Program { library, path, compute: configured_compute(), assets: None, timeout: CALL_TIMEOUT }
+    Program {
+        library,
+        path,
+        compute: configured_compute(),
+        assets: None,
+        secrets: Vec::new(),
+        timeout: CALL_TIMEOUT,
+    }
 }
 
 /// Tells the user where a model is computed, unless that has been said.

@@ -2,7 +2,7 @@
 //!
 //! `cargo xtask` and `tributary demo` share this crate. The crate downloads one pinned file through pip ([`pip`]) and
 //! builds the tables from it ([`prepare()`]). Both commands are interactive, so errors state the remedy. The crate
-//! depends on no other crate of the workspace.
+//! depends on no other crate of the workspace. It also has the other download that both programs share: [`libtorch`].
 
 pub mod archive;
 pub mod cache;
@@ -12,6 +12,7 @@ pub mod digest;
 mod fields;
 pub mod files;
 mod join;
+pub mod libtorch;
 mod manifest;
 pub mod packages;
 pub mod pip;

@@ -20,6 +20,10 @@ use crate::{CancelCheck, files, python};
 const PROGRESS_TEMPLATE: &str =
     "  {prefix:24} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}";
 
+/// The options that select the same wheel whichever Python runs pip.
+const WHEEL_OPTIONS: &str =
+    "--only-binary=:all: --python-version 3.11 --implementation cp --abi cp311";
+
 /// Downloads a package into the dedicated folder `work_dir`, and returns the verified file.
 ///
 /// pip's temporary files also go below `work_dir`, because they may be too large for `/tmp`.
@@ -80,6 +84,33 @@ pub fn download(
     find_verified_file(package, &dest)
 }
 
+/// Installs a wheel with all its dependencies into the folder `target`, and shows pip's output. Only the wheel's version is
+/// pinned, because it chooses its own dependencies. pip's temporary files go into `work_dir`.
+///
+/// # Errors
+/// If pip is missing or fails.
+pub fn install(package: &Package, target: &Path, work_dir: &Path) -> Result<()> {
+    let python = python::find_with_pip().map_err(|problem| {
+        anyhow!("installing {} needs pip, but {problem}", package.requirement())
+    })?;
+    let options = "-m pip install --no-cache-dir --disable-pip-version-check --no-input --no-compile --no-warn-conflicts";
+    let platforms = (5..=28).map(|minor| format!("manylinux_2_{minor}_x86_64"));
+    let platforms = platforms.chain(["manylinux2014_x86_64".to_owned()]);
+    let status = Command::new(&python)
+        .args(options.split(' ').chain(WHEEL_OPTIONS.split(' ')))
+        .args(platforms.map(|platform| format!("--platform={platform}")))
+        .arg("--target")
+        .arg(target)
+        .arg(package.requirement())
+        .env("TMPDIR", work_dir)
+        .status()
+        .with_context(|| format!("cannot start {}", python.display()))?;
+    if !status.success() {
+        bail!("{}", download_failure_message(package, "    (see above)"));
+    }
+    Ok(())
+}
+
 fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ffi::OsString> {
     let common_arguments = "-m pip download --no-deps --no-cache-dir --disable-pip-version-check --no-input --require-hashes";
     let mut args: Vec<std::ffi::OsString> = common_arguments.split(' ').map(Into::into).collect();
@@ -87,9 +118,7 @@ fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ff
         // With `--no-binary=:all:`, pip would also build its build dependencies from source.
         Kind::Source => args.push(format!("--no-binary={}", package.name).into()),
         Kind::Wheel { platform } => {
-            let pins = ["--python-version", "3.11", "--implementation", "cp", "--abi", "cp311"];
-            args.push("--only-binary=:all:".into());
-            args.extend(pins.map(Into::into));
+            args.extend(WHEEL_OPTIONS.split(' ').map(Into::into));
             args.extend(["--platform", platform].map(Into::into));
         }
     }

@@ -28,7 +28,10 @@ pub(super) enum Tool {
     Fips,
     Infrastructure,
     Node,
+    Office,
     Pytorch,
+    #[serde(rename = "pytorch-range")]
+    PytorchRange,
     R,
     Released,
     Services,
@@ -49,7 +52,12 @@ pub(super) fn install(repo: &Repo, tools: &[Tool]) -> Result<Variables> {
             Tool::Fips => variables.push(build_fips_programs(repo)?),
             Tool::Infrastructure => apt::install_infrastructure(repo.root()),
             Tool::Node => apt::install_node(),
+            Tool::Office => apt::install_office(),
             Tool::Pytorch => variables.extend(install_pytorch(repo)?),
+            Tool::PytorchRange => {
+                let interpreters = std::env::join_paths(pytorch::install_range(repo)?)?;
+                variables.push(("TRIBUTARY_RANGE_PYTHONS", interpreters.display().to_string()));
+            }
             Tool::R => apt::install_r(repo.root()),
             Tool::Released => variables.push(super::released::install(repo)?),
             Tool::Services => {

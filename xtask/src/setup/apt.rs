@@ -49,6 +49,16 @@ pub fn install_node() {
     }
 }
 
+/// Installs LibreOffice, which saves the reports for a test of the conversion.
+pub fn install_office() {
+    if !runs("soffice", &["--version"]) {
+        install_if_possible(
+            "LibreOffice, for the test of converted documents",
+            &["libreoffice-writer", "fonts-dejavu-core", "fonts-liberation"],
+        );
+    }
+}
+
 /// Installs R into `target/tools/bin`.
 pub fn install_r(root: &Path) {
     let packages = ["r-base", "r-jsonlite", "r-sandwich", "r-survival"];
@@ -59,7 +69,10 @@ pub fn install_r(root: &Path) {
 /// SeaweedFS, and may have promtool only in the Prometheus server's package, which would start a service if installed.
 pub fn install_infrastructure(root: &Path) {
     if !runs("slurmctld", &["-V"]) {
-        install_if_possible("Slurm, for the test of sweeps on a cluster", &["slurm-wlm"]);
+        install_if_possible(
+            "Slurm, for the tests of sweeps and nodes on a cluster",
+            &["slurm-wlm"],
+        );
     }
     if !(runs("debootstrap", &["--version"]) && runs("qemu-system-x86_64", &["--version"])) {
         install_if_possible(

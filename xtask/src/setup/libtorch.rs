@@ -8,9 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use tributary_flights::libtorch::{TORCH, stamp};
 
-use super::assemble::{self, STAMP, stamp};
-use super::packages::TORCH;
+use super::assemble::{self, STAMP};
 use crate::support::repo::Repo;
 
 /// The result of searching for libtorch.

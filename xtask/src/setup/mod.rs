@@ -7,10 +7,8 @@ pub mod apt;
 mod assemble;
 pub mod environment;
 pub mod libtorch;
-mod packages;
 mod prerequisites;
 pub mod pytorch;
-mod wheel;
 
 use anyhow::Result;
 use clap::Args;

@@ -7,8 +7,10 @@
 use std::path::{Path, PathBuf};
 
 use tributary_daemon::data_dir::lock::{self, Lock};
+use tributary_daemon::machine::host_name;
 
-/// File inside the data directory that is locked; it contains the command name and process ID of the lock's holder.
+/// File inside the data directory that is locked; it contains the command name and process ID of the lock's holder,
+/// and on a second line the boot ID and the name of its machine.
 pub const FILE: &str = "node.lock";
 
 /// Empty file that is locked by the process that may write the budget ledger and the list of datasets.
@@ -44,6 +46,17 @@ pub enum LockError {
         /// The holder's description of itself.
         holder: String,
     },
+    /// A process on another machine holds the directory lock.
+    #[error(
+        "{path} is in use on the machine {host}, and its database cannot be shared between machines: run this command \
+         there (under Slurm, with `srun --overlap --jobid JOB`), or while the node is stopped"
+    )]
+    Elsewhere {
+        /// The data directory.
+        path: PathBuf,
+        /// The name of the holder's machine.
+        host: String,
+    },
     /// A file system error.
     #[error("lock file {path}: {source}")]
     Io {
@@ -71,8 +84,9 @@ impl DirLock {
     /// [`LockError::Held`] names the holder.
     pub fn take(dir: &Path, command: &str) -> Result<Self, LockError> {
         let path = dir.join(FILE);
-        let line = format!("{} (process {})", holder_name(command), std::process::id());
-        match Lock::acquire(&path, TRIES, line.as_bytes()) {
+        let (name, process) = (holder_name(command), std::process::id());
+        let text = format!("{name} (process {process})\n{} {}", boot_id(), host_name());
+        match Lock::acquire(&path, TRIES, text.as_bytes()) {
             Ok(Some(lock)) => match lock_ledger(dir, TRIES)? {
                 Some(ledger) => Ok(Self { _directory: Some(lock), ledger: Some(ledger) }),
                 None => {
@@ -133,12 +147,34 @@ pub fn is_ledger_held(dir: &Path) -> Result<bool, LockError> {
 /// # Errors
 /// Fails if the lock file cannot be accessed.
 pub fn held_by(dir: &Path) -> Result<Option<String>, LockError> {
+    Ok(read_holder(dir)?.map(|text| text.lines().next().unwrap_or(UNKNOWN_HOLDER).to_owned()))
+}
+
+/// Refuses a directory on a shared file system while a process on another machine holds it. SQLite's write-ahead log
+/// coordinates processes through shared memory, so a second machine could damage the budget ledger.
+///
+/// # Errors
+/// [`LockError::Elsewhere`], or if the lock file cannot be accessed.
+pub fn require_same_machine(dir: &Path) -> Result<(), LockError> {
+    let (holder, own) = (read_holder(dir)?.unwrap_or_default(), boot_id());
+    match holder.lines().nth(1).and_then(|machine| machine.split_once(' ')) {
+        Some((boot, host)) if boot != own && !boot.is_empty() && !own.is_empty() => {
+            Err(LockError::Elsewhere { path: dir.to_owned(), host: host.to_owned() })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn read_holder(dir: &Path) -> Result<Option<String>, LockError> {
     let path = dir.join(FILE);
     let content = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
-    Ok(content.map(|content| match String::from_utf8(content) {
-        Ok(description) if !description.is_empty() => description,
-        _ => UNKNOWN_HOLDER.to_owned(),
-    }))
+    Ok(content.map(|content| String::from_utf8(content).unwrap_or_default()))
+}
+
+/// Identifies the running kernel, which containers share although their host names differ. It is empty if it is hidden.
+fn boot_id() -> String {
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
+    id.unwrap_or_default().trim().to_owned()
 }
 
 /// Returns whether a holder is the daemon. An unknown holder is assumed to be the daemon, because the daemon holds the
@@ -170,6 +206,26 @@ mod tests {
         assert!(error.contains("stop the daemon"), "{error}");
         drop(first);
         DirLock::take(dir.path(), "job abandon").unwrap();
+    }
+
+    #[test]
+    fn a_directory_is_refused_only_while_another_machine_holds_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let daemon = DirLock::take(dir.path(), "serve").unwrap();
+        require_same_machine(dir.path()).unwrap();
+        let write = |text: &str| std::fs::write(dir.path().join(FILE), text).unwrap();
+        write("`agency-node serve` (process 7)");
+        require_same_machine(dir.path()).unwrap();
+        write("`agency-node serve` (process 7)\nanother-boot gpu17");
+        let error = require_same_machine(dir.path()).unwrap_err().to_string();
+        assert!(error.contains("machine gpu17"), "{error}");
+        assert_eq!(held_by(dir.path()).unwrap().unwrap(), "`agency-node serve` (process 7)");
+        drop(daemon);
+        // A process that another test has just forked may still share the lock.
+        while held_by(dir.path()).unwrap().is_some() {
+            std::thread::sleep(RETRY_INTERVAL);
+        }
+        require_same_machine(dir.path()).unwrap();
     }
 
     #[test]

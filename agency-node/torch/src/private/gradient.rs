@@ -111,6 +111,7 @@ pub(super) fn backward<T: Borrow<Tensor>>(
     if !loss.requires_grad() {
         return Ok(inputs.iter().map(|_| Tensor::new()).collect());
     }
+    crate::calling_thread::keep_backward_passes();
     Ok(Tensor::f_run_backward(&[loss], inputs, false, false)?)
 }
 

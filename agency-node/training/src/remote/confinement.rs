@@ -2,11 +2,13 @@
 //! this module's lists of system calls and paths.
 //!
 //! The lists are compiled into the libtorch trainer. The transformers trainer receives the lists in the first frame
-//! that is sent to it. That frame also gives both trainers the libraries that their runtime has reported.
+//! that is sent to it. That frame also gives both trainers the modules and libraries that their runtime has reported.
 
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+
+use super::private_paths::PrivatePaths;
 
 #[cfg(target_os = "linux")]
 mod calls {
@@ -152,6 +154,9 @@ pub struct Confinement {
     pub own_calls: Vec<i64>,
     /// System files and folders that a program may read so that it can still load libraries inside the sandbox.
     pub readable: Vec<PathBuf>,
+    /// The paths that were left out of `readable` because they are private. Errors name them.
+    #[serde(default)]
+    pub withheld: Vec<PathBuf>,
     /// Files on which the program may also use `write` and `ioctl`, such as the GPU's device files.
     pub devices: Vec<PathBuf>,
     /// Whether a simulation starts the program. No node's keys then lie beside the folder of base models.
@@ -175,9 +180,18 @@ impl Confinement {
             refused_calls,
             own_calls: calls::SELF_ONLY.into(),
             readable,
+            withheld: Vec::new(),
             devices,
             is_simulation: false,
         }
+    }
+
+    /// Makes `paths` readable too, and then withholds every path that would expose a private one.
+    #[must_use]
+    pub fn opening(self, paths: impl IntoIterator<Item = PathBuf>, private: &PrivatePaths) -> Self {
+        let paths = self.readable.into_iter().chain(paths);
+        let (withheld, readable) = paths.partition(|path| private.is_exposed_by(path));
+        Self { readable, withheld, ..self }
     }
 }
 

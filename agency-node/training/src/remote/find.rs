@@ -23,8 +23,11 @@ const GPU_LIBRARIES: [&str; 2] = ["libtorch_cuda.so", "libtorch_hip.so"];
 /// The Python environment from which a node that was installed from a package takes libtorch.
 const SYSTEM_ENVIRONMENT: &str = "/opt/tributary";
 
-const INSTALL_ADVICE: &str = "run `pip install \"torch==2.13.*\"` in tributary-trainer's Python environment or, with a \
-    Debian package, in a new one at /opt/tributary; or set LIBTORCH to an unpacked libtorch 2.13";
+/// The folder of the trainer's own libtorch, relative to the folder above the programs.
+const OWN_LIBTORCH: &str = "lib/tributary";
+
+const INSTALL_ADVICE: &str = "run `tributary get-libtorch`, which leaves any PyTorch as it is, or set LIBTORCH to an \
+    unpacked libtorch 2.13";
 
 /// A folder with libtorch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,6 +74,12 @@ pub fn transformers_program(configured: Option<&Path>) -> Result<PathBuf, String
     })
 }
 
+/// Returns the folder into which the libtorch trainer at `program` gets its own libtorch. That has either the libraries
+/// themselves or, for a GPU, PyTorch's packages.
+pub fn own_libtorch_folder(program: &Path) -> Option<PathBuf> {
+    Some(program.parent()?.parent()?.join(OWN_LIBTORCH))
+}
+
 fn current_executable() -> Result<PathBuf, String> {
     std::env::current_exe().map_err(|e| format!("cannot determine this program's path: {e}"))
 }
@@ -114,7 +123,8 @@ impl Libtorch {
         let configured = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
         let configured = configured.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
         let prefix = program.parent().and_then(Path::parent);
-        let bundled = prefix.map(|prefix| prefix.join("lib/tributary"));
+        let bundled = own_libtorch_folder(program).into_iter();
+        let bundled = bundled.flat_map(|folder| [folder.join("torch/lib"), folder]);
         let python = prefix.into_iter().chain([system]);
         let python = python.filter_map(|prefix| std::fs::read_dir(prefix.join("lib")).ok());
         let python = python.flatten().flatten().filter(|entry| {
@@ -178,6 +188,8 @@ mod tests {
         assert_eq!(found(None).unwrap().gpu_library(), Some(python.join(GPU_LIBRARIES[1])));
         let bundled = create_folder("venv/lib/tributary", &[CPU_LIBRARY]);
         assert_eq!(found(None).unwrap(), Libtorch { folder: bundled.clone() });
+        let bundled = create_folder("venv/lib/tributary/torch/lib", &[CPU_LIBRARY]);
+        assert_eq!(found(None).unwrap().folder, bundled);
         let configured = create_folder("own/lib", &[CPU_LIBRARY]);
         for variable in [configured.parent().unwrap(), &configured] {
             assert_eq!(found(Some(variable)).unwrap().folder, configured);
@@ -193,7 +205,7 @@ mod tests {
     fn missing_program_or_libtorch_error_gives_the_remedy() {
         let wrong = program(Some(Path::new("/no/such/program"))).unwrap_err();
         assert!(wrong.contains("/no/such/program"), "{wrong}");
-        assert!(missing_libtorch_message(None).contains("pip install"));
+        assert!(missing_libtorch_message(None).contains("tributary get-libtorch"));
         let folder = PathBuf::from("/x/lib");
         let broken = missing_libtorch_message(Some(&Libtorch { folder }));
         assert!(broken.contains("/x/lib") && broken.contains("2.13"), "{broken}");

@@ -12,6 +12,7 @@ mod descent;
 mod environment;
 mod find;
 mod frame;
+mod private_paths;
 mod program;
 mod progress;
 #[cfg(test)]
@@ -32,7 +33,8 @@ pub use call::{Network, Usage};
 pub use client::RemoteTrainer;
 pub use confinement::Confinement;
 pub use environment::inherit_environment;
-pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, transformers_program};
+pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, own_libtorch_folder, transformers_program};
+pub use private_paths::PrivatePaths;
 pub use program::{Library, ProcessPool, Program, TrainerStatus, exec_trainer};
 pub use progress::report_progress;
 pub use runtime::Runtime;

@@ -21,6 +21,7 @@ use super::confinement::Confinement;
 use super::environment::{self, command};
 use super::find::{self, Libtorch};
 use super::frame;
+use super::private_paths::PrivatePaths;
 use super::queue::Queue;
 use super::runtime::{self, Runtime};
 
@@ -73,6 +74,8 @@ pub struct Program {
     pub compute: Compute,
     /// The folder of base models.
     pub assets: Option<PathBuf>,
+    /// A node's data directory and any key outside it, which the sandbox never opens.
+    pub secrets: Vec<PathBuf>,
     /// Maximum time to wait for the trainer's next response or progress report.
     pub timeout: Duration,
 }
@@ -151,15 +154,24 @@ impl Program {
         })
     }
 
-    fn confinement(&self, device: Device) -> Confinement {
+    /// Returns the restrictions of the program at `path`, which follow from its runtime.
+    pub(super) fn confinement(&self, path: &Path, device: Device) -> Confinement {
         let uses_gpu = device == Device::Cuda;
-        let mut confinement = Confinement::new(uses_gpu);
-        confinement.is_simulation = environment::is_inherited();
-        // On the CPU, the libtorch trainer has loaded all its libraries when it enters the sandbox.
-        if uses_gpu || self.library != Library::Libtorch {
-            confinement.readable.extend(self.runtime().unwrap_or_default().readable_paths());
-        }
-        confinement
+        let runtime = match self.library {
+            // This trainer cannot start without its modules. A stored failure may be outdated, or concern only the GPU.
+            Library::Transformers { .. } => self.runtime().or_else(|_| {
+                let command = command(path, &self.compute, None);
+                runtime::ask_again(path, device, self.start_timeout(), command)
+            }),
+            // On the CPU, the libtorch trainer has loaded all its libraries when it enters the sandbox.
+            Library::Libtorch if !uses_gpu => Ok(Runtime::default()),
+            Library::Libtorch | Library::Proxy => self.runtime(),
+        };
+        Confinement { is_simulation: environment::is_inherited(), ..Confinement::new(uses_gpu) }
+            .opening(
+                runtime.unwrap_or_default().readable_paths(),
+                &PrivatePaths::new(&self.secrets),
+            )
     }
 
     fn start_timeout(&self) -> Duration {
@@ -264,6 +276,7 @@ impl ProcessPool {
             path: Some("/no/such/program".into()),
             compute: Compute::default(),
             assets: None,
+            secrets: Vec::new(),
             timeout: Duration::from_secs(60),
         };
         let info = TrainerStatus::default();
@@ -361,7 +374,7 @@ impl Connection {
         let path = program.find()?;
         let gpu = if let Library::Transformers { gpu } = program.library { gpu } else { 0 };
         let compute = Compute { device, ..program.compute };
-        let (libtorch, confinement) = (program.libtorch(&path), program.confinement(device));
+        let (libtorch, confinement) = (program.libtorch(&path), program.confinement(&path, device));
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
@@ -452,6 +465,7 @@ pub fn exec_trainer(compute: &Compute) -> String {
         path: None,
         compute: *compute,
         assets: None,
+        secrets: Vec::new(),
         timeout: START_TIMEOUT,
     };
     let compute = Compute { device: program.device(), ..*compute };

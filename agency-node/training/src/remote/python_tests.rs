@@ -1,15 +1,14 @@
 //! Tests of the transformers trainer's startup before it imports PyTorch. They need only a Python interpreter.
 
 use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{Confinement, Library, ProcessPool, Program};
-use crate::Compute;
+use super::{Library, ProcessPool, Program};
+use crate::compute::{Compute, Device};
 
 fn python_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../python").canonicalize().unwrap()
@@ -24,33 +23,53 @@ fn python() -> Option<String> {
     Some(String::from_utf8(found.ok()?.stdout).unwrap().trim().to_owned())
 }
 
+/// Returns a transformers trainer in `folder` that runs this line of shell with the package's sources.
+fn trainer(folder: &Path, line: &str) -> (Program, PathBuf) {
+    let (path, source) = (folder.join("trainer"), python_folder().join("src"));
+    let script = format!("#!/bin/sh\nPYTHONPATH='{}' exec {line}\n", source.display());
+    // Write the script from a child process, because a file that any thread of this process holds open for writing
+    // cannot be executed.
+    let mut write = Command::new("sh");
+    write.args(["-c", r#"printf %s "$1" > "$0" && chmod +x "$0""#]).arg(&path).arg(script);
+    assert!(write.status().unwrap().success());
+    let program = Program {
+        library: Library::Transformers { gpu: 0 },
+        path: Some(path.clone()),
+        compute: Compute::default(),
+        assets: None,
+        secrets: vec![folder.join("node")],
+        timeout: Duration::from_secs(60),
+    };
+    (program, path)
+}
+
 #[test]
 #[cfg(target_os = "linux")]
 fn sandbox_allows_only_base_models_libraries_and_devices() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
-    std::fs::create_dir(folder.path().join("assets")).unwrap();
-    for file in ["assets/base", "key", "device"] {
-        std::fs::write(folder.path().join(file), "x").unwrap();
-    }
-    let mut confinement = Confinement::new(true);
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/confined.py");
+    let line =
+        format!(r#"'{python}' -B '{}' '{}' "$@""#, script.display(), folder.path().display());
+    let (program, path) = trainer(folder.path(), &line);
+    assert!(Command::new(&path).arg("make").status().unwrap().success());
+    let mut confinement = program.confinement(&path, Device::Cuda);
+    let private = ["", "home", "node/key"].map(|name| folder.path().join(name).canonicalize());
+    assert_eq!(confinement.withheld, private.map(Result::unwrap));
     confinement.devices.push(folder.path().join("device"));
-    let mut command = Command::new(python);
-    command
-        .arg("-B")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/confined.py"))
-        .arg(folder.path());
-    command.env("PYTHONPATH", python_folder().join("src")).env("OMP_NUM_THREADS", "1");
+    let mut command = Command::new(&path);
+    command.env("OMP_NUM_THREADS", "1");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(json!(confinement).to_string().as_bytes()).unwrap();
     // In the script's report, `calls` and `files` are true if system calls and file access are restricted. `tried` is
     // the number of actions that the script attempted in the sandbox, and `possible` lists those that succeeded.
     // `tests/confined.py` defines the actions.
     let found: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
-    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(16)));
+    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(20)));
+    assert_eq!(found["absent"], json!(["broken"]));
     let possible = found["possible"].as_array().unwrap();
     if found["files"] == true {
-        assert_eq!(*possible, ["base", "device", "import"]);
+        assert_eq!(*possible, ["base", "device", "import", "linked packages"]);
     } else {
         println!("skipped in part: this kernel has no Landlock");
         for action in ["mode", "metadata", "socket", "thread's socket", "program", "signal"] {
@@ -63,33 +82,9 @@ fn sandbox_allows_only_base_models_libraries_and_devices() {
 fn missing_python_packages_are_named_with_the_command_that_installs_them() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("trainer");
     // `-S` hides every installed package.
-    let source = python_folder().join("src");
-    let script = format!(
-        "#!/bin/sh\nPYTHONPATH='{}' exec '{python}' -B -S -m tributary.transformers_trainer\n",
-        source.display()
-    );
-    // Write the script from a child process, because a file that any thread of this process holds open for writing
-    // cannot be executed.
-    assert!(
-        Command::new("sh")
-            .args(["-c", "printf %s \"$1\" > \"$0\""])
-            .arg(&path)
-            .arg(script)
-            .status()
-            .unwrap()
-            .success()
-    );
-    std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).unwrap();
-    let (library, compute) = (Library::Transformers { gpu: 0 }, Compute::default());
-    let program = Program {
-        library,
-        path: Some(path),
-        compute,
-        assets: None,
-        timeout: Duration::from_secs(60),
-    };
+    let line = format!("'{python}' -B -S -m tributary.transformers_trainer");
+    let (program, _) = trainer(folder.path(), &line);
     let problem = ProcessPool::new(program).ensure_running().unwrap_err();
     assert!(problem.contains("torch, transformers, peft"), "{problem}");
     assert!(problem.contains("pip install \"tributary-federated[transformers]\""), "{problem}");

@@ -44,12 +44,14 @@ pub struct Runtime {
     /// The shared libraries that PyTorch and the GPU's driver have loaded.
     #[serde(default)]
     pub libraries: BTreeSet<PathBuf>,
+    /// Python's search paths, and the other files and folders in which the trainer's modules really lie.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub modules: BTreeSet<PathBuf>,
 }
 
 impl Runtime {
     /// The `problem` of a libtorch that was built for the CPU.
-    pub const NO_GPU_SUPPORT: &str =
-        "this libtorch has no GPU support: LIBTORCH can name another build";
+    pub const NO_GPU_SUPPORT: &str = "this libtorch has no GPU support: run `tributary get-libtorch --gpu`, or name another build in LIBTORCH";
 
     /// The environment variable that repeats the command `runtime`, for a wrapper script that drops its arguments. Its value
     /// is the device.
@@ -67,7 +69,7 @@ impl Runtime {
             |folder: &&Path| folder.ends_with("lib") || folder.ends_with("lib64");
         let widen =
             |file: &PathBuf| file.parent().filter(is_for_libraries).unwrap_or(file).to_owned();
-        self.libraries.iter().map(widen).collect()
+        self.libraries.iter().map(widen).chain(self.modules.iter().cloned()).collect()
     }
 }
 
@@ -81,19 +83,12 @@ pub(super) fn ask(
     retry_delay: Option<Duration>,
     command: impl Fn() -> Command + Send + 'static,
 ) -> Answer {
-    let device = if device == Device::Cpu { "cpu" } else { "auto" };
-    let (question, path) = ((path.to_owned(), device), path.to_owned());
+    let (question, path) = ((path.to_owned(), device_argument(device)), path.to_owned());
     let answer = {
         let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(answers.entry(question.clone()).or_default())
     };
-    let run = move || {
-        let mut command = command();
-        command.args(["runtime", "--device", device]).env(Runtime::VARIABLE, device);
-        let output = read_output(command, timeout).map_err(|error| error.to_string());
-        let runtime = output.and_then(|output| parse_output(&output));
-        runtime.map_err(|problem| format!("`{} runtime` failed: {problem}", path.display()))
-    };
+    let run = move || ask_again(&path, device, timeout, command());
     let run_first = || {
         let first = run();
         if let Some(delay) = retry_delay.filter(|_| first.is_err()) {
@@ -102,6 +97,24 @@ pub(super) fn ask(
         first
     };
     answer.get_or_init(run_first).clone()
+}
+
+/// As [`ask`], but neither uses nor stores an earlier answer.
+pub(super) fn ask_again(
+    path: &Path,
+    device: Device,
+    timeout: Duration,
+    mut command: Command,
+) -> Answer {
+    let device = device_argument(device);
+    command.args(["runtime", "--device", device]).env(Runtime::VARIABLE, device);
+    let output = read_output(command, timeout).map_err(|error| error.to_string());
+    let runtime = output.and_then(|output| parse_output(&output));
+    runtime.map_err(|problem| format!("`{} runtime` failed: {problem}", path.display()))
+}
+
+fn device_argument(device: Device) -> &'static str {
+    if device == Device::Cpu { "cpu" } else { "auto" }
 }
 
 /// Repeats a question at doubling intervals, and replaces its stored failure with the answer.

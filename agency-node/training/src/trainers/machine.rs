@@ -279,6 +279,7 @@ mod tests {
                 path: Some(path),
                 compute,
                 assets: None,
+                secrets: Vec::new(),
                 timeout: std::time::Duration::from_secs(600),
             }
         };

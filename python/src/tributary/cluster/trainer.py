@@ -18,7 +18,7 @@ from .frames import Frame
 
 NAME = "tributary-trainer"
 #: What it means that a program ends as the dynamic linker does.
-WITHOUT_LIBRARY = 'because libtorch is missing: pip install "tributary-federated[torch]"'
+WITHOUT_LIBRARY = "because libtorch is missing or has another version: run `tributary get-libtorch` on that worker"
 
 
 def find() -> Path:

@@ -8,6 +8,7 @@ from typing import Any, Mapping, Optional
 import torch
 from torch import Tensor, nn
 
+from ..transformers_trainer.versions import TESTED_TORCH, requirement
 from . import check
 from .base import Base
 from .initial import initial
@@ -19,9 +20,6 @@ from .state import copied, unchanged
 from .steps import Steps, tensor_names
 from .target import given_back
 from .trace import steps_of
-
-#: Operators change from one version to the next.
-VERSION = "2.13"
 
 
 def exported(
@@ -86,8 +84,9 @@ def _any_loss(output: Tensor) -> Tensor:
 
 def check_module(module: nn.Module) -> None:
     """Refuses a module whose parameters a job cannot train."""
-    if not torch.__version__.startswith(f"{VERSION}."):
-        warnings.warn(f"export was tested with PyTorch {VERSION}, not {torch.__version__}", stacklevel=4)
+    # Operators change from one version to the next.
+    if not TESTED_TORCH[0] <= tuple(map(int, torch.__version__.split(".")[:2])) <= TESTED_TORCH[1]:
+        warnings.warn(f"export was tested with {requirement('torch')}, not with {torch.__version__}", stacklevel=4)
     if not any(True for _ in module.parameters()):
         raise ExportError("the module has no parameters, so there is nothing to learn")
     half = [name for name, parameter in module.named_parameters() if parameter.dtype != torch.float32]

@@ -65,7 +65,9 @@ class AdaptedModel:
 
 def adapter_gradients(batch: Batch, adapters: Sequence[torch.Tensor], outputs: torch.Tensor, by_outputs: torch.Tensor) -> list[torch.Tensor]:
     """Each example's flat gradient of a loss whose derivative with respect to ``outputs`` is ``by_outputs``."""
-    parts = torch.autograd.grad(outputs, adapters, by_outputs, materialize_grads=True)
+    # Autograd's thread for a GPU could free this pass's tensors after the next has begun, and so exceed the trial's memory.
+    with torch.autograd.set_multithreading_enabled(False):
+        parts = torch.autograd.grad(outputs, adapters, by_outputs, materialize_grads=True)
     gradients = torch.cat([part.reshape(batch.shape.width, -1) for part in parts], dim=1).detach()
     return [gradients[position] for position in batch.examples]
 

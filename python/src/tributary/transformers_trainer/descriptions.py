@@ -14,6 +14,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from .protocol import Refusal
+
 
 def describe(config_text: str, has_labels: bool) -> Any:
     """The section ``model.resolved.architecture`` of a job whose base has this ``config.json``."""
@@ -27,7 +29,11 @@ def describe(config_text: str, has_labels: bool) -> Any:
         from . import architecture
 
         config = architecture.read_config(config_text)
-        described = architecture.describe(config, architecture.choose_task(config, has_labels))
+        try:
+            described = architecture.describe(config, architecture.choose_task(config, has_labels))
+        except (AttributeError, NotImplementedError) as error:
+            reason = architecture.one_line(error)
+            raise Refusal(f"{config.model_type} models are not supported ({reason}): choose another base model") from error
     if path:
         with contextlib.suppress(OSError):
             path.parent.mkdir(parents=True, exist_ok=True)

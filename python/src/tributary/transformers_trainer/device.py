@@ -92,8 +92,12 @@ def _start_gpu(name: str) -> None:
         torch.cuda.set_device(name)
         check_capability(torch.cuda.get_device_capability(name), torch.cuda.get_arch_list())
         torch.use_deterministic_algorithms(True)
+        if torch.version.hip:
+            # This turns off AMD's MIOpen, which needs a writable cache. PyTorch then uses its own convolutions.
+            torch.backends.cudnn.enabled = False
         square = torch.ones(8, 8, device=name, requires_grad=True)
-        (square @ square).sum().backward()
+        with torch.autograd.set_multithreading_enabled(False):
+            (square @ square).sum().backward()
     except RuntimeError as error:
         driver = (
             f"ROCm {torch.version.hip}, and that this user may open /dev/kfd and /dev/dri"

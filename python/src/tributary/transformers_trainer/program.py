@@ -13,16 +13,20 @@ import sys
 import tempfile
 import threading
 import traceback
-from collections.abc import Mapping
+import types
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from . import descriptions, runtime, sandbox
 from .protocol import VERSION, Channel, Refusal
+from .sandbox import modules
 from .versions import require_packages
 
 NAME = "tributary-transformers-trainer"
 PACKAGES = ["torch", "transformers", "peft", "accelerate", "safetensors"]
+#: The package that only the precision ``4bit`` needs.
+QUANTISER = "bitsandbytes"
 
 ENVIRONMENT = {
     "HF_HUB_OFFLINE": "1",
@@ -36,6 +40,8 @@ ENVIRONMENT = {
     "USER": "tributary",
     # Some operations would otherwise compile a Triton kernel, for which the sandbox has no compiler.
     "TORCH_DISABLE_NATIVE_JIT": "1",
+    # PyTorch would otherwise import every installed plug-in for other devices.
+    "TORCH_DEVICE_BACKEND_AUTOLOAD": "0",
     # cuBLAS is deterministic only with a fixed workspace.
     "CUBLAS_WORKSPACE_CONFIG": ":4096:8",
 }
@@ -67,9 +73,12 @@ def main() -> int:
     # If they could import `kernels`, transformers and bitsandbytes would download and run kernels from the model hub.
     sys.modules["kernels"] = None  # type: ignore[assignment]
     logging.getLogger("bitsandbytes").setLevel(logging.ERROR)
+    # Python searches the script's folder or the working directory first. Neither has modules, and either may have secrets.
+    own = {os.path.dirname(os.path.realpath(sys.argv[0])), os.getcwd(), ""}
+    sys.path[:] = [path for path in sys.path if path not in own]
     try:
         if args.command == "runtime":
-            print(json.dumps(runtime.describe(args.device != "cpu", lambda: require_packages(PACKAGES))))
+            print(json.dumps(runtime.describe(args.device != "cpu", lambda: _use(PACKAGES), [*PACKAGES, QUANTISER])))
             return 0
         return _describe(args.labels) if args.command else _serve()
     except Refusal as refusal:
@@ -77,10 +86,20 @@ def main() -> int:
         return 1
 
 
+def _use(packages: Sequence[str]) -> None:
+    """Checks that these packages are installed, and hides the libraries that they do not require."""
+    require_packages(packages)
+    modules.hide_others(modules.used_by(packages))
+
+
 def _describe(has_labels: bool) -> int:
     text = sys.stdin.read()
-    require_packages(PACKAGES)
-    print(json.dumps(descriptions.describe(text, has_labels)))
+    _use(PACKAGES)
+    try:
+        print(json.dumps(descriptions.describe(text, has_labels)))
+    except (ImportError, OSError, RuntimeError) as error:
+        traceback.print_exc()
+        raise Refusal(_explain(error, [])) from error
     return 0
 
 
@@ -103,7 +122,7 @@ def _serve() -> int:
         return 1
     except (ImportError, OSError, RuntimeError) as error:
         traceback.print_exc()
-        channel.write({"Failed": f'{error!r}: reinstall with `pip install "tributary-federated[transformers]"`'})
+        channel.write({"Failed": _explain(error, start["confinement"]["withheld"])})
         return 1
     threading.Thread(target=_exit_with_caller, args=(lifeline,), daemon=True).start()
     channel.write({"Ready": ready})
@@ -113,12 +132,9 @@ def _serve() -> int:
 
 def _start(start: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
     """Enters the sandbox and opens the device. Returns the server, and the fields of the ``Ready`` message."""
-    if start["version"] != VERSION or "confinement" not in start:
+    if start["version"] != VERSION or "withheld" not in start.get("confinement", {}):
         raise Refusal("the trainer's version differs from that of the program that started it: install both from one release")
-    require_packages(PACKAGES + ["bitsandbytes"] * (start["compute"]["precision"] == "4bit"))
-    # Python searches the script's folder or the working directory first. Neither has modules, and either may have secrets.
-    own = {os.path.dirname(os.path.realpath(sys.argv[0])), os.getcwd(), ""}
-    sys.path[:] = [path for path in sys.path if path not in own]
+    _use(PACKAGES + [QUANTISER] * (start["compute"]["precision"] == "4bit"))
     _prepare_imports()
     files_are_locked = sandbox.lock_files(start["confinement"], start["assets"])
     from .device import open_device
@@ -127,6 +143,22 @@ def _start(start: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
     device = open_device(start["compute"], start["gpu"])
     confined = sandbox.describe(files_are_locked, sandbox.filter_calls(start["confinement"]), device.is_gpu)
     return Server(device), {"device": device.describe(), "sandbox": confined, "gpus": device.visible_gpus}
+
+
+def _explain(error: BaseException, withheld: Sequence[str]) -> str:
+    """Names the first cause of a failed start, which transformers hides behind the name of a class, and its remedy."""
+    while error.__cause__:
+        error = error.__cause__
+    files = [frame.filename for frame in traceback.extract_tb(error.__traceback__) if os.path.isabs(frame.filename)]
+    problem = " ".join(f"{type(error).__name__}: {error}".split()) + (f" (in {files[-1]})" if files else "")
+    if withheld and isinstance(error, (ImportError, PermissionError)):
+        return (
+            f"{problem}. The sandbox does not open {', '.join(withheld)}, because that would expose a home folder or the "
+            "node's data and keys: keep Python's modules and libraries in a folder of their own"
+        )
+    if isinstance(error, PermissionError):
+        return f"{problem}. The sandbox opens only what `{NAME} runtime` reports: restart the node if the packages have changed"
+    return f"{problem}. `{sys.executable} -m pip check` lists the packages that are missing or do not match"
 
 
 def _prepare_imports() -> None:
@@ -138,6 +170,10 @@ def _prepare_imports() -> None:
     sys.pycache_prefix = None
     # The real `find_library` would run ldconfig and a compiler. Its callers fall back on a library's usual name.
     ctypes.util.find_library = lambda name: None
+    # Older versions of PyTorch write a module for remote calls into a temporary folder. The trainer makes no such calls.
+    instantiator = types.ModuleType("torch.distributed.nn.jit.instantiator")
+    vars(instantiator)["instantiate_non_scriptable_remote_module_template"] = lambda: None
+    sys.modules[instantiator.__name__] = instantiator
 
 
 def _exit_with_caller(lifeline: socket.socket) -> None:

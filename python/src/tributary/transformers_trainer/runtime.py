@@ -1,4 +1,4 @@
-"""Answers the command ``runtime``: PyTorch's version, its GPUs, and the libraries that a sandbox must leave readable.
+"""Answers the command ``runtime``: PyTorch's version, its GPUs, and the modules and libraries that a sandbox must leave readable.
 
 Importing PyTorch takes seconds, so it is skipped for a self-contained wheel that cannot have a GPU.
 """
@@ -15,18 +15,19 @@ import re
 import runpy
 import sys
 import warnings
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from .protocol import Refusal
+from .sandbox import modules
 
 #: Standard modules that load shared libraries, which a cluster's Python keeps outside the system's folders.
 LINKED_MODULES = ["bz2", "decimal", "lzma", "pyexpat", "sqlite3", "ssl", "uuid", "zlib"]
 
 
-def describe(looks_for_gpu: bool, check_packages: Callable[[], None]) -> dict[str, Any]:
-    """The answer to the command. ``check_packages`` raises a ``Refusal`` if the trainer cannot run."""
+def describe(looks_for_gpu: bool, check_packages: Callable[[], None], packages: Sequence[str]) -> dict[str, Any]:
+    """The answer for a trainer that may import ``packages``. ``check_packages`` raises a ``Refusal`` if it cannot run."""
     spec = importlib.util.find_spec("torch")
     if spec is None or spec.origin is None:
         check_packages()
@@ -39,11 +40,14 @@ def describe(looks_for_gpu: bool, check_packages: Callable[[], None]) -> dict[st
     except Refusal as refusal:
         # The libtorch trainer can still use this PyTorch.
         return {**answer, "refusal": str(refusal)}
-    _import_available(LINKED_MODULES if _is_self_contained() else [*LINKED_MODULES, "torch", "peft"])
+    search_path = sys.path.copy()
+    _import_available(LINKED_MODULES if _is_self_contained() else [*LINKED_MODULES, *packages])
     if looks_for_gpu:
         obstacle = None if "torch" in sys.modules else _find_obstacle(build)
         answer["gpus"], answer["problem"] = (0, obstacle) if obstacle else _count_gpus()
-    return {**answer, "libraries": _loaded_libraries()}
+    # Some versions of PyTorch add a temporary folder.
+    sys.path[:] = search_path
+    return {**answer, "libraries": _loaded_libraries(), "modules": modules.locations(modules.used_by(packages))}
 
 
 def _is_self_contained() -> bool:
@@ -57,7 +61,7 @@ def _is_self_contained() -> bool:
 def _import_available(names: Iterable[str]) -> None:
     for name in names:
         # If the trainer needs the module, its start reports the error.
-        with contextlib.suppress(ImportError):
+        with contextlib.suppress(Exception):
             importlib.import_module(name)
 
 
@@ -90,8 +94,8 @@ def _count_gpus() -> tuple[int, str | None]:
 
 
 def _loaded_libraries() -> list[str]:
-    """The shared libraries of this process outside Python's own folders, which the sandbox allows anyway."""
+    """The shared libraries of this process outside Python's search path, which is reported as a whole."""
     maps = Path("/proc/self/maps")
     text = maps.read_text(encoding="utf-8", errors="replace") if maps.exists() else ""
-    own = tuple(os.path.realpath(folder) + os.sep for folder in sys.path[1:])
+    own = tuple(os.path.realpath(folder) + os.sep for folder in sys.path)
     return sorted({file for file in re.findall(r"(?m)/.*\.so[.\w]*$", text) if not file.startswith(own)})

@@ -15,8 +15,9 @@ MIN_PYTHON = (3, 11)
 #: The oldest and the newest tested release of each library whose internals the trainer uses, with all their patches.
 TESTED = {"transformers": ((5, 24), (5, 27)), "peft": ((0, 21), (0, 22))}
 
-#: With an older PyTorch, transformers disables its models.
-MIN_TORCH = (2, 6)
+#: The same for PyTorch. With an older one, transformers disables its models. A newer one is accepted, because a cluster may
+#: offer no other.
+TESTED_TORCH = (2, 6), (2, 16)
 
 
 def require_packages(names: Sequence[str]) -> None:
@@ -33,10 +34,10 @@ def require_packages(names: Sequence[str]) -> None:
             f'`{install} "tributary-federated[transformers]"`'
         )
     # A PyTorch that was built in place may have no metadata.
-    if (found := _release("torch")) and found < MIN_TORCH:
+    if (found := _release("torch")) and found < TESTED_TORCH[0]:
         raise Refusal(
-            f"the transformers trainer needs PyTorch {_text(MIN_TORCH)} or newer, but {_text(found)} is installed: run "
-            f'`{install} "torch==2.13.*"`'
+            f"the transformers trainer needs PyTorch {_text(TESTED_TORCH[0])} or newer, but {_text(found)} is installed: run "
+            f'`{install} "{requirement("torch")}"`'
         )
     for name, (oldest, newest) in TESTED.items():
         if not oldest <= (found := _release(name)) <= newest:
@@ -48,7 +49,7 @@ def require_packages(names: Sequence[str]) -> None:
 
 def requirement(name: str) -> str:
     """The tested versions of a library, as pip reads them."""
-    oldest, (major, minor) = TESTED[name]
+    oldest, (major, minor) = TESTED_TORCH if name == "torch" else TESTED[name]
     return f"{name}>={_text(oldest)},<{major}.{minor + 1}"
 
 

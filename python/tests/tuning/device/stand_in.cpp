@@ -186,7 +186,9 @@ void count_backward_pass() {
 
 void run_on_host(const c10::OperatorHandle& op, torch::jit::Stack* stack) {
   // Autograd's device thread can free a pass's gradients after the next pass has begun, so the peak would depend on scheduling.
-  c10::AutogradState::get_tls_state().set_multithreading_enabled(false);
+  TORCH_CHECK(
+      torch::autograd::get_current_graph_task_id() < 0 || !c10::AutogradState::get_tls_state().get_multithreading_enabled(),
+      "a backward pass has left the calling thread");
   const c10::FunctionSchema& schema = op.schema();
   const Tensors arguments = find_tensors(torch::jit::last(*stack, schema.arguments().size()));
   meters.waits += check_call(op, arguments);

@@ -53,6 +53,10 @@ class StandIn(unittest.TestCase):
         METERS.capacity = METERS.held + 3999
         self.assertRaises(torch.OutOfMemoryError, values.clone)
 
+    def test_it_refuses_a_backward_pass_on_another_thread(self) -> None:
+        values = torch.ones(4, device="cuda", requires_grad=True)
+        self.assertRaisesRegex(RuntimeError, "calling thread", (values * values).sum().backward)
+
 
 class Passes(unittest.TestCase):
     def check(self, name: str) -> None:

@@ -1,8 +1,9 @@
 """Confines the trainer with Landlock and seccomp, as the libtorch trainer confines itself.
 
-The parent process sends both trainers the same lists of system calls and system files. File access is restricted before
-PyTorch is imported, because Landlock does not restrict threads that exist already. System calls are filtered after the GPU
-is opened, and before the first record arrives.
+The parent process sends both trainers the same lists of system calls and system files. It adds the places that ``modules``
+has reported, except those that would expose a home folder or a node's keys. File access is restricted before PyTorch is
+imported, because Landlock does not restrict threads that exist already. System calls are filtered after the GPU is opened,
+and before the first record arrives.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from .protocol import Refusal
+from ..protocol import Refusal
 
 # From <linux/landlock.h>. The system calls have the same numbers on every architecture.
 CREATE_RULESET, ADD_RULE, RESTRICT_SELF = 444, 445, 446
@@ -42,21 +43,12 @@ def lock_files(confinement: Mapping[str, Any], assets: str | None) -> bool:
         return False
     if len(os.listdir("/proc/self/task")) > 1:
         raise Refusal("a thread was started before the sandbox: remove the .pth or sitecustomize file that starts it")
-    libraries = [Path(path).resolve() for path in (*confinement["readable"], *_python_folders())]
-    models = _model_files(assets)
-    # The parent of the base model folder is the node's data directory, which holds its private keys.
-    exposed = [folder for folder in libraries if models and Path(assets or "").parent.resolve().is_relative_to(folder)]
-    if exposed and not confinement.get("is_simulation"):
-        raise Refusal(
-            f"the data directory lies in {exposed[0]}, which the trainer must read: move the data directory elsewhere, "
-            "or remove that folder from PYTHONPATH and LD_LIBRARY_PATH"
-        )
     handled = (1 << FILE_RIGHTS.get(version, 16)) - 1
     # Landlock also restricts TCP from ABI version 4, and abstract sockets and signals from version 6.
     attributes = struct.pack("QQQ", handled, 3 * (version >= 4), 3 * (version >= 6))
     ruleset = _checked(_call(CREATE_RULESET, attributes, len(attributes), 0))
     try:
-        _allow(ruleset, [*libraries, *models], READ_FILE | READ_DIR)
+        _allow(ruleset, [*map(Path, confinement["readable"]), *_model_files(assets)], READ_FILE | READ_DIR)
         _allow(ruleset, map(Path, confinement["devices"]), (READ_FILE | WRITE_FILE | TRUNCATE | IOCTL_DEV) & handled)
         _forbid_new_privileges()
         _checked(_call(RESTRICT_SELF, ruleset, 0))
@@ -86,12 +78,6 @@ def describe(files_are_locked: bool, calls_are_filtered: bool, uses_gpu: bool) -
     if not files_are_locked and sys.platform == "linux":
         raise Refusal("neither Landlock nor seccomp is available, so the trainer cannot be confined: allow one of them")
     return f"{files}; network and other programs are not restricted"
-
-
-def _python_folders() -> list[str]:
-    """Where modules and shared libraries lie."""
-    folders = [*sys.path, *os.environ.get("LD_LIBRARY_PATH", "").split(os.pathsep), os.path.join(sys.base_prefix, "lib")]
-    return [folder for folder in folders if os.path.isabs(folder)]
 
 
 def _model_files(assets: str | None) -> list[Path]:

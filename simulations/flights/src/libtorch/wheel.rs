@@ -8,11 +8,11 @@ use anyhow::{Context, Result, bail};
 use indicatif::ProgressBar;
 use zip::ZipArchive;
 
-use crate::support::interrupt;
+use crate::CancelCheck;
 
 /// Files to extract, and their destination below the output folder.
 #[derive(Debug, Clone, Copy)]
-pub enum WheelEntry {
+pub(super) enum WheelEntry {
     /// One file. The fields are its path in the archive and its path in the output folder.
     File(&'static str, &'static str),
     /// All files below a folder. The fields are the folder's path in the archive (ending in `/`) and its path in the
@@ -34,7 +34,13 @@ impl WheelEntry {
 
 /// Extracts the files that `picks` select, and returns their number. Fails if a pick matches nothing. The progress bar
 /// counts extracted bytes.
-pub fn unpack(wheel: &Path, picks: &[WheelEntry], out: &Path, bar: &ProgressBar) -> Result<usize> {
+pub(super) fn unpack(
+    wheel: &Path,
+    picks: &[WheelEntry],
+    out: &Path,
+    bar: &ProgressBar,
+    check_cancelled: CancelCheck,
+) -> Result<usize> {
     let file = File::open(wheel).with_context(|| format!("cannot open {}", wheel.display()))?;
     let mut archive = ZipArchive::new(file)
         .with_context(|| format!("{} is not a zip archive", wheel.display()))?;
@@ -61,7 +67,7 @@ pub fn unpack(wheel: &Path, picks: &[WheelEntry], out: &Path, bar: &ProgressBar)
     }
     bar.set_length(total);
     for (index, target) in &chosen {
-        interrupt::check()?;
+        check_cancelled()?;
         let mut entry = archive.by_index(*index).context("damaged archive")?;
         write_file(&mut entry, target, bar)
             .with_context(|| format!("cannot write {} (is the disk full?)", target.display()))?;
@@ -103,7 +109,7 @@ mod tests {
         let out = dir.path().join("out");
         let picks =
             [WheelEntry::File("t/lib/a.so", "lib/a.so"), WheelEntry::Tree("t/inc/", "include")];
-        let count = unpack(&wheel, &picks, &out, &ProgressBar::hidden()).unwrap();
+        let count = unpack(&wheel, &picks, &out, &ProgressBar::hidden(), || Ok(())).unwrap();
         assert_eq!(count, 2);
         assert_eq!(fs::read_to_string(out.join("lib/a.so")).unwrap(), "A");
         assert_eq!(fs::read_to_string(out.join("include/x/y.h")).unwrap(), "Y");
@@ -115,7 +121,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let wheel = wheel(dir.path(), &[("a", "A")]);
         let picks = [WheelEntry::File("a", "a"), WheelEntry::File("b", "b")];
-        let error = unpack(&wheel, &picks, dir.path(), &ProgressBar::hidden()).unwrap_err();
+        let error =
+            unpack(&wheel, &picks, dir.path(), &ProgressBar::hidden(), || Ok(())).unwrap_err();
         assert!(error.to_string().contains(r#"File("b", "b")"#), "{error}");
     }
 
@@ -124,8 +131,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let wheel = wheel(dir.path(), &[("inc/ok.h", "ok"), ("inc/../../evil.h", "evil")]);
         let out = dir.path().join("deep").join("out");
-        unpack(&wheel, &[WheelEntry::Tree("inc/", "include")], &out, &ProgressBar::hidden())
-            .unwrap();
+        unpack(
+            &wheel,
+            &[WheelEntry::Tree("inc/", "include")],
+            &out,
+            &ProgressBar::hidden(),
+            || Ok(()),
+        )
+        .unwrap();
         assert!(out.join("include/ok.h").is_file());
         for stray in [dir.path().join("evil.h"), dir.path().join("deep/evil.h")] {
             assert!(!stray.exists(), "{}", stray.display());

@@ -1,0 +1,56 @@
+//! `tributary get-libtorch`: gives the libtorch trainer its own libtorch, and leaves the user's PyTorch as it is.
+
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result, ensure};
+use tributary_flights::libtorch::{self, TORCH, Workspace};
+use tributary_flights::{files, pip};
+use tributary_training::Compute;
+use tributary_training::compute::Device;
+use tributary_training::remote::{self, Library, Program};
+
+/// Installs libtorch beside the trainer, in place of an earlier copy, and checks that the trainer loads it.
+pub(crate) fn install(for_gpu: bool) -> Result<()> {
+    ensure!(
+        cfg!(all(target_os = "linux", target_arch = "x86_64")),
+        "libtorch can be installed on x86-64 Linux only: set LIBTORCH to an unpacked libtorch {}",
+        TORCH.version
+    );
+    let trainer = remote::installed_program().map_err(Error::msg)?;
+    let home = remote::own_libtorch_folder(&trainer)
+        .with_context(|| format!("{} must lie in a folder such as `bin`", trainer.display()))?;
+    let work = Workspace::create(&home.with_extension("partial"))
+        .context("run this command as the owner of the installation, for example with sudo")?;
+    let out = work.path().join("libtorch");
+    if for_gpu {
+        pip::install(&TORCH, &out, work.path())?;
+        work.finish(&out, &home)?;
+    } else {
+        libtorch::fetch(&work, &out, false, || Ok(()))?;
+        let libraries = out.join("lib");
+        // The trainer may name libtorch.so, but takes no symbol from it.
+        std::os::unix::fs::symlink("libtorch_cpu.so", libraries.join("libtorch.so"))?;
+        files::rename(&out.join("licenses"), &libraries.join("licenses"))?;
+        work.finish(&libraries, &home)?;
+    }
+
+    let program = Program {
+        library: Library::Libtorch,
+        path: Some(trainer),
+        compute: Compute { device: Device::Auto, ..Compute::default() },
+        assets: None,
+        secrets: Vec::new(),
+        timeout: Duration::MAX,
+    };
+    let installed = format!("libtorch {} is installed in {}", TORCH.version, home.display());
+    let is_overridden = std::env::var_os("LIBTORCH").is_some_and(|value| !value.is_empty());
+    let remedy = if is_overridden { "; unset LIBTORCH, which takes precedence" } else { "" };
+    let runtime = program.runtime().map_err(Error::msg);
+    let runtime =
+        runtime.with_context(|| format!("{installed}, but the trainer does not start{remedy}"))?;
+    println!(
+        "{installed}{remedy}. GPUs that the trainer finds here: {}. Restart a running node.",
+        runtime.gpus
+    );
+    Ok(())
+}
