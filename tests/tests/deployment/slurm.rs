@@ -1,6 +1,6 @@
-//! Runs a sweep on a local Slurm controller and node, from Debian's `slurm-wlm`.
+//! Runs a sweep and an agency's node on a local Slurm controller and node, from Debian's `slurm-wlm`.
 //!
-//! One task is killed and must run again. The test is skipped without Slurm or the permission to run a Slurm node.
+//! The tests are skipped without Slurm or the permission to run a Slurm node.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -9,10 +9,14 @@ use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use serde_json::Value;
+use tributary_job::AttemptKind;
 use tributary_tests::binaries::{self, Program};
 use tributary_tests::call::{call, call_within};
-use tributary_tests::{JOB_TIMEOUT, Process, SHORT_TIMEOUT, eventually, root};
+use tributary_tests::lossy::LossyRelay;
+use tributary_tests::{Federation, JOB_TIMEOUT, Job, Process, SHORT_TIMEOUT, eventually, root};
 
 /// The template of `slurm.conf`, in which `HERE` is replaced with the test's folder and `PORT1` and `PORT2` with free
 /// ports. Both daemons listen on loopback. `auth/none` trusts all local users while the test runs.
@@ -46,6 +50,21 @@ struct Slurm {
 }
 
 impl Slurm {
+    /// Prints "skipped" if it is not.
+    fn is_available() -> bool {
+        // Search the `PATH` instead of running the programs: without a configuration, even `sbatch -V` looks for a cluster
+        // on the network.
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let has_slurm = ["sbatch", "slurmctld", "slurmd"]
+            .iter()
+            .all(|name| std::env::split_paths(&path).any(|folder| folder.join(name).is_file()));
+        let is_available = has_slurm && fs::metadata("/proc/self").unwrap().uid() == 0;
+        if !is_available {
+            println!("skipped: needs Slurm (Debian: slurm-wlm), and root for its node");
+        }
+        is_available
+    }
+
     fn start(folder: &Path) -> Self {
         let mut text = CONFIGURATION.replace("HERE", folder.to_str().unwrap());
         let free = ["PORT1", "PORT2"].map(|name| (name, TcpListener::bind("127.0.0.1:0").unwrap()));
@@ -81,6 +100,21 @@ impl Slurm {
     fn queue(&self) -> String {
         call(&mut self.command("squeue", &["-h", "-r", "-o", "%i %T"])).ok()
     }
+
+    /// Waits until a job is requeued.
+    fn wait_for_requeue(&self, job: &str) {
+        eventually("the Slurm job is requeued", JOB_TIMEOUT, || {
+            std::thread::sleep(Duration::from_millis(500));
+            let queue = self.queue();
+            if queue.contains(&format!("{job} PENDING")) { Ok(()) } else { Err(queue) }
+        });
+    }
+
+    /// Starts a requeued job without Slurm's delay of two minutes.
+    fn start_now(&self, job: &str) {
+        call(&mut self.command("scontrol", &["update", &format!("jobid={job}"), "starttime=now"]))
+            .ok();
+    }
 }
 
 impl Drop for Slurm {
@@ -92,7 +126,7 @@ impl Drop for Slurm {
             if queued_jobs.is_ok_and(|queued_jobs| queued_jobs.stdout.is_empty()) {
                 break;
             }
-            std::thread::sleep(std::time::Duration::from_millis(100));
+            std::thread::sleep(Duration::from_millis(100));
         }
     }
 }
@@ -110,14 +144,7 @@ fn find_pid(folder: &Path, ending: &str) -> Option<String> {
 #[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
-    // Search the `PATH` instead of running the programs: without a configuration, even `sbatch -V` looks for a cluster
-    // on the network.
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let has_slurm = ["sbatch", "slurmctld", "slurmd"]
-        .iter()
-        .all(|name| std::env::split_paths(&path).any(|folder| folder.join(name).is_file()));
-    if !has_slurm || fs::metadata("/proc/self").unwrap().uid() != 0 {
-        println!("skipped: needs Slurm (Debian: slurm-wlm), and root for its node");
+    if !Slurm::is_available() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -140,14 +167,9 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
         find_pid(folder.path(), "--task 1/2").ok_or_else(|| slurm.queue())
     });
     call(Command::new("kill").args(["-KILL", &task_pid])).ok();
-    // Slurm delays a requeued job by two minutes, so reset the task's start time below.
     let task = format!("{array_job_id}_1");
-    eventually("the killed task is requeued", SHORT_TIMEOUT, || {
-        let queue = slurm.queue();
-        if queue.contains(&format!("{task} PENDING")) { Ok(()) } else { Err(queue) }
-    });
-    let start_now = ["update", &format!("jobid={task}"), "starttime=now"];
-    call(&mut slurm.command("scontrol", &start_now)).ok();
+    slurm.wait_for_requeue(&task);
+    slurm.start_now(&task);
     eventually("the sweep has finished", JOB_TIMEOUT, || {
         let queue = slurm.queue();
         if queue.is_empty() { Ok(()) } else { Err(queue) }
@@ -163,4 +185,90 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     let mut rerun = Command::new(binaries::path(Program::Simulate));
     rerun.args(["sweep", "--trainer", "reference", "--out"]).arg(&out).arg(&file);
     assert!(call_within(&mut rerun, JOB_TIMEOUT).ok().contains(read("results.md").trim_end()));
+}
+
+/// A slow link makes each round take seconds, so the job outlasts three time limits on any machine. A fourth allocation is
+/// pre-empted in the middle of an upload.
+#[test]
+#[ignore = "slow: `cargo xtask test --all` runs it"]
+fn slurm_requeues_a_node_until_its_job_is_done_within_the_planned_epsilon() {
+    const ROUNDS: u32 = 60;
+    if !Slurm::is_available() {
+        return;
+    }
+    // The queue takes longer than the aggregator waits, so the job is held between allocations.
+    let mut federation = Federation::configured(&["lab", "north", "south"], |_, text| {
+        Some(text.replace("rejoin_seconds = 3600", "rejoin_seconds = 1"))
+    });
+    let (link, url) =
+        (LossyRelay::to(federation.aggregator.address()), federation.aggregator.url());
+    federation.node("lab").edit("node.toml", |text| text.replace(&url, &link.url()));
+    federation.nodes[1..].iter_mut().for_each(|node| node.serve());
+    let (aggregator, lab) = (&federation.aggregator, &federation.nodes[0]);
+    let slurm = Slurm::start(federation.root());
+    let mut sbatch =
+        slurm.command("sbatch", &["--parsable", "--time=1", "--signal=B:USR1@20", "--output"]);
+    sbatch
+        .arg(federation.root().join("allocations.log"))
+        .arg(root().join("deploy/slurm/agency-node.sbatch"));
+    let path = format!("{}:{}", binaries::folder().display(), std::env::var("PATH").unwrap());
+    let allocation = call(sbatch.arg(lab.dir()).env("PATH", path)).last_line();
+    aggregator.wait_for_catalogue(&federation.agencies());
+
+    // An upload of about 90 kB takes three seconds, so a minute has at most 20 rounds.
+    link.limit(30_000);
+    let job = aggregator.submit(&Job { hidden: "[4000]".into(), ..federation.job(ROUNDS) });
+    let wait_in_queue = || {
+        slurm.wait_for_requeue(&allocation);
+        let is_held = |status: &Value| status["held_since"].is_string();
+        aggregator.wait_until(&job, "held", JOB_TIMEOUT, is_held)["round"].as_u64().unwrap()
+    };
+    let mut round = wait_in_queue();
+    let reserved = lab.budget("toy")["committed"].as_f64().unwrap();
+    for _ in 0..2 {
+        slurm.start_now(&allocation);
+        let earlier = std::mem::replace(&mut round, wait_in_queue());
+        println!("an allocation has advanced the job from round {earlier} to {round}");
+        assert!(0 < earlier && earlier < round);
+    }
+
+    // Now an upload takes longer than the node's `drain_seconds`.
+    link.limit(3_000);
+    let paid_attempts = || -> Vec<Value> {
+        let charged =
+            lab.ledger_entries().into_iter().filter(|entry| entry.kind == "budget-charged");
+        let charges = charged.map(|entry| entry.body["charge"].clone());
+        charges.filter(|charge| charge["kind"] == "training" && charge["empty"] != true).collect()
+    };
+    let earlier = paid_attempts().len();
+    slurm.start_now(&allocation);
+    let interrupted = eventually("the node has paid for an attempt", JOB_TIMEOUT, || {
+        std::thread::sleep(Duration::from_millis(500));
+        paid_attempts().get(earlier).cloned().ok_or_else(|| slurm.queue())
+    });
+    call(&mut slurm.command("scontrol", &["requeue", &allocation])).ok();
+    wait_in_queue();
+    link.limit(0);
+    slurm.start_now(&allocation);
+    aggregator.wait_until_done(&job);
+
+    let (evidence, paid) = (federation.evidence(&job), paid_attempts());
+    assert!(paid.contains(&interrupted), "the interrupted attempt stays charged");
+    let closed = &evidence.rounds[interrupted["round"].as_u64().unwrap() as usize];
+    assert_eq!(closed.attempt_kind, AttemptKind::Empty, "its round is not repeated");
+    let planned = evidence.job.plan().epsilon().unwrap().unwrap().epsilon;
+    let spent = lab.settled_budget("toy")["spent"].as_f64().unwrap();
+    println!(
+        "{} rounds paid for; epsilon: {planned} planned, {reserved} reserved, {spent} spent",
+        paid.len()
+    );
+    assert!(paid.len() <= ROUNDS as usize && planned <= 1.0 && spent <= reserved);
+    let mut verify = Command::new(binaries::path(Program::Simulate));
+    call(verify.arg("verify").arg("--run").arg(federation.export(&job))).ok();
+
+    call(&mut slurm.command("scancel", &[&allocation])).ok();
+    eventually("a cancelled allocation is not requeued", SHORT_TIMEOUT, || {
+        let queue = slurm.queue();
+        if queue.is_empty() { Ok(()) } else { Err(queue) }
+    });
 }

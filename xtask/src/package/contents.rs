@@ -63,6 +63,7 @@ pub const ALL: &[Package] = &[
             "deploy/config/mapping-south.toml",
             "deploy/config/postgres.toml",
             "deploy/systemd/agency-node-gpu.conf",
+            "deploy/slurm/agency-node.sbatch",
             "deploy/monitoring/node.rules.yml",
             "deploy/monitoring/node.dashboard.json",
         ],
