@@ -301,6 +301,8 @@ fn a_published_table_is_reproduced() {
         }
     }
     scripts.run("training/published.py . --seeds 1 --rounds 1 --alone", "| added noise |");
+    // This mode downloads the ResNet from the model hub.
+    scripts.run("training/published.py . --resnet --seeds 1 --rounds 1", "| rate of the body |");
 }
 
 #[test]
@@ -368,6 +370,14 @@ fn a_shared_model_of_documents_is_scored_at_every_site() {
     fs::remove_dir_all(scripts.path("out/shared")).unwrap();
     scripts.run(line, "adapted ÷ s1 alone");
     assert!(!scripts.path("out/shared").exists());
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn the_conversion_of_documents_is_timed() {
+    let Some(scripts) = tributary_tests::python::interpreter().map(Scripts::new) else { return };
+    scripts.run("conversion.py pages --files 2 --runs 1", "ratios");
+    scripts.run("conversion.py unchanged --files 200 --runs 1", "without a change");
 }
 
 #[test]

@@ -42,13 +42,24 @@ macro_rules! embed {
 const MODULES: &[(&str, &str)] = embed!(
     "__init__.py",
     "__main__.py",
+    "equations.py",
     "folder.py",
     "formats.py",
-    "glyphs.py",
+    "hashes.py",
     "mail.py",
+    "numbering.py",
     "output.py",
-    "pdf.py",
-    "rtf.py",
+    "pdf/__init__.py",
+    "pdf/columns.py",
+    "pdf/glyphs.py",
+    "pdf/page.py",
+    "pdf/phrases.py",
+    "pdf/rules.py",
+    "pdf/sight.py",
+    "pdf/tables.py",
+    "pdf/words.py",
+    "rtf/__init__.py",
+    "rtf/layout.py",
     "styles.py",
     "text.py",
     "web.py",
@@ -159,7 +170,10 @@ fn write_modules() -> io::Result<tempfile::TempDir> {
     let folder =
         tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o700)).tempdir()?;
     let package = folder.path().join("_documents");
-    fs::create_dir(&package)?;
-    MODULES.iter().try_for_each(|(name, source)| fs::write(package.join(name), source))?;
+    for (name, source) in MODULES {
+        let path = package.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(&package))?;
+        fs::write(path, source)?;
+    }
     Ok(folder)
 }

@@ -1,13 +1,17 @@
 """Tests `tributary convert FOLDER`: repeated conversions, limits, and folders that Python's functions receive."""
 
+import json
+import os
 import subprocess
 import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import tomllib
 from tributary import TributaryWarning
+from tributary._documents import folder, hashes, output, worker
 from tributary._documents.formats import EXTENSIONS
 from tributary._program import find
 from tributary._texts import texts_file
@@ -35,7 +39,7 @@ class Folders(unittest.TestCase):
 
     def texts(self):
         return {
-            str(path.relative_to(self.out)): path.read_text().strip() for path in self.out.rglob("[!.]*") if path.is_file()
+            str(path.relative_to(self.out)): path.read_text().strip() for path in self.out.rglob("*.txt") if path.is_file()
         }
 
     def test_texts_follow_their_documents_under_stable_names(self):
@@ -69,6 +73,47 @@ class Folders(unittest.TestCase):
         self.assertEqual(self.texts(), expected)
         self.assertEqual((self.out / "a.pdf.txt").stat().st_mtime_ns, written)
         self.assertFalse((self.out / "old").exists())
+
+    def test_an_unchanged_folder_is_neither_read_nor_written(self):
+        def convert():
+            with (
+                mock.patch.object(hashes, "_hash_file", wraps=hashes._hash_file) as hashing,
+                mock.patch.object(worker, "_start", wraps=worker._start) as starting,
+                mock.patch("sys.stderr"),
+            ):
+                said = folder.convert_folder(folder.Request(str(self.source), str(self.out), False, 60, 512, {}))
+            return said, hashing.call_count, starting.call_count
+
+        def stamps():
+            return {path: path.stat().st_ctime_ns for path in [self.out, *self.out.iterdir()] if path.name != output.CACHE}
+
+        self.enterContext(mock.patch.object(hashes, "SETTLE_NANOSECONDS", 0))
+        self.enterContext(mock.patch.object(worker, "count_cores", lambda: 2))
+        self.write({"a.txt": b"one", "b.txt": b"two", "c.txt": b"six", "d.pdf": b"damaged"})
+        self.assertEqual(convert()[2], 2)
+        before = stamps()
+        self.assertEqual(convert()[1:], (0, 0))
+        os.utime(self.source / "a.txt", (1, 1))
+        said, *work = convert()
+        self.assertIn("3 unchanged, 0 removed); 1 refused", said)
+        self.assertEqual((work, stamps()), ([1, 0], before))
+        # A copy that keeps the size and the time of modification is still another file.
+        self.write({"new": b"ten"})
+        os.utime(self.source / "new", (1, 1))
+        (self.source / "new").replace(self.source / "a.txt")
+        self.assertIn("1 changed", convert()[0])
+
+    def test_a_folder_without_a_cache_or_from_another_converter_keeps_its_records(self):
+        self.write({"a.html": b"a", "b.pdf": b"damaged"})
+        self.convert()
+        log, written = self.out / output.LOG, (self.out / "a.html.txt").stat().st_ctime_ns
+        header, *lines = map(json.loads, log.read_text().splitlines())
+        log.write_text(
+            "".join(json.dumps(line) + "\n" for line in [header, *({**each, "input_sha256": "0"} for each in lines)])
+        )
+        (self.out / output.CACHE / "hashes.json").write_text("[")
+        self.assertIn("(0 new, 0 changed, 1 unchanged, 0 removed); 1 refused", self.convert())
+        self.assertEqual((self.out / "a.html.txt").stat().st_ctime_ns, written)
 
     def test_files_of_others_are_neither_replaced_nor_deleted(self):
         self.write({"a.html": b"a", "b.html": b"b", "c.html": b"c"})
@@ -116,6 +161,7 @@ class Folders(unittest.TestCase):
         self.assertIn(" ".join(f"'{each}'" for each in extra), self.convert(code=1, python=self.root / "bare/bin/python"))
 
     def test_the_programs_know_the_same_documents(self):
+        self.assertIn(f'"{output.CACHE}"', (ROOT / "agency-node/node/src/datasets/converted.rs").read_text())
         self.assertIn(f'"{EXTENSIONS}"', (ROOT / "agency-node/data/src/source/format/folder/markup.rs").read_text())
 
     def test_python_converts_only_folders_of_documents(self):

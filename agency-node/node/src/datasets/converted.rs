@@ -11,6 +11,10 @@ use tributary_process::shell::quoted;
 
 use super::duplicates::file_hash;
 
+/// The folder among the texts in which the converter remembers the metadata of files. It changes when a document is merely
+/// touched, so it is no part of a dataset's version.
+pub(super) const CONVERSION_CACHE: &str = ".conversion.cache";
+
 /// What the last conversion into a folder has read.
 pub(crate) struct Conversion {
     documents: PathBuf,

@@ -100,6 +100,7 @@ pub fn content_hash_by(
     if meta.is_dir() {
         let entries: io::Result<Vec<_>> = std::fs::read_dir(path)?.collect();
         let mut entries = entries?;
+        entries.retain(|entry| entry.file_name() != super::converted::CONVERSION_CACHE);
         entries.sort_by_key(std::fs::DirEntry::file_name);
         let mut context = digest::Context::new(&digest::SHA256);
         // Skip symbolic links: they may form a cycle, and dataset readers do not follow them either.

@@ -71,6 +71,9 @@ impl SourceStamp {
                 if self.files > max_files {
                     return;
                 }
+                if entry.file_name() == super::converted::CONVERSION_CACHE {
+                    continue;
+                }
                 // This call follows no link.
                 if let Ok(meta) = entry.metadata() {
                     self.add(&entry.path(), &meta, max_files);
@@ -339,6 +342,19 @@ mod tests {
         assert_ne!(tracker.current().unwrap(), before);
         let denied = &mut |_: &Path, _: &Metadata| Err(std::io::ErrorKind::PermissionDenied.into());
         assert!(duplicates::content_hash_by(dir.path(), denied).is_ok());
+    }
+
+    #[test]
+    fn the_cache_of_a_conversion_changes_neither_version_nor_stamp() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("1.txt"), "one").unwrap();
+        let tracker = VersionTracker::new(dir.path(), b"salt");
+        let version = tracker.current().unwrap();
+        let cache = dir.path().join(crate::datasets::converted::CONVERSION_CACHE);
+        std::fs::create_dir(&cache).unwrap();
+        let stamp = tracker.stamp();
+        std::fs::write(cache.join("hashes.json"), "{}").unwrap();
+        assert_eq!((tracker.current().unwrap(), tracker.stamp()), (version, stamp));
     }
 
     /// If the hash of a recently written file were cached, a file that is replaced within one clock tick by another of

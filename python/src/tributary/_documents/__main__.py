@@ -27,6 +27,8 @@ def main() -> int:
         return NO_LIBRARY
     try:
         print(convert_folder(Request(versions=versions, **fields)))
+    except ImportError:
+        return NO_LIBRARY
     except FolderError as error:
         print(error)
         return FAILED

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import hashlib
 import os
-import stat
 import sys
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
-from .formats import text_name
-from .output import LOG, Entry, FolderError, Output, hash_file
-from .text import SCANNED, UNREADABLE, Refused
-from .worker import convert_file
+from .formats import load_readers, text_name
+from .output import LOG, Entry, FolderError, Output, list_files
+from .text import SCANNED, UNKNOWN, UNKNOWN_CHARACTERS, UNREADABLE, Refused
+from .worker import Result, convert_files, describe_failure
 
 #: The number of files that are named for one problem. The log names all.
 MAX_NAMED = 10
 PROGRESS_SECONDS = 30
+#: The omissions that get a warning, each with its remedy.
+_REMEDIES = dict.fromkeys((SCANNED, UNREADABLE), "to include them, run `ocrmypdf --force-ocr`")
+_REMEDIES[UNKNOWN_CHARACTERS] = f"each is written as {UNKNOWN}. To include them, export the file to PDF"
 
 
 @dataclass
@@ -39,26 +41,16 @@ def convert_folder(request: Request) -> str:
     source, out = Path(request.folder).resolve(), Path(request.out).resolve()
     if out.is_relative_to(source) or source.is_relative_to(out):
         raise FolderError(f"{request.out} and {request.folder} overlap: choose an --out beside the documents")
-    names = sorted(_list_files(source))
+    names = sorted(list_files(str(source)))
     if not names and not request.replace:
         raise FolderError(
             f"{request.folder} has no files, so nothing was changed: check that it is mounted, or give --replace to "
             "remove its texts"
         )
-    output, converter = Output(out, source, request.replace), _hash_converter(request)
-    counts = Counter(removed=sum(map(output.remove, output.owned.keys() - set(map(text_name, names)))))
-    refused, last_note = [], time.monotonic()
-    for done, name in enumerate(names, 1):
-        entry = Entry(name, file_hex=os.fsencode(name).hex())
-        try:
-            counts[_update(source, entry, output, converter, request)] += 1
-        except Refused as refusal:
-            refused.append(replace(entry, text="", problem=str(refusal), is_folder=os.path.isdir(source / name)))
-            counts["removed"] += output.remove(text_name(name))
-        if time.monotonic() > last_note + PROGRESS_SECONDS:
-            print(f"note: {done} of {len(names)} files are done", file=sys.stderr)
-            last_note = time.monotonic()
-    output.save_log(refused)
+    update = _Update(source, Output(out, source, request.replace), request)
+    update.run(names)
+    output, counts = update.output, update.counts
+    refused = sorted(output.refused.values(), key=lambda entry: entry.file)
     _print_warnings(output, refused)
     if names and not output.owned:
         raise FolderError(f"no file in {request.folder} could be converted: {refused[0].file!r} {refused[0].problem}")
@@ -70,54 +62,96 @@ def convert_folder(request: Request) -> str:
     return "\n".join([*lines, f"{Path(request.out, LOG)} has the details for each file"])
 
 
-def _list_files(folder: Path) -> Iterator[str]:
-    """The relative paths of all entries but hidden files, Word's lock files and the subfolders that can be listed."""
-    for entry in list(os.scandir(folder)):
-        if entry.name.startswith((".", "~$")) or entry.name.lower() in ("desktop.ini", "thumbs.db"):
-            continue
-        if entry.is_dir(follow_symlinks=False) and os.access(entry, os.R_OK | os.X_OK):
-            yield from (f"{entry.name}/{name}" for name in _list_files(Path(entry)))
-        else:
-            yield entry.name
+class _Update:
+    """One conversion of a folder."""
 
+    def __init__(self, source: Path, output: Output, request: Request) -> None:
+        self.output, self._source, self._limits = output, source, (request.max_seconds, request.max_memory)
+        #: How many texts are new, changed, unchanged and removed.
+        self.counts: Counter[str] = Counter()
+        # An upgrade of the filters or the libraries converts every file again.
+        sources = b"".join(path.read_bytes() for path in sorted(Path(__file__).parent.rglob("*.py")))
+        self._converter = hashlib.sha256(sources + repr(request.versions).encode()).digest()
+        self._waiting: dict[str, Entry] = {}
 
-def _hash_converter(request: Request) -> bytes:
-    """Identifies the filters and the libraries, so that an upgrade of either converts every file again."""
-    sources = b"".join(path.read_bytes() for path in sorted(Path(__file__).parent.glob("*.py")))
-    return hashlib.sha256(sources + repr(request.versions).encode()).digest()
+    def run(self, names: list[str]) -> None:
+        """Brings the texts and the log up to date with these documents."""
+        output = self.output
+        self.counts["removed"] = sum(map(output.remove, output.owned.keys() - set(map(text_name, names))))
+        output.refused = {name: output.refused[name] for name in names if name in output.refused}
+        for name, result in convert_files(self._source, self._find_outdated(names), *self._limits):
+            self._store(self._waiting.pop(name), result)
+        output.finish()
 
+    def _find_outdated(self, names: list[str]) -> Iterator[str]:
+        """Yields the files whose text or refusal does not follow from their present content."""
+        last_note, is_loaded = time.monotonic(), False
+        for done, name in enumerate(names):
+            if time.monotonic() > last_note + PROGRESS_SECONDS:
+                print(f"note: {done - len(self._waiting)} of {len(names)} files are done", file=sys.stderr)
+                last_note = time.monotonic()
+            entry = Entry(name, text=text_name(name), file_hex=os.fsencode(name).hex())
+            try:
+                entry.file_sha256 = self._hash_document(name)
+            except Refused as refusal:
+                entry.is_folder = os.path.isdir(self._source / name)
+                self._refuse(entry, str(refusal), "")
+                continue
+            entry.input_sha256 = hashlib.sha256(self._converter + entry.file_sha256.encode()).hexdigest()
+            earlier, refused = self.output.owned.get(entry.text), self.output.refused.pop(name, None)
+            if earlier and earlier.input_sha256 == entry.input_sha256:
+                self.counts["unchanged"] += 1
+            elif refused and refused.input_sha256 == self._hash_with_limits(entry):
+                self._refuse(entry, refused.problem, refused.input_sha256)
+            else:
+                if not is_loaded:
+                    load_readers(names[done:])
+                self._waiting[name], is_loaded = entry, True
+                yield name
 
-def _update(source: Path, entry: Entry, output: Output, converter: bytes, request: Request) -> str:
-    """Converts a file unless its text is current, fills in its entry, and returns how the text has changed."""
-    name = entry.file
-    try:
-        mode = (source / name).lstat().st_mode
-        if (source / name).is_dir():
+    def _hash_document(self, name: str) -> str:
+        try:
+            if digest := self.output.hashes.find(f"{self._source}/{name}"):
+                return digest
+            is_folder = (self._source / name).is_dir()
+        except OSError as error:
+            raise Refused(describe_failure(error)) from None
+        if is_folder:
             raise Refused("is a folder that cannot be listed, or a link to a folder: put a readable folder in its place")
-        if not stat.S_ISREG(mode):
-            raise Refused("is a link or a special file: put the document itself in the folder")
-        entry.file_sha256 = hash_file(source / name)
-    except OSError as error:
-        raise Refused(f"cannot be read ({error.strerror}): check its permissions and its disk") from None
-    entry.text, entry.input_sha256 = text_name(name), hashlib.sha256(converter + entry.file_sha256.encode()).hexdigest()
-    earlier = output.owned.get(entry.text)
-    if earlier and earlier.input_sha256 == entry.input_sha256:
-        return "unchanged"
-    text, entry.left_out = convert_file(source / name, request.max_seconds, request.max_memory)
-    output.write(entry, text, mode & 0o044 | 0o600)
-    if earlier is None:
-        return "new"
-    return "unchanged" if earlier.text_sha256 == entry.text_sha256 else "changed"
+        raise Refused("is a link or a special file: put the document itself in the folder")
+
+    def _hash_with_limits(self, entry: Entry) -> str:
+        return hashlib.sha256(f"{entry.input_sha256} {self._limits}".encode()).hexdigest()
+
+    def _store(self, entry: Entry, result: Result) -> None:
+        try:
+            mode = (self._source / entry.file).lstat().st_mode
+        except OSError as error:
+            return self._refuse(entry, describe_failure(error), "")
+        if result.problem:
+            return self._refuse(entry, result.problem, self._hash_with_limits(entry) if result.is_lasting else "")
+        earlier, entry.left_out = self.output.owned.get(entry.text), result.left_out
+        try:
+            self.output.write(entry, result.text.encode(), mode & 0o044 | 0o600)
+        except Refused as refusal:
+            return self._refuse(entry, str(refusal), "")
+        self.counts["new" if not earlier else "unchanged" if earlier.text_sha256 == entry.text_sha256 else "changed"] += 1
+
+    def _refuse(self, entry: Entry, problem: str, input_sha256: str) -> None:
+        """Logs a refusal. Without the hash of its cause, the next conversion tries the file again."""
+        self.counts["removed"] += self.output.remove(entry.text)
+        entry.text, entry.problem, entry.input_sha256 = "", problem, input_sha256
+        self.output.refused[entry.file] = entry
 
 
 def _print_warnings(output: Output, refused: list[Entry]) -> None:
     problems = defaultdict(list)
     for entry in refused:
         problems[entry.problem].append(entry.file)
-    for entry in output.owned.values():
-        for kind in sorted(entry.left_out.keys() & {SCANNED, UNREADABLE}):
-            problems[f"is converted except for its {kind}: to include them, run `ocrmypdf --force-ocr`"].append(entry.file)
-    for name in sorted(set(_list_files(output.root)) - output.owned.keys()):
+    for entry in sorted(output.owned.values(), key=lambda entry: entry.file):
+        for kind in filter(entry.left_out.__contains__, _REMEDIES):
+            problems[f"is converted except for its {kind}: {_REMEDIES[kind]}"].append(entry.file)
+    for name in sorted(output.foreign):
         problems["was edited or added among the texts: it stays a record until you delete it"].append(name)
     for problem, names in problems.items():
         for name in names[:MAX_NAMED]:

@@ -1,21 +1,22 @@
-"""Chooses the reader for a file, by its content where that is decisive, and names the file's text."""
+"""Chooses the reader for a file, by its content where that is decisive, and names the file's text.
+
+A reader is imported only when it is needed, because its libraries take as long to load as ten pages take to convert.
+"""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Iterable
+from importlib import import_module
 from pathlib import PurePath
 
-from .mail import MAILBOX, read_mail
-from .pdf import read_pdf
-from .rtf import read_rtf
-from .text import DAMAGED, Refused, decode, tidy
-from .web import decode_html, read_html
-from .word import read_word
+from .text import DAMAGED, MAILBOX, Refused, decode, tidy
 
 #: The programs have the same list, in ``agency-node/data/src/source/format/folder/markup.rs``.
 EXTENSIONS = "pdf docx docm doc odt rtf html htm xhtml mht mhtml eml msg mbox"
 
+_DOCUMENT_NAME = re.compile(rf"\.({'|'.join(EXTENSIONS.split())})(\.txt)*\Z", re.IGNORECASE)
 _NOT_PROSE = {".css", ".csv", ".js", ".json", ".jsonl", ".ndjson", ".ps", ".svg", ".tsv", ".xml"}
 _PICTURES = {".bmp", ".gif", ".jpeg", ".jpg", ".png", ".tif", ".tiff"}
 _COMPOUND_FILE = b"\xd0\xcf\x11\xe0"
@@ -24,8 +25,14 @@ _UNSUPPORTED = "is not in a supported format: save it as PDF, .docx or UTF-8 tex
 
 def text_name(name: str) -> str:
     """The name of a file's text. It may be a record's key, so it depends on no other file, and no two files share it."""
-    is_document = re.search(rf"\.({'|'.join(EXTENSIONS.split())})(\.txt)*\Z", name, re.IGNORECASE)
-    return f"{name}.txt" if is_document else name
+    return f"{name}.txt" if _DOCUMENT_NAME.search(name) else name
+
+
+def load_readers(names: Iterable[str]) -> None:
+    """Imports the readers that these files will probably need, so that child processes share them."""
+    suffixes = {name.rpartition(".")[2].lower() for name in names} - {"txt"}
+    for module in {module for suffix in suffixes for module in (["pdf"] if suffix == "pdf" else ["mail", "rtf", "word"])}:
+        import_module(f"{__package__}.{module}")
 
 
 def read_document(name: str, data: bytes, left_out: Counter[str]) -> str:
@@ -41,8 +48,12 @@ def read_document(name: str, data: bytes, left_out: Counter[str]) -> str:
 def _read(suffix: str, data: bytes, left_out: Counter[str]) -> str:
     start = data[:1024].removeprefix(b"\xef\xbb\xbf").lstrip()
     if start.startswith(b"%PDF-") or (suffix == ".pdf" and b"%PDF-" in start):
+        from .pdf import read_pdf
+
         return read_pdf(data, left_out)
     if start.startswith(b"{\\rtf"):
+        from .rtf import read_rtf
+
         return read_rtf(data, left_out)
     if start.startswith(_COMPOUND_FILE):
         if "EncryptedPackage".encode("utf-16-le") in data:
@@ -55,8 +66,12 @@ def _read(suffix: str, data: bytes, left_out: Counter[str]) -> str:
     if start.startswith(b"PK\x03\x04"):
         if b"word/document" not in data and suffix not in (".docx", ".docm"):
             raise Refused(_UNSUPPORTED)
+        from .word import read_word
+
         return read_word(data, left_out)
     if suffix in (".eml", ".mht", ".mhtml") or re.match(rb"(?i)(return-path|delivered-to|mime-version|message-id):", start):
+        from .mail import read_mail
+
         return read_mail(data, left_out)
     if suffix == ".mbox" or re.match(rb"From \S+ .*\d\d:\d\d.*\n[\w-]+:", start):
         raise Refused(MAILBOX)
@@ -67,6 +82,8 @@ def _read(suffix: str, data: bytes, left_out: Counter[str]) -> str:
     if b"\0" in start and not start.startswith((b"\xff\xfe", b"\xfe\xff", b"\0\0\xfe\xff")):
         raise Refused(_UNSUPPORTED)
     if suffix in (".html", ".htm", ".xhtml") or re.match(rb"(?i)(<\?xml[^>]*>\s*)?<(!doctype\s+)?html", start):
+        from .web import decode_html, read_html
+
         return read_html(decode_html(data), left_out)
     if suffix in _NOT_PROSE or suffix[1:] in EXTENSIONS.split():
         raise Refused(_UNSUPPORTED)

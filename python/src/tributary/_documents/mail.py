@@ -8,10 +8,9 @@ from collections.abc import Iterator
 from email import errors, message_from_bytes, policy
 from typing import Any
 
-from .text import ATTACHMENTS, DAMAGED, QUOTED, Refused, decode
+from .text import ATTACHMENTS, DAMAGED, MAILBOX, QUOTED, Refused, decode
 from .web import decode_html, parse_html, read_page, remove_elements
 
-MAILBOX = "is a mailbox with several messages: export each as an .eml file"
 _ENCRYPTED = "is encrypted, or wrapped in a signature: open it in a mail program, and save a decrypted copy"
 _QUOTES = "blockquote[type=cite], blockquote.gmail_quote, .gmail_attr, .moz-cite-prefix, .yahoo_quoted"
 _QUOTED_LINES = re.compile(r"^(On .*(\n.*)?wrote:\s*\n)?>(?![\d=]).*\n?", re.MULTILINE)
@@ -35,8 +34,11 @@ def read_mail(data: bytes, left_out: Counter[str]) -> str:
     message = message_from_bytes(data, policy=policy.default)
     if not message.keys():
         raise Refused(DAMAGED)
-    subject = str(message.get("Subject", "")).lower()
-    is_reply = subject.startswith("re:") or ("In-Reply-To" in message and not subject.startswith(("fw:", "fwd:")))
+    # Gateways put tags such as [EXTERNAL] before the subject.
+    subject = re.sub(r"^(\s*(\[.*?\]|\(.*?\)|\{.*?\}|\*+.*?\*+))*\s*", "", str(message.get("Subject", "")).lower())
+    prefix = re.search(r"\b(re|aw|fwd?|wg|tr|rv) ?:", subject)
+    is_forwarded = prefix is not None and prefix[1] not in ("re", "aw")
+    is_reply = subject.startswith("re:") or ("In-Reply-To" in message and not is_forwarded)
     return "\n\n".join(_read_body(part, is_reply, left_out) for part in _bodies(message, left_out))
 
 

@@ -13,11 +13,12 @@ from bs4 import BeautifulSoup, Tag
 from soupsieve import SelectorSyntaxError
 from tinycss2.color4 import Color, parse_color
 
-from .text import BLACK, MIN_POINTS, WHITE, Colour, is_indistinct
+from .text import BLACK, LOWERED, MIN_POINTS, RAISED, WHITE, Colour, is_indistinct
 
 _PROPERTIES = re.compile(
     r"display|(content-)?visibility|opacity|color|background(-color|-image)?|font(-size)?|overflow(-y)?"
     r"|(max-)?(height|width)|(margin-)?(left|top)|right|text-indent|clip(-path)?|transform|-webkit-text-fill-color"
+    r"|font-family|vertical-align|position|bottom|float|margin(-right)?|padding(-left|-right)?"
 )
 #: The words of the shorthand ``background`` that leave it a plain colour.
 _PLACEMENT = re.compile(
@@ -40,6 +41,11 @@ class Look:
     is_removed: bool = False
     is_invisible: bool = False
     is_transparent: bool = False
+    font: str = ""
+    #: Whether the element itself is raised or lowered, and whether it has room beside it or lays out its children apart.
+    shift: str = ""
+    is_apart: bool = False
+    is_container: bool = False
 
     @property
     def is_seen(self) -> bool:
@@ -98,10 +104,15 @@ class Styles:
         # A page that hides all of itself is revealed by a script once it has loaded.
         if element.name in ("html", "body"):
             return Look(ink, background, points)
-        return Look(ink, background, points, parent.is_removed or _is_removed(style), is_invisible, is_transparent)
+        font = style.get("font-family", parent.font).split(",")[0].strip("\"' ")
+        hiding = parent.is_removed or _is_removed(style), is_invisible, is_transparent
+        is_container = style.get("display", "").endswith(("flex", "grid"))
+        shift = _find_shift(element.name, style)
+        return Look(ink, background, points, *hiding, font, shift, parent.is_container or _is_apart(style), is_container)
 
     def _cascade(self, element: Tag) -> dict[str, str]:
         attributes = {"color": "color", "text": "color", "bgcolor": "background", "background": "background-image"}
+        attributes["face"] = "font-family"
         attributes.update({name: name for name in ("display", "visibility", "opacity")})
         style = {name: str(element[key]).lower() for key, name in attributes.items() if element.get(key)}
         if element.has_attr("hidden") or (element.name == "dialog" and not element.has_attr("open")):
@@ -153,6 +164,26 @@ def _is_removed(style: dict[str, str]) -> bool:
         or (style.get("overflow") in ("hidden", "clip") and least("height", "max-height", "width", "max-width") < 1)
         or re.search(r"rect\(([01](px)?[, ]*){4}\)|inset\((50|100)%\)|scale[xy]?\(0\)", shape)
     )
+
+
+def _find_shift(name: str, style: dict[str, str]) -> str:
+    if name in ("sup", "sub"):
+        return RAISED if name == "sup" else LOWERED
+    if name not in ("span", "font", "a", "small", "i", "b", "em", "strong"):
+        return ""
+    alignment = style.get("vertical-align", "")
+    # Aligning with the top of the line raises only smaller text.
+    is_top = alignment in ("top", "text-top") and _points(style.get("font", ""), 12) < 10
+    rise = {"super": 4, "sub": -4}.get(alignment, 4 if is_top else _points(alignment, 0))
+    if style.get("position") == "relative":
+        rise += _points(style.get("bottom", ""), 0) - _points(style.get("top", ""), 0)
+    return RAISED if 2 <= rise < 12 else LOWERED if -12 < rise <= -2 else ""
+
+
+def _is_apart(style: dict[str, str]) -> bool:
+    is_placed = style.get("float", "none") != "none" or style.get("position") in ("absolute", "fixed")
+    sides = (value for name, value in style.items() if name.startswith(("margin", "padding")) and name != "margin-top")
+    return is_placed or style.get("display", "inline") != "inline" or any(re.search("[1-9]", value) for value in sides)
 
 
 def _points(length: str, default: float) -> float:

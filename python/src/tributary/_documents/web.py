@@ -9,8 +9,23 @@ from bs4 import BeautifulSoup, Tag
 from bs4.dammit import EncodingDetector
 from bs4.element import Comment, PageElement, PreformattedString
 
+from .equations import group
+from .numbering import format_number
 from .styles import Look, Styles
-from .text import COMMENTS, DELETED, HIDDEN, NAVIGATION, SUPERSCRIPTS, decode
+from .text import (
+    COMMENTS,
+    DELETED,
+    GAP,
+    HIDDEN,
+    LOWERED,
+    NAVIGATION,
+    RAISED,
+    align_cells,
+    decode,
+    join_cells,
+    shift,
+    spell_symbols,
+)
 
 _NOT_TEXT = "head, title, script, style, xml, desc, metadata, annotation, datalist, rp"
 _OMITTED = {
@@ -24,8 +39,17 @@ _LINES = re.compile(
     "div|[uo]l|li|tr|d[td]|(fig)?caption|section|article|aside|header|footer|main|address|form|fieldset|legend|center"
     "|details|summary|textarea|text"
 )
+#: Elements that take room within a line.
+_BOXES = ("img", "svg", "button", "td", "th", "rt", "mspace", "mtd", "mtr", "math")
+_LIST_STYLES = {"a": "lowerLetter", "A": "upperLetter", "i": "lowerRoman", "I": "upperRoman"}
+#: How MathML shifts the children of an element after the first.
+_SCRIPTS = {"msup": [RAISED], "mover": [RAISED], "msub": [LOWERED], "munder": [LOWERED]}
+_SCRIPTS.update(msubsup=[LOWERED, RAISED], munderover=[LOWERED, RAISED])
 # Marks for layout, which become white space at the end: the edges of lines and paragraphs, and a preserved space.
 _LINE, _PARAGRAPH, _SPACE = "\x01", "\x02", "\xa0"
+# Marks for the edges of a row and the start of a cell, which their table replaces, and for a finished table.
+_ROW, _CELL, _TABLE = "\x03\x04\x05"
+_MAX_SPAN = 1000
 
 
 def decode_html(data: bytes, declared: str | None = None) -> str:
@@ -62,17 +86,33 @@ def read_page(page: BeautifulSoup, left_out: Counter[str]) -> str:
     for control in page.select("input, select"):
         control.string = f" {_control_value(control)} "
     for numbered in page.select("ol"):
-        start = str(numbered.get("start"))
-        for number, item in enumerate(numbered.find_all("li", recursive=False), int(start) if start.isdecimal() else 1):
-            if item.get_text().strip():
-                next(text for text in item.find_all(string=True) if text.strip()).insert_before(f"{number}. ")
+        _number_items(numbered)
     text = _render(page, styles.root, styles, left_out, False)
-    text = re.sub(f"[ {_LINE}{_PARAGRAPH}\n]+", _white_space, text)
+    blank = f" {_LINE}{_PARAGRAPH}\n"
+    text = re.sub(f"{GAP}*[{blank}][{blank}{GAP}]*", _white_space, text.replace(_TABLE, ""))
     return text.replace(_SPACE, " ")
 
 
 def _white_space(run: re.Match[str]) -> str:
     return "\n" * max(2 * (_PARAGRAPH in run[0]), _LINE in run[0], run[0].count("\n")) or " "
+
+
+def _number_items(numbered: Tag) -> None:
+    items, step = numbered.find_all("li", recursive=False), -1 if numbered.has_attr("reversed") else 1
+    number = _whole(numbered, "start", len(items) if step < 0 else 1)
+    for item in items:
+        number = _whole(item, "value", number)
+        if item.get_text().strip():
+            label = format_number(number, _LIST_STYLES.get(str(numbered.get("type")), "decimal"))
+            first = next(text for text in item.find_all(string=True) if text.strip())
+            # The number is as visible as the text after it, but is not raised with it.
+            (first.parent if first.parent and first.parent.name in ("sup", "sub") else first).insert_before(f"{label}. ")
+        number += step
+
+
+def _whole(element: Tag, attribute: str, default: int) -> int:
+    digits = str(element.get(attribute)).strip()
+    return int(digits) if digits.isdecimal() and len(digits) < 10 else default
 
 
 def _render(node: PageElement, look: Look, styles: Styles, left_out: Counter[str], is_preformatted: bool) -> str:
@@ -83,7 +123,8 @@ def _render(node: PageElement, look: Look, styles: Styles, left_out: Counter[str
         if not look.is_seen:
             left_out[HIDDEN] += len(str(node).split())
             return "" if look.is_removed else " "
-        return str(node).replace(" ", _SPACE) if is_preformatted else re.sub(r"\s+", " ", str(node))
+        text = str(node).replace(" ", _SPACE) if is_preformatted else re.sub(r"\s+", " ", str(node))
+        return spell_symbols(re.sub(f"[{_ROW}{_CELL}]", GAP, text), look.font)
     look, is_preformatted = (styles.look(node, look), is_preformatted or node.name in ("pre", "textarea"))
     parts = [_render(child, look, styles, left_out, is_preformatted) for child in node.children]
     if look.is_removed:
@@ -91,15 +132,54 @@ def _render(node: PageElement, look: Look, styles: Styles, left_out: Counter[str
     if node.name == "br":
         return "\n"
     text = "".join(parts)
-    if node.name == "tr":
-        cells = [part for child, part in zip(node.children, parts) if isinstance(child, Tag)]
-        flat = [re.sub(rf"[\s{_LINE}{_PARAGRAPH}]+", " ", cell).strip() for cell in cells]
-        # A row with a single cell or an inner table lays out a page, and keeps its paragraphs.
-        text = " | ".join(flat) if len(flat) > 1 and any(flat) and not node.find("table") else _LINE.join(cells)
-    if node.name == "sup" and re.fullmatch(r"[-\u2212]?\d+", text):
-        return text.translate(SUPERSCRIPTS)
+    elements = [(child, part) for child, part in zip(node.children, parts) if isinstance(child, Tag)]
+    if node.name == "tr" and node.find_parent("table"):
+        # Even an empty cell has its marks for room, unless it is removed.
+        return _mark_row([(cell, part) for cell, part in elements if cell.name in ("td", "th") and part])
+    if node.name == "table":
+        text = _write_table(text)
+    elif node.name in _SCRIPTS:
+        text = "".join(
+            shift(part, mark) for (_, part), mark in zip(elements, ["", *_SCRIPTS[node.name], *[""] * len(parts)])
+        )
+    elif node.name == "mfrac":
+        text = "/".join(group(part) for _, part in elements)
+    elif node.name in ("msqrt", "mroot"):
+        degree = elements.pop()[1] if node.name == "mroot" and elements else ""
+        text = f"{shift(degree, RAISED)}√{group(''.join(part for _, part in elements) or text)}"
     edge = _PARAGRAPH if _PARAGRAPHS.fullmatch(node.name) else _LINE if _LINES.fullmatch(node.name) else ""
+    if not edge and _LINE not in text and _PARAGRAPH not in text:
+        text = shift(text, look.shift)
+    edge = edge or (GAP if node.name in (*_BOXES, "mfrac", "msqrt") or (look.is_apart and not look.shift) else "")
     return edge + text + edge
+
+
+def _mark_row(cells: list[tuple[Tag, str]]) -> str:
+    """Passes the cells of a row up to its table, each with the numbers of columns and rows that it spans."""
+    spans = [(max(_whole(cell, "colspan", 1), 1), _whole(cell, "rowspan", 1) or _MAX_SPAN) for cell, _ in cells]
+    marked = [f"{_CELL}{min(across, _MAX_SPAN)} {down} {text}" for (across, down), (_, text) in zip(spans, cells)]
+    return _ROW + "".join(marked) + _ROW
+
+
+def _write_table(marked: str) -> str:
+    """Writes a line for each row, in which a cell keeps its column beside merged cells."""
+    parts, rows = marked.split(_ROW), list[dict[int, str]]()
+    #: The first row that is free again, for each column.
+    free: dict[int, int] = {}
+    for number, source in enumerate(parts[1::2]):
+        rows.append({})
+        column = 0
+        for across, down, text in (cell.split(" ", 2) for cell in source.split(_CELL)[1:]):
+            while free.get(column, 0) > number:
+                column += 1
+            rows[-1][column] = text
+            free.update(dict.fromkeys(range(column, column + int(across)), number + int(down)))
+    for number, (row, cells) in enumerate(zip(rows, align_cells(rows))):
+        flat = [re.sub(rf"[\s{_LINE}{_PARAGRAPH}]+", " ", cell).strip(f" {GAP}") for cell in cells]
+        # A row with a single cell or an inner table lays out a page, and keeps its paragraphs.
+        is_layout = list(row) == [0] or not any(flat) or any(_TABLE in cell for cell in cells)
+        parts[2 * number + 1] = _LINE + (_LINE.join(cells) if is_layout else join_cells(flat)) + _LINE
+    return _TABLE + "".join(parts)
 
 
 def _control_value(control: Tag) -> str:
