@@ -265,6 +265,13 @@ pub enum AuditEvent {
         /// The job's identifier.
         job: String,
     },
+    /// An operator made a model the current version of its name.
+    ModelPromoted {
+        /// The job's identifier.
+        job: String,
+        /// The model's `NAME@VERSION`.
+        model: String,
+    },
     /// An operator recalled a model.
     ModelRecalled {
         /// The job's identifier.

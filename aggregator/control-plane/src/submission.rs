@@ -3,8 +3,10 @@
 //! The caller's role has been checked before. The caller's [`View`] determines which jobs, studies and projects they
 //! may refer to.
 
+use bytes::Bytes;
 use rand_core::RngCore;
 use tributary_coordinator::Capacity;
+use tributary_daemon::process::ErrorCode;
 use tributary_dp::Unit;
 use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::plan::Needs;
@@ -64,12 +66,14 @@ pub struct Preview {
     pub notes: Vec<Diagnostic>,
     /// Every foreseeable refusal, one line each. The job is only queued if there is none.
     pub refusals: Vec<String>,
+    /// The code of the error that the refusals cause.
+    pub refusal_code: ErrorCode,
 }
 
 /// Validates and queues a job. `from_job` names a finished job from whose model the new job starts.
 ///
 /// # Errors
-/// As [`preview`], and [`OperationError::Refused`] with a line for each foreseeable refusal.
+/// As [`preview`], and [`OperationError::Denied`] with a line for each foreseeable refusal.
 pub async fn submit(
     store: &Store,
     spec: &WrittenJob,
@@ -83,22 +87,27 @@ pub async fn submit(
 /// As [`submit`], with the tensor file that was uploaded with the job.
 pub(crate) async fn submit_with_tensors(
     store: &Store,
-    (spec, uploaded): (&WrittenJob, Option<Vec<u8>>),
+    (spec, uploaded): (&WrittenJob, Option<Bytes>),
     from_job: Option<&str>,
     submitter: &str,
     actor: &Actor,
 ) -> Result<Submission, OperationError> {
+    let view = View::for_submitter(store, submitter);
+    let (mut written, mut stage_warning) = (spec.clone(), None);
+    if let Some(upload) = uploaded.clone().filter(|_| from_job.is_none()) {
+        stage_warning = Box::pin(tensors::list_stages(&view, &mut written, upload)).await?;
+    }
     let own_share = spec.min_weight_share();
-    let Preview { spec, plan, default_notes, notes, refusals } =
-        preview(store, spec, from_job, submitter).await?;
+    let Preview { spec, plan, default_notes, notes, refusals, refusal_code } =
+        preview(store, &written, from_job, submitter).await?;
+    let notes = stage_warning.into_iter().chain(notes).collect();
     if !refusals.is_empty() {
-        return Err(OperationError::Refused(refusal_message(&refusals)));
+        return Err(OperationError::Denied(refusal_code, refusal_message(&refusals)));
     }
     let mut nonce = [0u8; 4];
     tributary_dp::SecretRng::from_os().map_err(invalid)?.fill_bytes(&mut nonce);
     let id = format!("{}-{}", spec.name, hex::encode(nonce));
     let text = spec.to_full_toml().map_err(invalid)?;
-    let view = View::for_submitter(store, submitter);
     if let Some(bytes) = Box::pin(tensors::admit(&view, &spec, from_job, uploaded)).await? {
         store.put_tensors(&id, &bytes).await?;
     }
@@ -223,8 +232,13 @@ pub async fn preview(
         ));
     }
     notes.extend(check_inherited_terms(view, spec, from_job, base_job.as_ref(), &entries).await?);
+    if let Some((id, alone)) = predecessor::check_compared(view, spec).await? {
+        notes.extend(check_inherited_terms(view, &alone, Some(&id), None, &entries).await?);
+        notes.extend(predecessor::warnings(store, Some(&id), None, &alone).await?);
+    }
     notes.extend(predecessor::warnings(store, from_job, base_job, spec).await?);
-    let mut refusals = Vec::new();
+    let revoked = store.agencies().await?.into_iter().filter(|agency| agency.revoked_at.is_some());
+    let mut refusals = Vec::from_iter(refuse_revoked(spec, revoked.map(|agency| agency.name)));
     if let Some((id, version)) = from_job.zip(parent.map(|parent| parent.version())) {
         refusals.extend(older_software::refuse_unreadable_parent(spec, id, version, &versions));
     }
@@ -234,7 +248,7 @@ pub async fn preview(
     {
         match check_result {
             Ok(check_notes) => notes.extend(check_notes),
-            Err(error @ (OperationError::Unknown(_) | OperationError::Store(_))) => {
+            Err(error @ (OperationError::Unknown(..) | OperationError::Store(_))) => {
                 return Err(error);
             }
             Err(error) => refusals.extend(error.to_string().lines().map(str::to_owned)),
@@ -259,6 +273,7 @@ pub async fn preview(
         );
     }
     let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
+    let refusal_code = forecast::refusal_code(&findings, &refusals);
     refusals
         .extend(forecast::format_findings(findings.iter().filter(|finding| finding.is_certain)));
     let possible_refusals =
@@ -304,7 +319,18 @@ pub async fn preview(
     let disagreements = catalogue::job_cards::training_warnings(spec, &entries).into_iter();
     notes.extend(disagreements.take(MAX_WARNINGS).map(|text| warning!("cards_disagree", "{text}")));
     notes.extend(largest_needs(spec, &entries).map(needs_note));
-    Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
+    // The reply may cut off the other notes.
+    let listed: Vec<_> = releases::Registry::load(store).await?.releases().cloned().collect();
+    default_notes.extend(releases::forecast(spec, &listed));
+    Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals, refusal_code })
+}
+
+/// Returns a refusal if the job names any of the `revoked` agencies, for which it would wait in vain.
+pub fn refuse_revoked(spec: &JobSpec, revoked: impl Iterator<Item = String>) -> Option<String> {
+    let named: Vec<String> = revoked.filter(|name| spec.agencies.contains(name)).collect();
+    (!named.is_empty()).then(|| {
+        format!("the membership of {} is revoked: change the job's `agencies`", named.join(", "))
+    })
 }
 
 /// Checks a job against the terms of the model that its weights come from: that of `from_job`, or else of `base_job`.

@@ -86,6 +86,7 @@ pub const ACCESS: &[(&str, &[Caller])] = &[
         &[Person(Operator), Person(Researcher), Person(Auditor)],
     ),
     ("/tributary.v1.Control/RecallModel", &[Person(Operator)]),
+    ("/tributary.v1.Control/PromoteModel", &[Person(Operator)]),
     // Researchers see only their own projects, in this call and in all others.
     (
         "/tributary.v1.Control/ListProjects",

@@ -156,6 +156,8 @@ class Remote(unittest.TestCase):
         self.assertEqual((release["state"], self.federation.job(release["model"]).id), ("current", job.id))
         with self.assertRaisesRegex(RuntimeError, "operator"):
             self.federation.recall(release["model"], reason="wrong labels")
+        with self.assertRaisesRegex(RuntimeError, "operator"):
+            self.federation.promote(release["model"])
 
         # The line on the portal's page of a model needs only the downloaded file.
         with tempfile.TemporaryDirectory() as folder:
@@ -183,7 +185,18 @@ class Remote(unittest.TestCase):
         job.resume()
         self.assertFalse(job.status()["held"])
         job.cancel()
-        self.assertRaisesRegex(tributary.FederationError, "cancel", job.wait, 120)
+        with self.assertRaisesRegex(tributary.FederationError, "cancel") as caught:
+            job.wait(120)
+        self.assertEqual(caught.exception.error_code, "job_cancelled")
+
+    def test_an_error_says_what_kind_it_is(self):
+        for sql, code in [
+            ("SELECT COUNT(*) FROM stays", "unknown_dataset"),
+            ("SELECT AVG(no_such) FROM visits", "unknown_column"),
+        ]:
+            with self.assertRaises(tributary.FederationError) as caught:
+                self.federation.query(sql)
+            self.assertEqual((caught.exception.error_code, caught.exception.code), (code, 1))
 
     def test_ctrl_c_leaves_a_question_and_an_analysis_running(self):
         for call in [

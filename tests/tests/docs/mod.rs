@@ -6,6 +6,7 @@ pub(crate) mod documents;
 mod earlier_releases;
 mod guide;
 mod maintenance;
+mod production;
 pub mod readme;
 mod recipes;
 mod regression;

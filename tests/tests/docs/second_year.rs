@@ -7,14 +7,11 @@ use std::fs;
 use super::guide::{page, run_page, script};
 
 /// Headings of the guide, each with the check that runs before it.
-const CHECKS: [(&str, &str); 3] = [
-    ("## Train version 2", "check_spent_period"),
-    ("## A patient withdraws", "check_version_2"),
-    ("## Recall a version", "check_withdrawal"),
-];
+const CHECKS: [(&str, &str); 2] =
+    [("## Train version 2", "check_spent_period"), ("## A patient withdraws", "check_version_2")];
 
 #[test]
-fn a_spent_federation_trains_compares_and_recalls_version_2() {
+fn a_spent_federation_trains_and_compares_version_2() {
     let (dir, guide) = (tempfile::tempdir().unwrap(), page("train/second-year.md"));
     let steps = script(guide.split_once("## Compare the versions").unwrap().0);
     let by_agency = steps.matches("tributary node ").count();
@@ -28,5 +25,5 @@ fn a_spent_federation_trains_compares_and_recalls_version_2() {
         assert!(guide.contains(heading), "{heading}");
         guide = guide.replace(heading, &format!("```sh\n{check}\n```\n{heading}"));
     }
-    run_page(&format!("{guide}```sh\ncheck_recall\nkill $(jobs -p)\nwait\n```\n"), dir.path());
+    run_page(&format!("{guide}```sh\ncheck_withdrawal\nkill $(jobs -p)\nwait\n```\n"), dir.path());
 }

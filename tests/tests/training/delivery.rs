@@ -11,6 +11,7 @@ use serde_json::Value;
 use tonic::Code;
 use tributary_launcher::Person;
 use tributary_model_files::export::read_with_metadata;
+use tributary_model_files::provenance::sha256;
 use tributary_node::state::releases::{read_files, verify};
 use tributary_secagg::Identity;
 use tributary_store::{Commit, Store};
@@ -332,10 +333,20 @@ fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator()
         assert_eq!(count_events(node, "model-changed"), 1);
     }
     assert!(central_model(&federation, "toy@3") == central_model(&federation, &third));
+
+    // A node that lacks the version to which the federation rolls back keeps the one in use, and says so.
+    let node = &federation.nodes[0];
+    node.call(&["model", "forget", "toy@1", "--release"]).ok();
+    federation.aggregator.call(&["model", "promote", "toy@2"]).refused(&["wrong labels"]);
+    federation.aggregator.call(&["model", "promote", "toy@1"]).ok();
+    await_states(node, &["current", "recalled", "superseded"]);
+    let kept = node.call(&["model", "export", "toy@current", "--out", text(&out)]);
+    assert!(kept.stderr.contains("toy@3 stays in use"), "{}", kept.stderr);
+    assert!(kept.ok().contains(&third));
 }
 
 #[test]
-fn a_later_member_receives_a_model_and_every_holder_hears_of_a_withdrawal() {
+fn a_member_that_sat_out_receives_a_model_and_every_holder_hears_of_a_withdrawal() {
     let mut federation = Federation::enrolled(&["a", "b", "c"]);
     let (card, peers) = (federation.root().join("card.toml"), federation.root().join("peers"));
     fs::write(&card, super::first_job::CARD).unwrap();
@@ -343,26 +354,36 @@ fn a_later_member_receives_a_model_and_every_holder_hears_of_a_withdrawal() {
         node.call(&["dataset", "card", "toy", "--set", text(&card)]).ok();
     }
     federation.serve_nodes();
-    let job = train(&federation);
-    // Enrolments are dated in whole seconds.
-    std::thread::sleep(std::time::Duration::from_secs(1));
     let mut later = Node::new("later", federation.root());
     later.enrol(&federation.aggregator);
+    let job = train(&federation);
     later.write_policy(&["toy"], 3);
     later.edit("policy.toml", |policy| {
         policy.replace("roster = \"aggregator\"", "roster = \"pinned\"")
     });
     later.serve();
     assert!(await_delivery(&later, "unavailable").to_string().contains("no key is pinned"));
+    assert!(later.call(&["status"]).stdout.contains("lacks the current model toy@1"));
+    later.call(&["model", "trust", "toy@1", &sha256(b"another model")]).ok();
+    await_delivery(&later, "unavailable");
     let keys: String =
         federation.nodes.iter().map(|node| node.call(&["peers", "fingerprint"]).ok()).collect();
     fs::write(&peers, keys).unwrap();
     later.call(&["peers", "import", text(&peers)]).ok();
+    let received = await_delivery(&later, "received");
+
+    // One pinned agency does not vouch for two that have left, but the model's confirmed hash does.
+    let model = central_model(&federation, &job);
+    for agency in ["a", "b"] {
+        later.call(&["peers", "remove", agency]).ok();
+    }
+    later.terminate();
+    fs::remove_dir_all(Path::new(received["folder"].as_str().unwrap()).parent().unwrap()).unwrap();
+    later.serve();
+    await_delivery(&later, "unavailable");
+    later.call(&["model", "trust", "toy@1", &sha256(&model)]).ok();
     await_delivery(&later, "received");
-    assert!(
-        fs::read(export_release(&later, "toy@current").join(MODEL)).unwrap()
-            == central_model(&federation, &job)
-    );
+    assert!(fs::read(export_release(&later, "toy@current").join(MODEL)).unwrap() == model);
 
     federation.nodes[0]
         .call(&["dataset", "withdraw", "toy", "--reason", "consent ended", "--yes"])

@@ -62,7 +62,9 @@ impl Event {
             Self::ModelReceived { identifier, .. } => {
                 format!("the signed release of job {identifier} was received and verified")
             }
-            Self::ModelChanged { job, notice } => format!("job {}: {notice}", short_hash(job)),
+            Self::ModelChanged { job, notice } | Self::ModelCurrent { job, notice } => {
+                format!("job {}: {notice}", short_hash(job))
+            }
             Self::ModelRejected { job, why } => {
                 format!("the release of job {} was rejected: {why}", short_hash(job))
             }

@@ -151,6 +151,13 @@ pub enum Event {
         /// The model's name, version and state, as a sentence.
         notice: String,
     },
+    /// `NAME@current` names another version than before.
+    ModelCurrent {
+        /// The hash of that version's job, hex.
+        job: String,
+        /// The name, with the new and the earlier version, as a sentence.
+        notice: String,
+    },
     /// What the aggregator sent as a job's release failed verification, and was not stored.
     ModelRejected {
         /// The job's hash, hex.

@@ -17,6 +17,7 @@ mod review;
 pub mod statement;
 pub mod studies;
 mod validity;
+pub mod witnesses;
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Finds the problems that follow from the node's state without reading a row: budgets, cards, jobs and recalled models.
+//! Finds the problems that follow from the node's state without reading a row: budgets, cards, jobs and models.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +43,11 @@ pub(super) async fn find(
             problems.push(recalled_model(release));
         }
     }
+    for release in list.releases.iter().filter(|release| release.is_current()) {
+        if let Delivery::Unavailable { why } = store.delivery(&release.hash) {
+            problems.push(missing_model(release, &why));
+        }
+    }
     Ok(problems)
 }
 
@@ -79,6 +84,20 @@ fn find_outdated_card(inputs: &Inputs, name: &str) -> Option<Problem> {
         Problem::new("unlisted_periods", name, Effect::LostRows, message, remedy)
             .with_fix(Fix::Node(confirm))
     })
+}
+
+fn missing_model(release: &Release, why: &str) -> Problem {
+    let address = release.address();
+    let message = format!("this agency lacks the current model {address}: {why}");
+    let remedy = format!(
+        "Remove that cause or, if the agency does not need the model, run `tributary node model forget {address} --release`"
+    );
+    let problem = Problem::new("current_model_missing", "", Effect::Attention, message, remedy);
+    Problem {
+        dataset: None,
+        subject: Some(address),
+        ..problem.with_fix(Fix::Node("model list".to_owned()))
+    }
 }
 
 fn recalled_model(release: &Release) -> Problem {

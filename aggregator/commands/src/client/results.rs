@@ -37,6 +37,12 @@ impl Client {
             releases = self.releases(name).await?.unwrap_or_default();
         }
         anyhow::ensure!(releases.len() <= 1, "{name} names several models: give NAME@VERSION");
+        // A model on the hub has no `@` in its name, and a path has a separator or exists.
+        let names_release = name.contains('@') && !name.contains('/') && !Path::new(name).is_dir();
+        anyhow::ensure!(
+            !names_release || !releases.is_empty(),
+            "there is no model {name}: `tributary model list` shows the versions"
+        );
         let name = releases.first().map_or(name, |release| release.job.as_str());
         if !names_job(name) || Path::new(name).is_dir() {
             return Ok(name.to_owned());
@@ -72,6 +78,15 @@ impl Client {
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
             reply => parse_releases(reply.map_err(status_to_error)?.get_ref()).map(Some),
         }
+    }
+
+    /// Makes a release current, and returns all versions of its name.
+    ///
+    /// # Errors
+    /// If the call fails.
+    pub async fn promote(&mut self, model: String) -> anyhow::Result<Vec<Release>> {
+        let reply = self.client.promote_model(v1::ReleasesRequest { model }).await;
+        parse_releases(reply.map_err(explain_unsupported("cannot promote models"))?.get_ref())
     }
 
     /// Recalls a release, and returns it together with those that build on it.

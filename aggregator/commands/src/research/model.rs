@@ -1,5 +1,6 @@
-//! The `tributary model` command, which lists, exports and recalls models, and records fairness waivers.
+//! The `tributary model` command, which lists, exports, promotes and recalls models, and records fairness waivers.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -10,7 +11,7 @@ use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
-use tributary_model_files::release_list::Release;
+use tributary_model_files::release_list::{CURRENT, Release, find_current};
 use tributary_value::terminal::align_columns;
 
 use crate::client::Client;
@@ -25,6 +26,13 @@ pub enum Model {
         /// The output format.
         #[command(flatten)]
         output: Output,
+    },
+    /// Make a version the one that NAME@current names at every agency. Only an operator may do this.
+    ///
+    /// Later models of that name are then only candidates. To roll back, promote an earlier version.
+    Promote {
+        /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more).
+        model: String,
     },
     /// Recall a release and every model that builds on it, and notify their holders. Only an operator may do this.
     ///
@@ -85,16 +93,8 @@ impl Model {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
             Self::List { output } => list(target, output).await,
-            Self::Recall { model, reason } => {
-                for release in target.open().await?.recall(model.clone(), reason).await? {
-                    println!("{} is {}", release.address(), release.describe_state());
-                }
-                println!(
-                    "Holders are notified, except nodes of release 0.6.0 or earlier. Exported copies cannot be taken \
-                     back: `tributary model lineage {model}` lists who received one."
-                );
-                Ok(())
-            }
+            Self::Promote { model } => promote(target, model).await,
+            Self::Recall { model, reason } => recall(target, model, reason).await,
             Self::Export { job, out, merged: true, base } => {
                 export_merged(target, &job, base, &out).await
             }
@@ -124,6 +124,51 @@ async fn list(target: &TargetArgs, output: Output) -> anyhow::Result<()> {
         rows.push(vec![release.address(), release.date, release.quality, release.job, state]);
     }
     align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
+    Ok(())
+}
+
+async fn promote(target: &TargetArgs, model: String) -> anyhow::Result<()> {
+    let mut client = target.open().await?;
+    let before = client.releases("").await?.unwrap_or_default();
+    let versions = client.promote(model).await?;
+    let current = versions.iter().find(|release| release.is_current());
+    let current =
+        current.context("the version was recalled meanwhile: see `tributary model list`")?;
+    let (name, address) = (&current.name, current.address());
+    match find_current(&before, name).filter(|earlier| earlier.hash != current.hash) {
+        Some(earlier) => {
+            println!("{name}{CURRENT} is now {address} instead of {}", earlier.address());
+            if current.has_other_target(earlier) {
+                let text = "predicts another target or positive class, so the agencies' predictions change their meaning";
+                warning!("other_target", "{address} {text}").emit();
+            }
+        }
+        None => println!("{name}{CURRENT} is {address} until the next promotion or its recall"),
+    }
+    if current.needs_attention() {
+        warning!("release_state", "{current}").emit();
+    }
+    Ok(())
+}
+
+async fn recall(target: &TargetArgs, model: String, reason: String) -> anyhow::Result<()> {
+    let mut client = target.open().await?;
+    let recalled = client.recall(model.clone(), reason).await?;
+    for release in &recalled {
+        println!("{} is {}", release.address(), release.describe_state());
+    }
+    for name in recalled.iter().map(|release| &release.name).collect::<BTreeSet<_>>() {
+        match client.releases(&format!("{name}{CURRENT}")).await?.unwrap_or_default().first() {
+            Some(current) => println!("{name}{CURRENT} is {}", current.address()),
+            None => {
+                println!("no version of {name} is current; `tributary model promote` chooses one")
+            }
+        }
+    }
+    println!(
+        "Holders are notified, except nodes of release 0.6.0 or earlier. Exported copies cannot be taken back: \
+         `tributary model lineage {model}` lists who received one."
+    );
     Ok(())
 }
 

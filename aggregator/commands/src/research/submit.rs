@@ -10,10 +10,11 @@ use tributary_control_plane::catalogue::job_cards::apply_cards;
 use tributary_control_plane::catalogue::periods::apply_default;
 use tributary_control_plane::catalogue::wide_columns::picture_refusals;
 use tributary_control_plane::jobs::omitted_settings;
+use tributary_control_plane::models::releases;
 use tributary_control_plane::planning::drafting::unpinned_base;
 use tributary_control_plane::planning::forecast;
 use tributary_control_plane::submission::{
-    describe_plan, largest_needs, learning_warning, needs_note, provisional_plan,
+    describe_plan, largest_needs, learning_warning, needs_note, provisional_plan, refuse_revoked,
 };
 use tributary_job::WrittenJob;
 use tributary_job::period::Period;
@@ -41,9 +42,9 @@ pub struct Submit {
     /// Override the file's number of training rounds.
     #[arg(long)]
     rounds: Option<u32>,
-    /// Use only the first AGENCIES entries of the job file's list of agencies.
-    #[arg(long)]
-    agencies: Option<usize>,
+    /// Use only these of the job file's agencies, separated by commas. A number takes that many from the start of its list.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    agencies: Vec<String>,
     /// Read and charge only these periods of the dataset, separated by commas, as in 2026,2027-Q1 or ..2025 [default: the
     /// file's `periods`, or else all open periods].
     #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
@@ -84,11 +85,11 @@ impl Submit {
         (target, pin): (&TargetArgs, Option<PinFile>),
     ) -> anyhow::Result<()> {
         let text = pin_draft(draft, pin)?;
-        let spec = parse_job_file(&text, None, None).context("the drafted job")?;
+        let spec = parse_job_file(&text, None, &[]).context("the drafted job")?;
         let options = Self {
             job: PathBuf::new(),
             rounds: None,
-            agencies: None,
+            agencies: Vec::new(),
             periods: Vec::new(),
             from_job: None,
             origin: None,
@@ -102,7 +103,7 @@ impl Submit {
     }
 
     pub(super) async fn run(self, target: &TargetArgs, pin: Option<PinFile>) -> anyhow::Result<()> {
-        let mut spec = parse_job_file(&read_pinned(&self.job, pin)?, self.rounds, self.agencies)
+        let mut spec = parse_job_file(&read_pinned(&self.job, pin)?, self.rounds, &self.agencies)
             .with_context(|| format!("job file {}", self.job.display()))?;
         tensor_file::locate(&mut spec.model, &self.job);
         self.submit(spec, target).await
@@ -197,9 +198,15 @@ pub(super) async fn print_plan(
     learning_warning(&spec, &entries).iter().for_each(Diagnostic::emit);
     let needs = largest_needs(&spec, &entries);
     needs.map(needs_note).iter().for_each(Diagnostic::emit);
+    let listed = client.releases("").await?.unwrap_or_default();
+    releases::forecast(&spec, &listed).iter().for_each(Diagnostic::emit);
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
     let mut refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));
-    refusals.extend(picture_refusals(&spec, &entries));
+    let mut other_refusals = picture_refusals(&spec, &entries);
+    let revoked = client.agencies().await?.into_iter().filter(|agency| agency.revoked);
+    other_refusals.extend(refuse_revoked(&spec, revoked.map(|report| report.agency.to_string())));
+    let code = forecast::refusal_code(&findings, &other_refusals);
+    refusals.extend(other_refusals);
     let warnings = forecast::format_findings(findings.iter().filter(|one| !one.is_certain));
     if output.is_json() {
         let cost = plan.epsilon()?;
@@ -232,7 +239,10 @@ pub(super) async fn print_plan(
         )
         .emit();
     }
-    ensure!(refusals.is_empty(), "the job would be refused\n  {}", refusals.join("\n  "));
+    ensure!(
+        refusals.is_empty(),
+        code.error(format!("the job would be refused\n  {}", refusals.join("\n  ")))
+    );
     Ok(())
 }
 
@@ -264,15 +274,50 @@ fn read_pinned(job: &Path, pin: Option<PinFile>) -> anyhow::Result<String> {
 fn parse_job_file(
     text: &str,
     rounds: Option<u32>,
-    agencies: Option<usize>,
+    agencies: &[String],
 ) -> anyhow::Result<WrittenJob> {
     let mut spec = WrittenJob::from_toml(text)?;
     if let Some(rounds) = rounds {
         spec.choose_rounds(rounds);
     }
-    if let Some(n) = agencies {
-        spec.agencies.truncate(n);
-    }
+    choose_agencies(&mut spec.agencies, agencies)?;
     spec.validate()?;
     Ok(spec)
+}
+
+/// Keeps the `chosen` names in a job's list, or as many as a single number says.
+fn choose_agencies(listed: &mut Vec<String>, chosen: &[String]) -> anyhow::Result<()> {
+    if let [only] = chosen
+        && let Ok(count) = only.parse()
+    {
+        listed.truncate(count);
+        return Ok(());
+    }
+    for name in chosen {
+        ensure!(
+            listed.contains(name),
+            "--agencies: it lists {}, but not {name}",
+            listed.join(", ")
+        );
+    }
+    listed.retain(|name| chosen.is_empty() || chosen.contains(name));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agencies_are_chosen_by_name_or_by_their_number() {
+        let choose = |chosen: &[&str]| {
+            let mut listed = ["nih", "va", "doe"].map(str::to_owned).to_vec();
+            let chosen: Vec<String> = chosen.iter().map(|name| (*name).to_owned()).collect();
+            choose_agencies(&mut listed, &chosen).ok().map(|()| listed.join(","))
+        };
+        assert_eq!(choose(&[]).unwrap(), "nih,va,doe");
+        assert_eq!(choose(&["2"]).unwrap(), "nih,va");
+        assert_eq!(choose(&["doe", "nih"]).unwrap(), "nih,doe");
+        assert_eq!(choose(&["nih", "hhs"]), None);
+    }
 }

@@ -348,6 +348,15 @@ impl Control for ControlService {
         Ok(Response::new(v1::ReleasesReply { json: json(&found)? }))
     }
 
+    async fn promote_model(
+        &self,
+        request: Request<v1::ReleasesRequest>,
+    ) -> Reply<v1::ReleasesReply> {
+        let (caller, model) = (Caller::from_request(&request)?, request.into_inner().model);
+        let versions = releases::promote(&self.view(&caller), &model, &self.actor(&caller)).await?;
+        Ok(Response::new(v1::ReleasesReply { json: json(&versions)? }))
+    }
+
     async fn recall_model(&self, request: Request<v1::RecallRequest>) -> Reply<v1::ReleasesReply> {
         let caller = Caller::from_request(&request)?;
         let v1::RecallRequest { model, reason } = request.into_inner();
@@ -518,25 +527,6 @@ impl ControlService {
             studies::check_results(&self.store, &job, member).await?;
         }
         Ok((caller, job))
-    }
-}
-
-impl From<OperationError> for Status {
-    fn from(error: OperationError) -> Self {
-        let text = error.to_string();
-        match error {
-            OperationError::Unknown(_) => Self::not_found(text),
-            OperationError::Invalid(_) | OperationError::InvalidField { .. } => {
-                Self::invalid_argument(text)
-            }
-            OperationError::Refused(_) => Self::failed_precondition(text),
-            OperationError::Store(_) => {
-                tracing::error!("{text}");
-                Self::unavailable(
-                    "the aggregator cannot access its database or object store; try again later",
-                )
-            }
-        }
     }
 }
 

@@ -147,6 +147,9 @@ pub struct JobStatus {
     /// The warnings about rows that were left out or changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_warnings: Vec<String>,
+    /// The warning that a finished job's model is worse than the one that it started from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worse_than_start: Option<String>,
     /// The labels and the metric of the first of several tasks. Present only for a completed job, and never when the status is
     /// part of a job list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -165,6 +168,22 @@ pub struct JobStatus {
     /// How an ended job has held out records, if it has. It is never present in a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub split: Option<Split>,
+    /// The version that an ended job's model has become. It is never present in a job list.
+    #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
+    pub release: Option<ListedModel>,
+}
+
+/// A job's entry in the list of releases.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedModel {
+    /// `NAME@VERSION`.
+    pub model: String,
+    /// The state, as one word for scripts.
+    pub state: String,
+    /// The state with its cause, for display.
+    pub description: String,
+    /// The main metric with its interval. Empty if the viewer may not see the job's results.
+    pub quality: String,
 }
 
 /// What the plan of a later stage needs to know about a job's held-out records.
@@ -236,11 +255,13 @@ impl JobStatus {
             row_account: None,
             row_note: None,
             row_warnings: Vec::new(),
+            worse_than_start: None,
             tasks: Vec::new(),
             mean_weight_share: None,
             tables_hash: None,
             specification: None,
             split: None,
+            release: None,
         };
         status.with_reason_of_state()
     }
@@ -427,6 +448,7 @@ impl JobStatus {
     /// Builds the section on the job's status and participants.
     pub fn section(&self) -> Section {
         let mut facts = vec![
+            ("warning", self.worse_than_start.clone().unwrap_or_default()),
             ("hash", self.short_hash()),
             ("dataset", self.dataset.clone()),
             ("project", self.project.clone().unwrap_or_default()),
@@ -441,6 +463,12 @@ impl JobStatus {
             ("archived", self.archived_at.clone().unwrap_or_default()),
             ("lost objects", self.describe_lost_objects()),
         ]);
+        if let Some(ListedModel { model, description, quality, .. }) = &self.release {
+            facts.extend([
+                ("release", format!("{model} is {description}")),
+                ("quality", quality.clone()),
+            ]);
+        }
         if let Some(recovery) = &self.recovery {
             facts.push(("model", recovery.describe_model(&self.id)));
             facts.push(("remainder", recovery.describe_remainder(&self.id)));

@@ -1,11 +1,11 @@
-//! A job's status together with its results: fairness, the row account and their warnings.
+//! A job's status together with its results: its version, fairness, the row account and their warnings.
 
 use tributary_store::{JobState, Store};
 use tributary_transport::Member;
 
 use crate::error::OperationError;
 use crate::jobs::recovery::Recovery;
-use crate::jobs::status::JobStatus;
+use crate::jobs::status::{JobStatus, ListedModel};
 use crate::jobs::{older_software, queue};
 use crate::models::fairness::results_visible_to;
 use crate::models::lineage::table_versions::TableVersions;
@@ -56,6 +56,10 @@ pub async fn status(
     {
         status.row_note = spec.uncounted_rows_note().map(str::to_owned).or(status.row_note);
         status.row_warnings.extend(spec.first_rows_warning());
+        if spec.scores_start() {
+            let card = super::export::card(store, &job).await.ok();
+            status.worse_than_start = card.and_then(|card| card.worse_than_start());
+        }
     }
     if matches!(status.state, JobState::Done | JobState::Failed) {
         // The status must remain readable if the job's records are archived.
@@ -78,6 +82,16 @@ pub async fn status(
     if status.state == JobState::Done {
         let versions = TableVersions::load(store, &job.id).await;
         status.tables_hash = versions.ok().and_then(|versions| versions.digest());
+    }
+    if matches!(status.state, JobState::Done | JobState::Failed) && !job.is_known_query() {
+        let listed =
+            Box::pin(super::releases::list(view, member, &job.id)).await.unwrap_or_default();
+        status.release = listed.into_iter().next().map(|release| ListedModel {
+            model: release.address(),
+            state: release.state().to_owned(),
+            description: release.describe_state(),
+            quality: release.quality,
+        });
     }
     Ok(status)
 }

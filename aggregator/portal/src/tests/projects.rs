@@ -242,9 +242,12 @@ async fn call(
         "ListReleases" => unary!(list_releases, v1::ReleasesRequest::default()),
         "ListProjects" => streaming!(list_projects, v1::ListProjectsRequest {}),
         // The control plane's `projects::tests` covers `SearchCatalogue` and `RequestAccess`. `IssueToken`, `Revoke`,
-        // `WaiveModel`, `RecallModel` and `ChangeProject` are for operators only.
+        // `WaiveModel`, `PromoteModel`, `RecallModel` and `ChangeProject` are for operators only.
         "ListAgencies" | "OpenPortal" | "SearchCatalogue" | "RequestAccess" => return None,
-        "IssueToken" | "Revoke" | "WaiveModel" | "RecallModel" | "ChangeProject" => return None,
+        "IssueToken" | "Revoke" | "WaiveModel" | "PromoteModel" | "RecallModel"
+        | "ChangeProject" => {
+            return None;
+        }
         // The control plane's `notifications::tests` covers project isolation for this call.
         "Notifications" => return None,
         other => panic!("{other} has no project isolation test"),

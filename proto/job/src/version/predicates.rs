@@ -11,6 +11,12 @@ impl Version {
         self < Self::SEVENTEEN
     }
 
+    /// Whether the datasets' terms alone decide which other members receive the model, and not the day of their enrolment.
+    #[must_use]
+    pub fn delivers_by_terms(self) -> bool {
+        self >= Self::SEVENTEEN
+    }
+
     /// Whether the model card states the mean share of the job's weight that took part.
     #[must_use]
     pub fn states_weight_share(self) -> bool {
@@ -20,6 +26,12 @@ impl Version {
     /// Whether the model card's remedy for an unlisted value names the job, and not the dataset card, which may list it.
     #[must_use]
     pub fn says_that_jobs_list_values(self) -> bool {
+        self >= Self::SEVENTEEN
+    }
+
+    /// Whether the row account has an entry for texts that become mostly unknown tokens.
+    #[must_use]
+    pub fn counts_unknown_tokens(self) -> bool {
         self >= Self::SEVENTEEN
     }
 

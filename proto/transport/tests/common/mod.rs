@@ -413,6 +413,13 @@ impl Control for StubControl {
         stub_reply()
     }
 
+    async fn promote_model(
+        &self,
+        _: Request<tributary_wire::v1::ReleasesRequest>,
+    ) -> StubResult<tributary_wire::v1::ReleasesReply> {
+        stub_reply()
+    }
+
     async fn waive_model(&self, _: Request<WaiveModelRequest>) -> StubResult<WaiveModelReply> {
         stub_reply()
     }

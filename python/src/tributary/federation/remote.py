@@ -104,6 +104,13 @@ class RemoteFederation(Federation):
         releases: list[dict[str, Any]] = self._run("model list", {"json": True}).json()
         return releases
 
+    def promote(self, model: str) -> None:
+        """Makes the release ``NAME@VERSION`` the one that ``NAME@current`` names at every agency. Only an operator may do this.
+
+        Later models of that name are then only candidates. To roll back, promote an earlier version.
+        """
+        self._run("model promote", {}, [model])
+
     def recall(self, model: str, *, reason: str) -> None:
         """Recalls the release ``NAME@VERSION`` and all that builds on it, and notifies the holders. Only an operator may do this.
 
@@ -146,7 +153,7 @@ class RemoteFederation(Federation):
                     .replace(f"job {file}: ", "")
                     .replace(f"{file}: ", "")
                 )
-                raise FederationError(message, error.code) from None
+                raise FederationError(message, error.code, error_code=error.error_code) from None
 
     def _datasets(self, words: str) -> list[Entry]:
         entries: list[Entry] = self._run(
@@ -168,7 +175,8 @@ class RemoteFederation(Federation):
         )
         suggestion = f" Did you mean {nearest[0]!r}?" if nearest else ""
         raise FederationError(
-            f"no agency offers a dataset {table!r}.{suggestion} catalogue() lists all datasets"
+            f"no agency offers a dataset {table!r}.{suggestion} catalogue() lists all datasets",
+            error_code="unknown_dataset",
         )
 
     def _fit(

@@ -110,6 +110,9 @@ pub struct WorkSummary {
     /// Hash of the job whose model is the starting point. Absent if training starts from scratch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
+    /// Hash of a second job, whose model is evaluated on the same records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compared_job: Option<String>,
     /// The model's total privacy cost in words, if earlier jobs trained it too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub all_stages: Option<String>,
@@ -350,6 +353,7 @@ fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSumm
         parameters: plan.full_layout().total() as u64,
         personal: plan.personal_names(),
         from_job: job.manifest().start.as_ref().map(|start| start.job.clone()),
+        compared_job: job.spec().compared_with.as_ref().map(|other| other.job.clone()),
         all_stages: job
             .model_total()
             .ok()
@@ -444,6 +448,11 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
     })
 }
 
+/// Says who receives a model, for the requests of jobs and studies.
+pub const MODEL_RECIPIENTS: &str = "the agencies that take part in a job receive its model. Outside a project, every other \
+    present or later member of the federation receives it too, unless it has no differential privacy, or a dataset's marking \
+    or terms of use limit who may use it";
+
 /// Lists everything that would leave this node during the job, for the data steward.
 fn describe_disclosures(job: &Job) -> Vec<String> {
     let plan = job.plan();
@@ -470,6 +479,9 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
         "keys, signatures, shares of random seeds, status codes and timings; no record, no cell value, and no row \
          count except the declared one{noisy_counts_note}"
     ));
+    if job.version().delivers_by_terms() && !job.spec().is_query() && !job.spec().only_evaluates() {
+        disclosures.push(MODEL_RECIPIENTS.to_owned());
+    }
     if job.spec().card.as_ref().is_some_and(|card| card.name_agencies) {
         disclosures.push(
             "to recipients of the model: this agency's name, its declared record count and the dataset card"

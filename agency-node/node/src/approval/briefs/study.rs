@@ -8,7 +8,7 @@ use tributary_render::{Section, Table, Text};
 use super::{approvals_section, requester};
 use crate::budget_ledger::{describe_left, format_share};
 use crate::consent::Decision;
-use crate::consent::brief::{StudyBrief, StudyBudget, TermFit};
+use crate::consent::brief::{MODEL_RECIPIENTS, StudyBrief, StudyBudget, TermFit};
 
 /// Renders all sections of a study's brief, without its title and purpose.
 pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
@@ -47,6 +47,9 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             .paragraph(Text::from_markdown(if brief.may_train() { approval_exceptions } else { "" })),
         columns_section(brief),
     ];
+    if brief.may_train() {
+        sections.push(Section::new("Who receives the models").list([MODEL_RECIPIENTS]));
+    }
     sections.extend(bases_section(brief));
     sections.extend([
         budget_section(brief),

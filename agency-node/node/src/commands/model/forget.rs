@@ -1,11 +1,14 @@
 //! The `tributary node model forget` command, which deletes a finished job's personalised tensors or its release.
 
 use anyhow::ensure;
+use tributary_messages::warning;
+use tributary_model_files::release_list::CURRENT;
 
 use super::held;
 use crate::commands::DataDirArg;
 use crate::commands::support::context;
 use crate::commands::support::names::JobArgument;
+use crate::state::releases::Delivery;
 use crate::state::storage::Change;
 
 #[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
@@ -16,9 +19,12 @@ pub struct Forget {
     #[command(flatten)]
     job: JobArgument,
     /// Delete the job's signed release instead. The daemon does not collect it again. This also closes the open
-    /// problem of a recalled model.
+    /// problem of a recalled or missing model.
     #[arg(long)]
     release: bool,
+    /// Delete the release even if it was promoted and is current, so that commands with NAME@current fail.
+    #[arg(long, requires = "release")]
+    allow_current: bool,
 }
 
 impl Forget {
@@ -29,7 +35,26 @@ impl Forget {
         let (hash, identifier) = (&held.hash, &held.identifier);
         if self.release {
             let is_recalled = held.listed.as_ref().is_some_and(|release| release.recall.is_some());
-            ensure!(held.has_release() || is_recalled, "{}", held.describe_missing_release());
+            let current = held.listed.as_ref().filter(|release| release.is_current());
+            let is_missed =
+                current.is_some() && matches!(held.delivery, Delivery::Unavailable { .. });
+            ensure!(
+                held.has_release() || is_recalled || is_missed,
+                "{}",
+                held.describe_missing_release()
+            );
+            if let Some(current) = current.filter(|_| held.has_release()) {
+                let loss = format!(
+                    "commands with {}{CURRENT} fail without {}",
+                    current.name,
+                    current.address()
+                );
+                ensure!(
+                    current.promotion.is_none() || self.allow_current,
+                    "{loss}, which is in production: wait for the next promotion, or add --allow-current"
+                );
+                warning!("current_model_missing", "{loss}").emit();
+            }
             let outcome = format!("the signed release of job {hash}");
             context::audit_command(&storage, "model forget", &outcome).await?;
             dir.releases().delete(hash)?;
@@ -50,10 +75,12 @@ impl Forget {
         let event = context::command_event("model forget", format!("own tensors of job {hash}"));
         let now = context::now(&storage).await?;
         storage.record(&now.0, &event, Change::DeleteClientState(hash)).await?;
+        // They were the scores of the model with those tensors.
+        dir.releases().delete_comparisons(hash)?;
         println!("this agency's personalised tensors of job {identifier} are deleted");
         if held.has_release() {
             println!("the job's signed release remains; --release deletes it");
         }
-        Ok(())
+        Ok(storage.reclaim_space().await?)
     }
 }

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use tributary_arguments::Wait;
+use tributary_daemon::process::ErrorCode;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_job::{Job, Manifest};
 use tributary_messages::{Diagnostic, Level};
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::provenance::MODEL;
-use tributary_model_files::release_list::Release;
+use tributary_model_files::release_list::{CURRENT, Release};
 use tributary_secagg::VerifyingKey;
 
 use crate::commands::status::daemon::Daemon;
@@ -59,7 +60,7 @@ impl RecallOption {
         let Some(release) = listed else { return Ok(()) };
         ensure!(
             self.allow_recalled || release.recall.is_none(),
-            "{release}. Choose another model from `tributary node model list`, or add --allow-recalled"
+            ErrorCode::ModelRecalled.error(format!("{release}. Choose another model from `tributary node model list`, or add --allow-recalled"))
         );
         let level = Level::warning_if(release.needs_attention());
         Diagnostic::new(level, "release_state", release.to_string()).emit();
@@ -98,6 +99,13 @@ impl HeldJob {
             || names_job(argument, &self.hash, &self.manifest)
     }
 
+    /// Whether `argument` is `NAME@current` with this model's name.
+    fn is_version_of(&self, argument: &str) -> bool {
+        self.listed
+            .as_ref()
+            .is_some_and(|release| argument.strip_suffix(CURRENT) == Some(&release.name))
+    }
+
     /// Returns the model's address, date and state, which are empty unless it is listed.
     pub(crate) fn describe_listing(&self) -> [String; 3] {
         let describe =
@@ -127,7 +135,8 @@ impl HeldJob {
     pub(crate) fn open_release(&self, dir: &DataDir) -> anyhow::Result<(HeldRelease, Files)> {
         let releases = dir.releases();
         let folder = releases.release(&self.hash).filter(|_| self.has_release());
-        let folder = folder.with_context(|| self.describe_missing_release())?;
+        let folder =
+            folder.ok_or_else(|| ErrorCode::UnknownModel.error(self.describe_missing_release()))?;
         let (job, files) = (Job::from_canonical(&self.manifest)?, read_files(&folder)?);
         let aggregator = VerifyingKey::from_hex(&dir.config()?.aggregator_key)?;
         verify::check_signed(&files, &job, aggregator).with_context(|| {
@@ -147,7 +156,7 @@ impl HeldJob {
 }
 
 /// Like [`find`], but waits for the job's release: briefly if a connected daemon is about to collect it, and with
-/// `--wait` for as long as it may arrive.
+/// `--wait` for as long as it may arrive. If the current version is still missing then, the one before it stays in use.
 pub(crate) async fn find_delivered(
     dir: &DataDir,
     storage: &Storage,
@@ -169,10 +178,41 @@ pub(crate) async fn find_delivered(
         let grace = if held.is_running { ENDING_GRACE } else { COLLECTION_GRACE };
         let is_connected = matches!(Daemon::probe(dir), Ok(Daemon::Running(s)) if s.connected);
         if held.delivery != Delivery::Awaited || !is_connected || started.elapsed() >= grace {
-            return Ok(held);
+            let stand_in = if job.ends_with(CURRENT) {
+                find_stand_in(dir, storage, &held).await?
+            } else {
+                None
+            };
+            return Ok(stand_in.unwrap_or(held));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+}
+
+/// Returns, with a warning, the model that was in use when `current` became current, unless that has arrived since.
+async fn find_stand_in(
+    dir: &DataDir,
+    storage: &Storage,
+    current: &HeldJob,
+) -> anyhow::Result<Option<HeldJob>> {
+    let Some(hash) = dir.releases().stand_in(&current.hash).filter(|_| !current.has_release())
+    else {
+        return Ok(None);
+    };
+    let is_usable = |held: &HeldJob| {
+        held.has_release() && held.listed.as_ref().is_some_and(Release::can_be_current)
+    };
+    let earlier =
+        all(dir, storage).await?.into_iter().find(|held| held.hash == hash).filter(is_usable);
+    if let Some(earlier) = &earlier {
+        let ([used, ..], [missing, ..]) = (earlier.describe_listing(), current.describe_listing());
+        let text = format!(
+            "{used} stays in use, because this agency lacks the current {missing}: {}",
+            current.status()
+        );
+        Diagnostic::new(Level::Warning, "current_model_missing", text).emit();
+    }
+    Ok(earlier)
 }
 
 /// Loads the state of the last round at this node, for the job with this identifier, name or hash prefix.
@@ -194,8 +234,13 @@ pub(crate) async fn find(dir: &DataDir, storage: &Storage, job: &str) -> anyhow:
     let found: Vec<&HeldJob> = jobs.iter().filter(|held| held.is_named(job)).collect();
     match found.as_slice() {
         [held] => Ok((*held).clone()),
-        [] if jobs.is_empty() => bail!("no job has a certified round here yet"),
-        [] => bail!("this node has no model of {job}; it has models of{}", format_list(&jobs)),
+        [] if jobs.iter().any(|held| held.is_version_of(job)) => bail!(ErrorCode::UnknownModel.error(format!(
+            "this node has no model of {job}, because no version is current: name a version, or ask the central team to \
+             promote one{}",
+            format_list(jobs.iter().filter(|held| held.is_version_of(job)))
+        ))),
+        [] if jobs.is_empty() => bail!(ErrorCode::UnknownModel.error("no job has a certified round here yet")),
+        [] => bail!(ErrorCode::UnknownModel.error(format!("this node has no model of {job}; it has models of{}", format_list(&jobs)))),
         several => bail!(
             "several jobs are called {job}; give NAME@VERSION, the job's identifier or a prefix of its hash{}",
             format_list(several.iter().copied())

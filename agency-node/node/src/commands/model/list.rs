@@ -53,7 +53,9 @@ pub(super) async fn run(ListingArgs { dir, output }: ListingArgs) -> anyhow::Res
     }
     align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
     if let Daemon::Down(_) = Daemon::probe(&dir)? {
-        say!("the daemon is not running, so this list lacks any recall since it last ran");
+        say!(
+            "the daemon is not running, so this list lacks any recall or promotion since it last ran"
+        );
     }
     Ok(())
 }

@@ -4,12 +4,15 @@ mod access;
 mod apply;
 pub(crate) mod base;
 mod chosen;
+mod compare;
 mod export;
 mod forget;
 pub(crate) mod held;
 mod host;
 pub(crate) mod list;
+mod other_table;
 mod trial;
+mod trust;
 
 use clap::Subcommand;
 
@@ -36,11 +39,12 @@ pub enum Model {
     /// prediction follows the row's person identifier and line or, in a folder, the file's name and label. A row that
     /// cannot be read gets NaN and a warning.
     Predict(Box<apply::Predict>),
-    /// Compare a job's model with the best model that this agency can train alone.
+    /// Compare a job's model with the best model that this agency can train alone, or with other versions.
     ///
-    /// Both are scored on the records that every stage of the shared model held out, or on a separate table. The command spends
-    /// no privacy budget and sends nothing. Its scores have no noise, so keep them as confidential as the records.
-    Compare(Box<apply::Compare>),
+    /// The models are scored on records on which no stage of any of them has trained, or on a separate table. A classifier also
+    /// gets the threshold for `predict --review-below`. The command spends no privacy budget and sends nothing. Its scores have
+    /// no noise, so keep them as confidential as the records.
+    Compare(Box<compare::Compare>),
     /// Generate text with a job's language model, and with its base model for comparison.
     Generate(Box<apply::Generate>),
     /// Adapt a job's classifier or language model to this agency's own records, without differential privacy.
@@ -71,6 +75,10 @@ pub enum Model {
         #[command(flatten)]
         options: trial::Options,
     },
+    /// Accept a release that too few present members have certified, by the hash of its model.
+    ///
+    /// This is needed only if most of the agencies that trained the model have left the federation.
+    Trust(trust::Trust),
     /// Delete this agency's personalised tensors of a finished job, or the job's release.
     #[command(mut_arg("job", or_job_name))]
     Forget(forget::Forget),
@@ -88,6 +96,7 @@ impl Model {
             Self::Fetch(fetch) => fetch.run().await,
             Self::Download(download) => download.run(),
             Self::Try { dir, job, options } => trial::run(&dir, job.as_str(), &options).await,
+            Self::Trust(trust) => trust.run().await,
             Self::Forget(forget) => forget.run().await,
         }
     }

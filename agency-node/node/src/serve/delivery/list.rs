@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use tonic::Code;
-use tributary_model_files::release_list::{Release, ReleaseList};
+use tributary_job::manifest::MANIFEST_VERSION;
+use tributary_model_files::release_list::{CURRENT, Release, ReleaseList};
 use tributary_transport::membership_client;
 use tributary_wire::Text;
 use tributary_wire::v1::{FollowReply, FollowRequest};
@@ -25,7 +26,8 @@ impl Collector {
         }
     }
 
-    /// Stores the aggregator's list if it has changed, and reports recalls and withdrawals in the audit log.
+    /// Stores the aggregator's list if it has changed, and reports recalls, withdrawals and new current versions in the
+    /// audit log.
     pub(super) async fn follow_list(&mut self) -> anyhow::Result<()> {
         let mut reply = self.ask_for_list(Vec::new()).await?;
         if reply.list.is_empty() {
@@ -52,6 +54,9 @@ impl Collector {
                 })
                 .await?;
             }
+            if release.is_current() && !known.is_some_and(Release::is_current) {
+                self.change_current(release).await?;
+            }
         }
         if reply.list != self.signed_list {
             self.releases.save_list(&reply.list)?;
@@ -60,9 +65,28 @@ impl Collector {
         Ok(())
     }
 
+    /// Reports that a release has become current, and keeps the earlier version in use until the release has arrived.
+    async fn change_current(&self, release: &Release) -> anyhow::Result<()> {
+        let (name, earlier) = (&release.name, self.list.current(&release.name));
+        self.releases.hand_over(earlier.map(|earlier| earlier.hash.as_str()), &release.hash)?;
+        // The arrival of a name's first version has an event of its own.
+        if self.list.releases.iter().all(|known| known.name != *name) {
+            return Ok(());
+        }
+        let before = earlier.map(|earlier| format!(" instead of {}", earlier.address()));
+        let notice =
+            format!("{name}{CURRENT} is now {}{}", release.address(), before.unwrap_or_default());
+        tracing::warn!("{notice}");
+        self.audit(&Event::ModelCurrent { job: release.hash.clone(), notice }).await
+    }
+
     async fn ask_for_list(&self, held: Vec<u8>) -> anyhow::Result<FollowReply> {
         let mut client = membership_client(self.channel.clone());
-        let call = client.follow_releases(FollowRequest { revision: self.revision.clone(), held });
+        let call = client.follow_releases(FollowRequest {
+            revision: self.revision.clone(),
+            held,
+            manifest_version: MANIFEST_VERSION,
+        });
         match tokio::time::timeout(TIMEOUT, call)
             .await
             .context("the aggregator did not answer in time")?

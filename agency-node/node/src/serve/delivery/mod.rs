@@ -28,6 +28,7 @@ use tributary_wire::delivery::CollectRelease;
 use self::download::{Download, Failure};
 use crate::config::Config;
 use crate::consent::pins::check_roster;
+use crate::consent::witnesses::has_enough_witnesses;
 use crate::data_dir::DataDir;
 use crate::engine::StoredJob;
 use crate::state::audit::Event;
@@ -89,7 +90,7 @@ struct Collector {
     list: ReleaseList,
     signed_list: Vec<u8>,
     revision: String,
-    /// The fingerprints of the pinned keys.
+    /// The fingerprints of the pinned keys, and the hashes of the trusted model files.
     pins: Vec<String>,
     /// The hashes of this node's ended jobs, each with whether it trains a model.
     ended: BTreeMap<String, bool>,
@@ -138,8 +139,13 @@ impl Collector {
         if audit_length == self.audit_length {
             return Ok(());
         }
-        let pins: Vec<String> =
-            self.storage.peers().await?.into_iter().map(|peer| peer.fingerprint).collect();
+        let keys = self.storage.peers().await?.into_iter().map(|peer| peer.fingerprint);
+        let models = self
+            .list
+            .releases
+            .iter()
+            .filter_map(|release| self.releases.trusted_model(&release.hash));
+        let pins: Vec<String> = keys.chain(models).collect();
         if pins != self.pins {
             self.pins = pins;
             self.schedule.clear();
@@ -220,12 +226,7 @@ impl Collector {
         let mut download = Download::fetch(self.channel.clone(), request).await?;
         self.follow_list().await.map_err(|error| Failure::Temporary(format!("{error:#}")))?;
         if self.storage.accepted_job(hash).await.map_err(anyhow::Error::from)?.is_none() {
-            // Only the aggregator vouches for this manifest, and it could have invented the keys that certify the model.
-            let consent = self.storage.consent().await.map_err(anyhow::Error::from)?;
-            let trust = self.dir.policy(&self.config)?.roster;
-            check_roster(trust, &consent, &self.config.agency, download.job.manifest())
-                .context("verify and pin its agencies' keys with `tributary node peers`")
-                .map_err(Failure::rejected)?;
+            self.check_keys(hash, &download).await?;
         }
         let stored = self.storage.model(hash).await.map_err(anyhow::Error::from)?;
         let (releases, aggregator) = (self.releases.clone(), self.aggregator);
@@ -248,6 +249,27 @@ impl Collector {
         staged.commit()?;
         tracing::info!("{}", event.describe());
         Ok(())
+    }
+
+    /// Checks the keys of a job that this node has not accepted. The aggregator could have invented them.
+    async fn check_keys(&self, hash: &str, download: &Download) -> Result<(), Failure> {
+        let Download { job, certificate, files, .. } = download;
+        let consent = self.storage.consent().await.map_err(anyhow::Error::from)?;
+        let (policy, agency) = (self.dir.policy(&self.config)?, self.config.agency.as_str());
+        let own = (agency, self.dir.identity()?.verifying_key());
+        let is_confirmed =
+            |trusted: String| files.get(MODEL).is_some_and(|model| sha256(model) == trusted);
+        if check_roster(policy.roster, &consent, agency, job.manifest()).is_ok()
+            || has_enough_witnesses(job, certificate, own, &consent, policy.min_colluders)
+            || self.releases.trusted_model(hash).is_some_and(is_confirmed)
+        {
+            return Ok(());
+        }
+        Err(Failure::Rejected(
+            "no key is pinned for most agencies that certified it. Pin the confirmed roster (`tributary node peers \
+             roster`) or, if they have left, confirm the model with an agency that holds it (`tributary node model trust`)"
+                .to_owned(),
+        ))
     }
 
     async fn request(&self, hash: &str) -> anyhow::Result<CollectRelease> {

@@ -48,9 +48,10 @@ fn kind(event: &Event) -> Option<&'static str> {
             Some(JobOutcome::Cancelled) => "cancelled",
             _ => "failed",
         },
-        Event::ModelReceived { .. } | Event::ModelChanged { .. } | Event::ModelRejected { .. } => {
-            "model"
-        }
+        Event::ModelReceived { .. }
+        | Event::ModelChanged { .. }
+        | Event::ModelCurrent { .. }
+        | Event::ModelRejected { .. } => "model",
         Event::StudyApproved { .. } => "study-approved",
         Event::StudyDenied { .. } => "study-declined",
         Event::Revoked { .. } | Event::StudyRevoked { .. } => "revoked",

@@ -4,6 +4,8 @@
 //! appears in one step, after it has been verified, and contains the signed files that this software can verify.
 //! `releases/list.json` is the signed list of releases. Backups omit all of this, because a node collects again what it lacks.
 
+pub mod comparisons;
+mod marks;
 pub mod verify;
 
 use std::collections::BTreeMap;
@@ -168,12 +170,13 @@ impl ReleaseStore {
         Ok(StagedRelease { files: staged, job_folder })
     }
 
-    /// Deletes a job's release, and records that the daemon must not collect it again.
+    /// Deletes a job's release and its comparisons, and records that the daemon must not collect it again.
     ///
     /// # Errors
     /// From the file system.
     pub fn delete(&self, job: &str) -> anyhow::Result<()> {
         self.record(job, &Delivery::Deleted)?;
+        self.delete_comparisons(job)?;
         let folder = self.job_folder(job).join(RELEASE);
         if_exists(fs::remove_dir_all(&folder))
             .with_context(|| format!("deleting {}", folder.display()))?;
@@ -224,6 +227,7 @@ impl StagedRelease {
             if_exists(fs::remove_dir_all(&folder)).with_context(writing)?;
             fs::rename(self.files.path(), &folder).with_context(writing)?;
         }
+        if_exists(fs::remove_file(self.job_folder.join(marks::STAND_IN))).with_context(writing)?;
         sync_folder(&self.job_folder).with_context(writing)
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::Mutex;
+use tributary_job::Manifest;
 use tributary_model_files::ModelCard;
 use tributary_model_files::provenance::Lineage;
 use tributary_model_files::release_list::Release;
@@ -12,6 +13,7 @@ use tributary_value::calendar::format_utc;
 
 use super::recalled::find_earlier_jobs;
 use super::registry::{Entry, Registry};
+use super::target::{hash_target, qualify_name};
 use crate::error::OperationError;
 use crate::models::{export, lineage};
 use crate::unix_now;
@@ -28,6 +30,14 @@ static REFRESHING: Mutex<()> = Mutex::const_new(());
 pub(crate) async fn refresh(store: &Store) -> Result<Registry, StoreError> {
     let _refreshing = REFRESHING.lock().await;
     let (known, withdrawals) = (Registry::load(store).await?, store.withdrawals().await?.len());
+    for release in known.releases().filter(|release| release.target.is_none()) {
+        let manifest = store.job(&release.job).await?.and_then(|job| job.manifest);
+        if let Some(Ok(manifest)) = manifest.as_deref().map(Manifest::from_canonical) {
+            let target = hash_target(&manifest.spec);
+            Registry::update(store, &|registry| registry.add_target(&release.hash, &target))
+                .await?;
+        }
+    }
     for (id, was_checked) in store.release_candidates().await? {
         if was_checked && known.releases().any(|release| release.job == id) {
             continue;
@@ -70,30 +80,24 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
     if card.is_none() && spec.fairness.is_some() && store.exports(Some(id)).await?.is_empty() {
         return Ok(None);
     }
-    let mut agencies = BTreeMap::new();
-    // Enrolling again resets an agency's time, and must not turn one that the job left out into a later member.
-    for agency in store.agencies().await? {
-        if agency.enrolled_at <= job.submitted_at {
-            agencies.insert(agency.name, false);
-        }
-    }
-    for agency in &spec.agencies {
-        agencies.insert(agency.clone(), lineage::took_part(store, id, agency).await?);
-    }
     let mut builds_on = find_earlier_jobs(&planned);
     builds_on.extend(lineage.earlier.iter().map(|earlier| earlier.job_hash.clone()));
     let project = store.project_of(id).await?;
-    let prefix = project.as_ref().map(|project| format!("{project}/")).unwrap_or_default();
     let release = Release {
-        name: format!("{prefix}{}", spec.name),
+        name: qualify_name(project.as_deref(), &spec.name),
         job: id.to_owned(),
         hash: lineage.job_hash.clone(),
         dataset: spec.dataset.clone(),
         date: find_last_day(store, id, job.submitted_at).await?,
         listed_at: unix_now(),
         quality: card.as_ref().map(ModelCard::describe_quality).unwrap_or_default(),
+        measured_on: card
+            .as_ref()
+            .and_then(ModelCard::describe_measured_records)
+            .unwrap_or_default(),
         finished: job.state == JobState::Done,
         builds_on,
+        target: Some(hash_target(spec)),
         withdrawn: find_withdrawals(&lineage),
         ..Release::default()
     };
@@ -106,9 +110,25 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
         && planned.stages().is_ok_and(|stages| {
             stages.len() > lineage.earlier.len() && stages.iter().all(|stage| stage.guarantee.is_some())
         });
-    let open_after = is_open.then_some(job.submitted_at);
-    let target = card.map(|card| card.model.label);
-    Ok(Some(Entry { release, target, agencies, open_after, ..Entry::default() }))
+    let (version, mut agencies) = (planned.version(), BTreeMap::new());
+    let (open_after, needs_version) = if version.delivers_by_terms() {
+        agencies.extend(Registry::load(store).await?.find_left_out(&release.builds_on));
+        (i64::MIN, version.number())
+    } else {
+        // Enrolling again resets an agency's time, and must not turn one that the job left out into a later member.
+        let members = store.agencies().await?.into_iter();
+        let members = members.filter(|agency| agency.enrolled_at <= job.submitted_at);
+        let names = members.map(|agency| agency.name).chain(spec.agencies.iter().cloned());
+        agencies.extend(names.map(|name| (name, false)));
+        (job.submitted_at, 0)
+    };
+    for agency in &spec.agencies {
+        if lineage::took_part(store, id, agency).await? {
+            agencies.insert(agency.clone(), true);
+        }
+    }
+    let open_after = is_open.then_some(open_after);
+    Ok(Some(Entry { release, agencies, open_after, needs_version, ..Entry::default() }))
 }
 
 /// Whether every dataset in a model has a card, no marking, and terms that any agency can meet.

@@ -1,25 +1,31 @@
-//! The list of releases: users read it and name models by it, operators recall models, and nodes follow it.
+//! The list of releases: users read it and name models by it, operators promote and recall models, and nodes
+//! follow it.
 //!
 //! `tributary-model-files` defines the list's format. This module sends no model.
 
+mod following;
 mod listing;
 mod recalled;
 mod registry;
+mod target;
 #[cfg(test)]
 mod tests;
 
+use std::time::{SystemTime, UNIX_EPOCH};
+use tributary_daemon::process::ErrorCode;
+
 use tributary_job::spec::is_printable;
-use tributary_model_files::release_list::{CURRENT, Recall, Release, ReleaseList};
-use tributary_secagg::Identity;
-use tributary_store::{Store, StoreError};
+use tributary_model_files::release_list::{CURRENT, Recall, Release};
 use tributary_transport::Member;
 use tributary_value::calendar::format_utc_date;
 use tributary_wire::limits::MAX_TEXT_CHARS;
-use tributary_wire::v1::{FollowReply, FollowRequest};
 
+pub use self::following::follow;
+pub(crate) use self::following::select_for;
 pub(crate) use self::listing::refresh;
 pub use self::recalled::check_not_recalled;
 pub(crate) use self::registry::Registry;
+pub use self::target::forecast;
 use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
 use crate::jobs::{StoredJob, cancellation, job_names};
@@ -52,6 +58,7 @@ pub async fn list(
             };
             if !may_see_results {
                 release.quality.clear();
+                release.measured_on.clear();
             }
         }
         releases.push(release);
@@ -69,6 +76,39 @@ pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, Operation
     }
     let release = Box::pin(find(view, name)).await?;
     job_names::find_by_id(view, &release.job).await
+}
+
+/// Makes a release the current version of its name, and returns all versions. Later models of that name are candidates.
+///
+/// Repeating a promotion records it again, so that it also outranks any that a restore has lost.
+///
+/// # Errors
+/// If `model` does not name one version, or that is recalled or unfinished.
+pub async fn promote(
+    view: &View,
+    model: &str,
+    actor: &Actor,
+) -> Result<Vec<Release>, OperationError> {
+    if model.is_empty() {
+        return Err(invalid("name the version to promote, as in NAME@2"));
+    }
+    let (store, earlier) = (view.store(), find(view, model).await?);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (order, date) = (now.as_millis() as u64, format_utc_date(unix_now()));
+    Registry::update(store, &|registry| registry.promote(&earlier.hash, order, &date)).await?;
+    let release = find(view, &earlier.hash).await?;
+    if release.promotion_order() == earlier.promotion_order() {
+        return Err(OperationError::Refused(format!(
+            "only a finished model that is not recalled can be promoted: {} is {}",
+            release.address(),
+            if release.finished { release.describe_state() } else { "unfinished".to_owned() }
+        )));
+    }
+    let event = AuditEvent::ModelPromoted { job: release.job.clone(), model: release.address() };
+    actor.log_event(store, event).await?;
+    let mut versions = list(view, None, "").await?;
+    versions.retain(|version| version.name == release.name);
+    Ok(versions)
 }
 
 /// Recalls a release, and returns it together with those that build on it. A second recall changes nothing.
@@ -108,47 +148,6 @@ pub async fn recall(
     Ok(releases)
 }
 
-/// Answers a node's request for its signed list, after merging the list that the node returns.
-///
-/// # Errors
-/// [`OperationError::Invalid`] if this aggregator has not signed that list for the agency, and from the store.
-pub async fn follow(
-    store: &Store,
-    identity: &Identity,
-    agency: &str,
-    request: FollowRequest,
-) -> Result<FollowReply, OperationError> {
-    if !request.held.is_empty() {
-        let held = ReleaseList::from_signed(&request.held, identity.verifying_key(), agency)
-            .map_err(invalid)?;
-        Registry::update(store, &|registry| registry.merge(&held)).await?;
-        tracing::warn!(%agency, "the list of releases was stale, and was completed from the agency's signed copy");
-    } else if store.release_list_revision().await?.as_ref() == Some(&request.revision) {
-        return Ok(FollowReply { revision: request.revision, list: Vec::new() });
-    }
-    let registry = Registry::load(store).await?;
-    let list = select_for(store, &registry, agency).await?.sign(identity).map_err(invalid)?;
-    Ok(FollowReply { revision: registry.revision, list })
-}
-
-/// Returns the part of the list to which an agency is entitled.
-pub(crate) async fn select_for(
-    store: &Store,
-    registry: &Registry,
-    agency: &str,
-) -> Result<ReleaseList, StoreError> {
-    let mut enrolled_at = i64::MIN;
-    if registry.entries.iter().any(|entry| entry.open_after.is_some()) {
-        let enrolled = store.agencies().await?.into_iter().find(|enrolled| enrolled.name == agency);
-        enrolled_at = enrolled.map_or(i64::MIN, |enrolled| enrolled.enrolled_at);
-    }
-    let entries = registry.entries.iter().filter(|entry| entry.is_for(agency, enrolled_at));
-    Ok(ReleaseList {
-        agency: agency.to_owned(),
-        releases: entries.map(|entry| entry.release.clone()).collect(),
-    })
-}
-
 /// Cancels the unfinished jobs that build on a recalled model, because their budget would be wasted.
 async fn cancel_dependent_jobs(view: &View, actor: &Actor) -> Result<(), OperationError> {
     let (store, who) = (view.store(), "the recall of the model that it builds on");
@@ -159,7 +158,7 @@ async fn cancel_dependent_jobs(view: &View, actor: &Actor) -> Result<(), Operati
             None => None,
         };
         let outcome = match check_not_recalled(store, parent.as_ref(), job.spec().ok()).await {
-            Err(OperationError::Refused(_)) => {
+            Err(OperationError::Denied(..)) => {
                 cancellation::cancel(store, &job.id, who, None, actor).await
             }
             other => other,
@@ -175,8 +174,11 @@ async fn cancel_dependent_jobs(view: &View, actor: &Actor) -> Result<(), Operati
 async fn find(view: &View, model: &str) -> Result<Release, OperationError> {
     match list(view, None, model).await?.as_slice() {
         [release] => Ok(release.clone()),
-        _ => Err(OperationError::Unknown(format!(
-            "{model} does not name one release: give NAME@VERSION, as in `tributary model list`"
-        ))),
+        _ => Err(OperationError::Unknown(
+            ErrorCode::UnknownModel,
+            format!(
+                "{model} does not name one release: give NAME@VERSION, as in `tributary model list`"
+            ),
+        )),
     }
 }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tributary_model_files::provenance::sha256;
-use tributary_model_files::release_list::{Release, ReleaseList};
+use tributary_model_files::release_list::{
+    Candidacy, Promotion, Release, ReleaseList, mark_superseded,
+};
 use tributary_store::{Store, StoreError};
 
 const CORRUPT: StoreError = StoreError::Corrupt("release_list.text");
@@ -22,13 +24,15 @@ pub(crate) struct Registry {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub release: Release,
-    /// What the model predicts, unless its job is archived or lost.
-    pub target: Option<String>,
     /// The job's agencies, those that it left out, and those that have returned the release in a signed list, each with
     /// whether it is entitled.
     pub agencies: BTreeMap<String, bool>,
-    /// Present if the terms admit later members: other agencies are entitled if they enrolled after this Unix time.
+    /// Present if the terms admit other members: they are entitled if they enrolled after this Unix time, which is the
+    /// earliest one if the job [delivers by its terms](tributary_job::Version::delivers_by_terms).
     pub open_after: Option<i64>,
+    /// The manifest version that a node must support to have the release in its list, unless its agency is in `agencies`.
+    #[serde(default)]
+    pub needs_version: u32,
     /// The number of the federation's withdrawals with which the lineage was last compared.
     pub withdrawals_seen: usize,
     /// The recall and withdrawals of which users have been notified, as counted by [`Self::count_warnings`].
@@ -45,14 +49,6 @@ impl Entry {
     /// Counts the release's recall and withdrawals. The number never falls.
     pub fn count_warnings(&self) -> usize {
         self.release.withdrawn.len() + usize::from(self.release.recall.is_some())
-    }
-
-    /// Whether this release replaces `other`. Drafted jobs are named after their dataset, so the name alone does not tell.
-    fn supersedes(&self, other: &Self) -> bool {
-        self.release.name == other.release.name
-            && self.release.version > other.release.version
-            && self.release.can_be_current()
-            && self.target.as_ref().zip(other.target.as_ref()).is_none_or(|(new, old)| new == old)
     }
 
     /// Returns the project of the release's job.
@@ -106,10 +102,21 @@ impl Registry {
         self.releases().find(|release| release.recall.is_some() && hashes.contains(&release.hash))
     }
 
-    /// Adds a release as the next version of its name. One that a node has returned keeps its version and state.
+    /// Returns the agencies that the releases with these hashes have left out. A later stage does not admit them by its terms,
+    /// because the stewards of the earlier ones have not agreed to that.
+    pub fn find_left_out(&self, hashes: &BTreeSet<String>) -> BTreeMap<String, bool> {
+        let earlier = self.entries.iter().filter(|entry| hashes.contains(&entry.release.hash));
+        earlier
+            .flat_map(|entry| entry.agencies.clone())
+            .filter(|(_, is_entitled)| !is_entitled)
+            .collect()
+    }
+
+    /// Adds a release as the next version of its name, and decides whether it is a candidate. One that a node has returned
+    /// keeps its version and state.
     pub fn add(&mut self, mut entry: Entry) {
         if let Some(known) = self.entry_mut(&entry.release.hash) {
-            (known.target, known.open_after) = (entry.target, entry.open_after);
+            (known.open_after, known.needs_version) = (entry.open_after, entry.needs_version);
             entry.agencies.append(&mut known.agencies);
             known.agencies = entry.agencies;
             return;
@@ -119,14 +126,37 @@ impl Registry {
         release.version = latest.map_or(1, |latest| latest.version + 1);
         // A clock that was set back must not reorder the versions.
         release.listed_at = release.listed_at.max(latest.map_or(0, |latest| latest.listed_at));
+        release.candidate = release.finished && Candidacy::find(release, self.releases()).is_some();
         self.entries.push(entry);
+    }
+
+    /// Gives a release that earlier software has listed its target. It is a candidate if that of the version before it
+    /// differs, unless that one is recalled: its users have then moved on already.
+    pub fn add_target(&mut self, hash: &str, target: &str) {
+        let earlier = self.releases().take_while(|release| release.hash != hash);
+        let earlier: Vec<Release> =
+            earlier.filter(|release| release.recall.is_none()).cloned().collect();
+        let Some(Entry { release, .. }) = self.entry_mut(hash) else { return };
+        release.target = Some(target.to_owned());
+        let differs = matches!(Candidacy::find(release, &earlier), Some(Candidacy::OtherTarget(_)));
+        release.candidate |= differs && release.finished && release.promotion.is_none();
+    }
+
+    /// Makes a release current, unless it is recalled or unfinished. `now` is the clock's order of promotions.
+    pub fn promote(&mut self, hash: &str, now: u64, date: &str) {
+        let latest = self.releases().filter_map(Release::promotion_order).max();
+        let order = now.max(latest.map_or(0, |latest| latest.saturating_add(1)));
+        if let Some(entry) = self.entry_mut(hash).filter(|entry| entry.release.can_be_current()) {
+            entry.release.promote(Promotion { order, date: date.to_owned() });
+        }
     }
 
     /// Takes back what a restore has lost, from a list that this aggregator has signed.
     pub fn merge(&mut self, list: &ReleaseList) {
         for held in &list.releases {
             if self.entry_mut(&held.hash).is_none() {
-                self.entries.push(Entry { release: held.clone(), ..Entry::default() });
+                let release = Release { withheld: None, ..held.clone() };
+                self.entries.push(Entry { release, ..Entry::default() });
             }
             if let Some(Entry { release, agencies, .. }) = self.entry_mut(&held.hash) {
                 agencies.insert(list.agency.clone(), true);
@@ -134,6 +164,11 @@ impl Registry {
                 release.listed_at = release.listed_at.min(held.listed_at);
                 release.withdrawn.extend(held.withdrawn.iter().cloned());
                 release.recall = release.recall.take().or_else(|| held.recall.clone());
+                release.target = release.target.take().or_else(|| held.target.clone());
+                release.candidate |= held.candidate && release.promotion.is_none();
+                if let Some(promotion) = &held.promotion {
+                    release.promote(promotion.clone());
+                }
             }
         }
     }
@@ -153,11 +188,7 @@ impl Registry {
                     before.find_recalled(&release.builds_on).and_then(|base| base.recall.clone());
             }
         }
-        let settled = self.entries.clone();
-        for entry in &mut self.entries {
-            let successor = settled.iter().rfind(|other| other.supersedes(entry));
-            entry.release.superseded_by = successor.map(|other| other.release.version);
-        }
+        mark_superseded(self.entries.iter_mut().map(|entry| &mut entry.release));
     }
 
     fn entry_mut(&mut self, hash: &str) -> Option<&mut Entry> {

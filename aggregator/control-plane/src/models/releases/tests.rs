@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use super::registry::Entry;
 use tributary_job::JobSpec;
+use tributary_job::manifest::MANIFEST_VERSION;
+use tributary_model_files::release_list::ReleaseList;
+use tributary_secagg::Identity;
+use tributary_store::Store;
+use tributary_wire::v1::FollowRequest;
 
 use super::*;
 use crate::fixtures::catalogue::{CARD, parse_card, store_with_agency};
@@ -20,7 +25,20 @@ async fn recall_model(store: &Store, model: &str, reason: &str) -> Result<usize,
     Ok(recall(&View::unrestricted(store), model, reason, &actor).await?.len())
 }
 
+async fn promote_model(store: &Store, model: &str) -> Result<Vec<Release>, OperationError> {
+    let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "operator/olga");
+    promote(&View::unrestricted(store), model, &actor).await
+}
+
+fn request(held: Vec<u8>) -> FollowRequest {
+    FollowRequest { revision: String::new(), held, manifest_version: MANIFEST_VERSION }
+}
+
 async fn add(store: &Store, number: i64) {
+    add_changed(store, number, |_| ()).await;
+}
+
+async fn add_changed(store: &Store, number: i64, change: fn(&mut Entry)) {
     let release = Release {
         name: "toy".into(),
         job: format!("job{number}"),
@@ -29,7 +47,9 @@ async fn add(store: &Store, number: i64) {
         finished: true,
         ..Release::default()
     };
-    let entry = Entry { release, agencies: [("north".into(), true)].into(), ..Entry::default() };
+    let mut entry =
+        Entry { release, agencies: [("north".into(), true)].into(), ..Entry::default() };
+    change(&mut entry);
     Registry::update(store, &|registry| registry.add(entry.clone())).await.unwrap();
 }
 
@@ -72,8 +92,8 @@ async fn a_returned_list_restores_recalls_and_frees_its_versions() {
     }
     recall_model(&lost, "toy@2", "bad").await.unwrap();
     assert_eq!(states(&lost).await, ["job1 1 current", "job2 2 recalled"]);
-    let held = follow(&lost, &key, "north", FollowRequest::default()).await.unwrap().list;
-    let request = FollowRequest { revision: String::new(), held };
+    let held = follow(&lost, &key, "north", request(Vec::new())).await.unwrap().list;
+    let request = request(held);
     follow(&restored, &key, "east", request.clone()).await.unwrap_err();
     for _ in 0..2 {
         follow(&restored, &key, "north", request.clone()).await.unwrap();
@@ -111,18 +131,95 @@ async fn only_known_and_open_terms_admit_later_members() {
 }
 
 #[tokio::test]
-async fn a_model_with_another_target_supersedes_nothing() {
+async fn only_a_finished_model_that_is_not_recalled_can_be_promoted() {
     let (_dir, store) = store().await;
-    for (number, target) in [(1, "back"), (2, "days"), (3, "back")] {
-        add(&store, number).await;
-        Registry::update_entry(&store, &format!("{number:064x}"), &|entry| {
-            entry.target = Some(target.into())
-        })
+    add(&store, 1).await;
+    for model in ["", "toy", "toy@2"] {
+        promote_model(&store, model).await.unwrap_err();
+    }
+    promote_model(&store, "toy@current").await.unwrap();
+    add(&store, 2).await;
+    add(&store, 3).await;
+    add_changed(&store, 4, |entry| entry.release.finished = false).await;
+    recall_model(&store, "toy@3", "bad").await.unwrap();
+    for (model, state) in [("toy@3", "recalled since"), ("toy@4", "is unfinished")] {
+        let error = promote_model(&store, model).await.unwrap_err().to_string();
+        assert!(error.contains(state), "{error}");
+    }
+    let expected = ["job1 1 current", "job2 2 candidate", "job3 3 recalled", "job4 4 unfinished"];
+    assert_eq!(states(&store).await, expected);
+}
+
+#[tokio::test]
+async fn a_restore_undoes_neither_a_promotion_nor_a_rollback() {
+    let ((_dir, lost), (_other_dir, restored)) = (store().await, store().await);
+    let key = Identity::generate().unwrap();
+    for (store, number) in [(&lost, 1), (&lost, 2), (&restored, 1), (&restored, 2)] {
+        add(store, number).await;
+    }
+    let mut signed = Vec::new();
+    for model in ["toy@1", "toy@2", "toy@1"] {
+        promote_model(&lost, model).await.unwrap();
+        signed.push(follow(&lost, &key, "north", request(Vec::new())).await.unwrap().list);
+    }
+    add(&lost, 3).await;
+    signed.push(follow(&lost, &key, "north", request(Vec::new())).await.unwrap().list);
+
+    // A node that cannot see that promotions are missing is made to return its list.
+    let read = |list: &[u8]| ReleaseList::from_signed(list, key.verifying_key(), "north").unwrap();
+    let first = follow(&restored, &key, "north", FollowRequest::default()).await.unwrap();
+    assert!(read(&first.list).releases.is_empty());
+    let next = FollowRequest { revision: first.revision, ..FollowRequest::default() };
+    assert_eq!(read(&follow(&restored, &key, "north", next).await.unwrap().list).releases.len(), 2);
+
+    // The newest list comes first, and then one of a node that missed the rollback.
+    for held in [&signed[3], &signed[1]] {
+        let reply = follow(&restored, &key, "north", request(held.clone())).await.unwrap();
+        assert!(read(&reply.list).covers(&read(held)));
+        assert_eq!(
+            states(&restored).await,
+            ["job1 1 current", "job2 2 superseded", "job3 3 candidate"]
+        );
+    }
+    // A clock that was set back does not reorder the decisions.
+    Registry::update(&restored, &|registry| registry.promote(&format!("{:064x}", 3), 0, ""))
         .await
         .unwrap();
+    assert_eq!(states(&restored).await[2], "job3 3 current");
+}
+
+#[tokio::test]
+async fn a_stored_model_with_another_target_becomes_a_candidate() {
+    let (_dir, store) = store().await;
+    let first = add_job_with_rounds(&store, "first", None, &[&["north"]]).await;
+    add_job_with_rounds(&store, "second", Some(("first", &first)), &[&["north"]]).await;
+    assert_eq!(states(&store).await, ["first 1 superseded", "second 2 current"]);
+    Registry::update(&store, &|registry| {
+        registry.entries[0].release.target = Some("another".into());
+        registry.entries[1].release.target = None;
+    })
+    .await
+    .unwrap();
+    assert_eq!(states(&store).await, ["first 1 current", "second 2 candidate"]);
+}
+
+#[tokio::test]
+async fn an_agency_keeps_its_version_unless_it_is_entitled_to_the_next_and_can_read_it() {
+    let (_dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
+    add_changed(&store, 1, |entry| entry.agencies = [("nih".into(), true)].into()).await;
+    add_changed(&store, 2, |entry| {
+        (entry.open_after, entry.needs_version) = (Some(0), MANIFEST_VERSION)
+    })
+    .await;
+    add_changed(&store, 3, |entry| entry.agencies.extend([("nih".into(), false)])).await;
+    let registry = refresh(&store).await.unwrap();
+    for (manifest_version, kept) in [(0, 1), (MANIFEST_VERSION, 2)] {
+        let list = select_for(&store, &registry, "nih", manifest_version).await.unwrap();
+        let current = list.current("toy").unwrap();
+        assert_eq!((current.version, current.withheld), (kept, Some(3)));
     }
-    assert_eq!(states(&store).await, ["job1 1 superseded", "job2 2 current", "job3 3 current"]);
-    find(&View::unrestricted(&store), "toy@current").await.unwrap_err();
+    let hashes = registry.releases().map(|release| release.hash.clone()).collect();
+    assert_eq!(registry.find_left_out(&hashes), [("nih".into(), false)].into());
 }
 
 #[tokio::test]

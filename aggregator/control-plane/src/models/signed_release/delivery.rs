@@ -72,7 +72,7 @@ impl Deliveries {
         let planned_job = lineage::planned_job(&job).map_err(|_| unknown())?;
         // A release is listed before it is delivered, so that the node knows its version and state at once.
         let registry = releases::refresh(&self.store).await.map_err(OperationError::from)?;
-        let list = releases::select_for(&self.store, &registry, agency.as_str())
+        let list = releases::select_for(&self.store, &registry, agency.as_str(), u32::MAX)
             .await
             .map_err(OperationError::from)?;
         let took_part = lineage::took_part(&self.store, &job.id, agency.as_str()).await?;
@@ -107,7 +107,9 @@ impl Deliveries {
         let files = self.files((&job, &planned_job), agency, certificate, request.state_hash);
         let files = files.await.map_err(|error| match error.downcast_ref::<OperationError>() {
             // The job has no lineage, for example because it ended before its first training round.
-            Some(OperationError::Refused(why)) => Status::not_found(why.clone()),
+            Some(OperationError::Refused(why) | OperationError::Denied(_, why)) => {
+                Status::not_found(why.clone())
+            }
             _ => export_error(error),
         })?;
         Ok(stream(files, slot))

@@ -101,7 +101,7 @@ fn check_of(problem: &Problem) -> &'static str {
         "unlisted_periods" => "periods",
         "unstated_budget" => "separate-budget",
         "row_effects" => "row-effects",
-        "recalled_model" => "model",
+        "recalled_model" | "current_model_missing" => "model",
         EXCESS_ROWS => "declared-records",
         BROKEN_EXPORT => "usable-records",
         _ => "records",

@@ -1,7 +1,11 @@
 //! The signed list of releases, which gives each model of a federation its name, version and state.
 //!
-//! A list only grows: no release leaves it, and no recall or withdrawal is undone. A stale list is therefore recognised by
-//! its content. Readers ignore fields that they do not know. This module does not decide who may receive a model.
+//! A list only grows: no release leaves it, no recall or withdrawal is undone, and a promotion is only overruled by a later
+//! one. A stale list is therefore recognised by its content. Readers ignore fields that they do not know. This module does not
+//! decide who may receive a model.
+
+mod current;
+pub mod page;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,6 +14,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use tributary_job::spec::is_printable;
 use tributary_secagg::{Digest, Identity, VerifyingKey};
+
+pub use self::current::{Candidacy, find_current, mark_superseded};
 
 /// The file beside an exported model that has its entry, if the model was not current at the time of the export.
 pub const STATE_FILE: &str = "release-state.json";
@@ -39,12 +45,27 @@ pub struct Release {
     pub listed_at: i64,
     /// The main metric with its interval, for display.
     pub quality: String,
+    /// The records on which the quality was measured, for display. Empty if that is unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub measured_on: String,
     /// Whether the job reached its planned end.
     pub finished: bool,
     /// The hashes of the jobs that the model's weights come from.
     pub builds_on: BTreeSet<String>,
-    /// The current version, if it is a later one.
+    /// The version that takes precedence, as [`mark_superseded`] derives it. A candidate has one too.
     pub superseded_by: Option<u32>,
+    /// A digest of what the model predicts, unless that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// Whether the model has never been current, and becomes so only by a promotion.
+    #[serde(default)]
+    pub candidate: bool,
+    /// The latest promotion of this version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
+    /// For an agency's current version: the federation's current version, if the agency does not receive that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withheld: Option<u32>,
     /// The days on which datasets in the model were withdrawn.
     pub withdrawn: BTreeSet<String>,
     /// The recall of this model, or of one that it builds on.
@@ -60,6 +81,16 @@ pub struct Recall {
     pub date: String,
     /// The central team's reason.
     pub reason: String,
+}
+
+/// The central team's decision that a version is current.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Promotion {
+    /// Greater than that of every earlier promotion. It follows the clock, so that a restored aggregator's next decision also
+    /// outranks those that it has lost.
+    pub order: u64,
+    /// The day of the promotion, `YYYY-MM-DD`.
+    pub date: String,
 }
 
 /// The releases to which one agency is entitled.
@@ -102,17 +133,41 @@ impl Release {
     /// Whether `argument` is this release's address, its job's identifier or a prefix of its hash.
     #[must_use]
     pub fn is_named(&self, argument: &str) -> bool {
-        let is_current = self.can_be_current() && self.superseded_by.is_none();
         argument == self.address()
             || argument == self.job
-            || (is_current && argument.strip_suffix(CURRENT) == Some(self.name.as_str()))
+            || (self.is_current() && argument.strip_suffix(CURRENT) == Some(self.name.as_str()))
             || (argument.len() >= MIN_HASH_DIGITS && self.hash.starts_with(argument))
     }
 
-    /// Whether this release supersedes the earlier versions.
+    /// Whether this release is `NAME@current`.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.can_be_current() && self.superseded_by.is_none()
+    }
+
+    /// Whether this release may be promoted.
     #[must_use]
     pub fn can_be_current(&self) -> bool {
         self.finished && self.recall.is_none()
+    }
+
+    /// Whether the two models are known to differ in a target or its positive class.
+    #[must_use]
+    pub fn has_other_target(&self, other: &Self) -> bool {
+        self.target.as_ref().zip(other.target.as_ref()).is_some_and(|(own, other)| own != other)
+    }
+
+    /// Returns the order of the latest promotion, which ranks above `None`.
+    #[must_use]
+    pub fn promotion_order(&self) -> Option<u64> {
+        self.promotion.as_ref().map(|promotion| promotion.order)
+    }
+
+    /// Records a promotion, unless a later one is known.
+    pub fn promote(&mut self, promotion: Promotion) {
+        if self.promotion_order() < Some(promotion.order) {
+            (self.candidate, self.promotion) = (false, Some(promotion));
+        }
     }
 
     /// Whether the model is recalled or affected by a withdrawal.
@@ -127,6 +182,7 @@ impl Release {
         let states = [
             (self.recall.is_some(), "recalled"),
             (!self.withdrawn.is_empty(), "affected-by-withdrawal"),
+            (self.candidate, "candidate"),
             (self.superseded_by.is_some(), "superseded"),
             (!self.finished, "unfinished"),
         ];
@@ -144,10 +200,15 @@ impl Release {
             };
             return format!("recalled since {date}{source} ({reason})");
         }
-        let standing = match self.superseded_by {
-            Some(version) => format!("superseded by version {version}"),
-            None if self.finished => "current".to_owned(),
-            None => "unfinished".to_owned(),
+        let standing = match (self.superseded_by, self.withheld, &self.promotion) {
+            _ if self.candidate => "a candidate".to_owned(),
+            (Some(version), ..) => format!("superseded by version {version}"),
+            _ if !self.finished => "unfinished".to_owned(),
+            (_, Some(version), _) => {
+                format!("current at this agency, which does not receive version {version}")
+            }
+            (.., Some(Promotion { date, .. })) => format!("current, promoted on {date}"),
+            _ => "current".to_owned(),
         };
         match self.withdrawn.last() {
             Some(date) => format!("{standing}, and affected by a withdrawal of data on {date}"),
@@ -190,7 +251,14 @@ impl Release {
     /// Whether the hash is well formed, and all that is displayed is printable.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        let texts = [&self.to_string(), &self.job, &self.dataset, &self.date, &self.quality];
+        let texts = [
+            &self.to_string(),
+            &self.job,
+            &self.dataset,
+            &self.date,
+            &self.quality,
+            &self.measured_on,
+        ];
         hex::decode(&self.hash).is_ok_and(|hash| hash.len() == 32 && hex::encode(hash) == self.hash)
             && texts.iter().all(|text| text.chars().all(is_printable))
     }
@@ -242,7 +310,14 @@ impl ReleaseList {
         self.releases.iter().find(|release| release.hash == hash)
     }
 
-    /// Whether this list has every release, recall and withdrawal of `earlier`, and lowers no version.
+    /// Returns the current version of a name.
+    #[must_use]
+    pub fn current(&self, name: &str) -> Option<&Release> {
+        self.releases.iter().find(|release| release.name == name && release.is_current())
+    }
+
+    /// Whether this list has every release, recall, withdrawal and promotion of `earlier`, lowers no version, and has a
+    /// promotion for each former candidate.
     #[must_use]
     pub fn covers(&self, earlier: &Self) -> bool {
         earlier.releases.iter().all(|old| {
@@ -251,6 +326,8 @@ impl ReleaseList {
                     && new.version >= old.version
                     && new.withdrawn.is_superset(&old.withdrawn)
                     && (new.recall.is_some() || old.recall.is_none())
+                    && new.promotion_order() >= old.promotion_order()
+                    && (new.candidate || new.promotion.is_some() || !old.candidate)
             })
         })
     }
@@ -273,6 +350,7 @@ mod tests {
             hash: "ab".repeat(32),
             withdrawn: ["2027-01-01".to_owned()].into(),
             recall: Some(recall),
+            promotion: Some(Promotion { order: 7, date: "2027-01-01".into() }),
             ..Release::default()
         };
         change(&mut release);
@@ -302,8 +380,13 @@ mod tests {
             list(|one| one.recall = None),
             list(|one| one.withdrawn.clear()),
             list(|one| one.version = 1),
+            list(|one| one.promotion = None),
+            list(|one| one.promotion.iter_mut().for_each(|promotion| promotion.order = 6)),
+            list(|one| (one.candidate, one.promotion) = (true, None)),
         ] {
             assert!(newer.covers(&stale) && !stale.covers(&newer), "{stale:?}");
         }
+        let candidate = list(|one| (one.candidate, one.promotion) = (true, None));
+        assert!(!list(|one| one.promotion = None).covers(&candidate));
     }
 }
