@@ -55,6 +55,8 @@ pub(super) struct Features {
     positions: Vec<u32>,
     /// For each input, whether it marks a word or a category.
     pub is_marker: Vec<bool>,
+    /// For each input, whether it marks a word.
+    pub is_word: Vec<bool>,
     /// For each input, the outputs whose title has this word, and its share of that title's norm.
     title_words: Vec<Vec<(usize, f32)>>,
     /// For each output, the logits of the similarity and of the coverage.
@@ -102,12 +104,15 @@ impl Features {
     /// `factors` and `means` must have the same length, of at least [`min_width`].
     pub fn new(data: &DataSpec, factors: Vec<f32>, means: Vec<f32>) -> Self {
         let blocks = find_blocks(data, factors.len());
-        let (mut positions, mut is_marker) = (Vec::new(), Vec::new());
-        for block in &blocks {
+        let (mut positions, mut is_marker, mut is_word) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, block) in blocks.iter().enumerate() {
             for factor in &factors[block.columns.clone()] {
                 positions.push(is_marker.len() as u32);
                 is_marker.extend((*factor != 0.0).then_some(block.kind.is_marker()));
             }
+            let is_category =
+                matches!(data.features.get(index), Some(FeatureSpec::Category { .. }));
+            is_word.resize(is_marker.len(), block.kind.is_marker() && !is_category);
         }
         let mut title_words = vec![Vec::new(); is_marker.len()];
         for (output, columns) in encode_titles(data).into_iter().enumerate() {
@@ -125,7 +130,7 @@ impl Features {
             };
             title_logits.resize(task.outputs.end, logits);
         }
-        Self { blocks, factors, means, positions, is_marker, title_words, title_logits }
+        Self { blocks, factors, means, positions, is_marker, is_word, title_words, title_logits }
     }
 
     /// Returns the number of inputs.

@@ -12,13 +12,14 @@ mod tensors;
 #[cfg(test)]
 mod tests;
 mod weight;
+mod words;
 
 use std::ops::Range;
 
 use tributary_job::spec::{DataSpec, LabelSpec};
 
 use self::features::Features;
-use self::task::{SHARED, Settings, TITLES, Table, TaskModel, WELL_LABELLED};
+use self::task::{MIN_CROSS_VALIDATED, SHARED, Settings, TITLES, Table, TaskModel, WELL_LABELLED};
 use crate::local::Source;
 use crate::numerics::softmax::softmax;
 use crate::numerics::target::sigmoid;
@@ -115,6 +116,7 @@ impl OwnModel {
             weight: shared.map_or(0.0, |shared| shared.weight.unwrap_or(FIXED_WEIGHT)),
             is_trial: false,
             has_text: data.has_words(),
+            word_scale: 1.0,
             class_weights: &data.label.weights(),
         };
         let mut candidates = Vec::new();
@@ -124,6 +126,7 @@ impl OwnModel {
             settings.weight = best.map_or(settings.weight, |best| best.0);
         }
         scale_scores(&mut table, SHARED, settings.weight * SCORE_NORMS[SHARED]);
+        let mixes_words = data.has_words() && data.words().count() < data.features.len();
         for is_second_stage in [false, true] {
             if is_second_stage && score_well_labelled(&tasks, settings.weight, &mut table) {
                 scale_scores(&mut table, TITLES, SCORE_NORMS[TITLES]);
@@ -131,6 +134,14 @@ impl OwnModel {
             }
             for (task, labelled) in tasks.iter_mut().zip(&labelled) {
                 if task.is_poorly_labelled == is_second_stage {
+                    let mut settings = settings;
+                    if mixes_words
+                        && task.task.is_yes_or_no()
+                        && labelled.len() >= MIN_CROSS_VALIDATED
+                    {
+                        settings.word_scale =
+                            words::choose_scale(task, &table, (examples, labelled), settings)?;
+                    }
                     task.fit(&table, (examples, labelled), settings)?;
                 }
             }
@@ -319,7 +330,8 @@ fn make_table<'a>(
     let shared = records.shared[rows.start * width..rows.end * width].to_vec();
     let (inputs, mut titles) = (features.convert(records, rows), Vec::new());
     inputs.rows().for_each(|row| features.append_title_scores(row, &mut titles));
-    Table { inputs, is_marker: &features.is_marker, scores: [shared, titles, Vec::new()], factors }
+    let (is_marker, is_word) = (&features.is_marker, &features.is_word);
+    Table { inputs, is_marker, is_word, scores: [shared, titles, Vec::new()], factors }
 }
 
 /// Adds the scores of the well-labelled tasks to a table if another task reads them, and returns whether one does.

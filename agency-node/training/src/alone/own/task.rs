@@ -17,7 +17,7 @@ const PENALTY_GROWTH: f32 = 3.0;
 /// The penalty of a class's intercept. The classes that the agency has not used yet must remain possible.
 const CLASS_INTERCEPT_PENALTY: f32 = 0.1;
 /// The fewest labels for which a cross-validation chooses the penalty.
-const MIN_CROSS_VALIDATED: usize = 50;
+pub(super) const MIN_CROSS_VALIDATED: usize = 50;
 /// The factor of the title's score as an input, which lets a yes-or-no task learn how much its title says.
 const TITLE_INPUT: f32 = 0.3;
 /// The count that naive Bayes adds to each word, and the least squared factor that it gives a word.
@@ -32,6 +32,8 @@ pub(super) struct Table<'a> {
     pub inputs: SparseRows,
     /// For each input, whether it marks a word or a category.
     pub is_marker: &'a [bool],
+    /// For each input, whether it marks a word.
+    pub is_word: &'a [bool],
     /// The scores `[records, columns]` of the shared model, of the titles, and of the well-labelled tasks.
     pub scores: [Vec<f32>; 3],
     /// For each of these, the factor with which each column becomes an input, or 0.
@@ -66,6 +68,8 @@ pub(super) struct Settings<'a> {
     pub is_trial: bool,
     /// Whether the inputs have a text.
     pub has_text: bool,
+    /// The [factor of the words](super::words).
+    pub word_scale: f32,
     /// The weight of each class's records.
     pub class_weights: &'a [f64],
 }
@@ -100,6 +104,8 @@ impl TaskModel {
         let uses_bayes = is_binary && settings.has_text;
         let mut factors = if uses_bayes { bayes_factors(table, labelled) } else { Vec::new() };
         factors.resize(width, 1.0);
+        let words = factors.iter_mut().zip(table.is_word).filter(|(_, is_word)| **is_word);
+        words.for_each(|(factor, _)| *factor *= settings.word_scale);
         let (mut inputs, mut offsets, mut prior) = (SparseRows::default(), Vec::new(), Vec::new());
         let (mut entries, mut outcomes) = (Vec::new(), Vec::new());
         for (row, label) in labelled.iter().copied() {

@@ -100,6 +100,31 @@ fn a_task_with_few_labels_learns_from_a_well_labelled_one() {
 }
 
 #[test]
+fn a_text_of_noise_does_not_weaken_the_other_columns() {
+    let number = r#"{"kind": "numeric", "column": "x", "min": 0, "max": 1}"#;
+    let auc = |features: &str| {
+        let spec = format!(r#"{{"features": [{features}], "label": {TWO_TASKS}}}"#);
+        let data: DataSpec = serde_json::from_str(&spec).unwrap();
+        let data = widen(&data).unwrap_or(data);
+        let [own, test] = [(1000, 1), (2000, 2)].map(|(rows, seed)| {
+            let (mut rng, mut table) =
+                (ChaCha20Rng::seed_from_u64(seed), "text,x,a,b\n".to_owned());
+            for _ in 0..rows {
+                let text = Vec::from_iter((0..8).map(|_| format!("w{}", rng.next_u32() % 300)));
+                let [x, chance] = [(); 2].map(|()| f64::from(rng.next_u32() % 1000) / 1000.0);
+                table += &format!("{},{x},{},\n", text.join(" "), u8::from(chance < x * x));
+            }
+            let dataset = Dataset::read_csv(table.as_bytes(), &data.for_scoring()).unwrap();
+            Sample { data: data.clone(), dataset, rows: (0..rows).collect(), numbers: Vec::new() }
+        });
+        auc(&own.score_alone(&test), 0)
+    };
+    let (with, without) =
+        (auc(&format!(r#"{{"kind": "words", "column": "text"}}, {number}"#)), auc(number));
+    assert!(with > without - 0.005, "{with} against {without}");
+}
+
+#[test]
 fn unseen_records_choose_the_weight_and_may_choose_zero() {
     let own = Sample::new(TWO_TASKS, (60, 1), parity(60));
     let fit = |is_unseen, shared: &dyn Fn(u32) -> Vec<f32>| {

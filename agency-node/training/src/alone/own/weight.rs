@@ -59,7 +59,13 @@ pub(super) fn compare(
     Ok(CANDIDATES.into_iter().zip(losses.map(|loss| loss / count as f64)).collect())
 }
 
-fn sum_losses(task: &TaskModel, table: &Table<'_>, scored: &[(usize, u32)], weight: f32) -> f64 {
+/// Returns the summed log loss of some rows, each of which is given with its label.
+pub(super) fn sum_losses(
+    task: &TaskModel,
+    table: &Table<'_>,
+    scored: &[(usize, u32)],
+    weight: f32,
+) -> f64 {
     let (mut values, listed) = (Vec::new(), task.task.outputs.len());
     let loss = |(row, label): &(usize, u32)| {
         task.write_logits(table, *row, weight, &mut values);
