@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use tributary_data::dataset::RowNumbers;
 use tributary_data::{Assets, Dataset};
 use tributary_job::spec::{DataSpec, LabelValues, printable};
 use tributary_model_files::adapted_classifier::{self, Regression};
@@ -13,7 +14,7 @@ use tributary_training::local::Source;
 
 use crate::error::InferenceError;
 use crate::host::{Host, card_warning, read_table};
-use crate::learning::load;
+use crate::learning::{load, load_numbered};
 
 /// The model of a file, with what is needed to apply it.
 #[derive(Clone, Copy)]
@@ -130,19 +131,30 @@ impl SharedModel<'_> {
         spec: &DataSpec,
         warnings: &mut Vec<String>,
     ) -> Result<Table, InferenceError> {
+        self.read_numbered(path, spec, warnings).map(|(table, _)| table)
+    }
+
+    /// As [`Self::read`], and also returns where the records are in the table.
+    pub fn read_numbered(
+        &self,
+        path: &Path,
+        spec: &DataSpec,
+        warnings: &mut Vec<String>,
+    ) -> Result<(Table, RowNumbers), InferenceError> {
         let Self { host, model, file, assets, .. } = *self;
         let wide_spec = own::widen(spec).filter(|_| own::serves_as_alone(spec));
-        let (dataset, wide, of_cards) =
+        let ((dataset, numbers), wide, of_cards) =
             read_table(host, path, (&model.model, spec), &file.metadata, |source| {
                 let read = |spec: &DataSpec| load(path, source, spec, assets);
-                let (dataset, wide) = (read(spec)?, wide_spec.as_ref().map(read).transpose()?);
+                let dataset = load_numbered(path, source, spec, assets)?;
+                let wide = wide_spec.as_ref().map(read).transpose()?;
                 Ok((dataset, wide, card_warning(source, &file.metadata, None)))
             })?;
         let mut found = spec.account_warnings(&dataset.row_account(spec, false));
         found.extend(describe_third_answers(spec, &dataset));
         let name_table = |warning: &String| format!("{}: {warning}", path.display());
         warnings.extend(found.iter().chain(&of_cards).map(name_table));
-        Table::new(path, dataset, wide)
+        Ok((Table::new(path, dataset, wide)?, numbers))
     }
 
     /// Returns the model's [scores](own::shared_scores) for some rows.
@@ -173,19 +185,5 @@ impl SharedModel<'_> {
         records.append((&mut *trainer, uses_encoder), &spec, table.for_regression(rows))?;
         records.shared = self.scores(trainer, (table, rows))?;
         Ok(records)
-    }
-
-    /// Returns an adapted model's probabilities `[rows, outputs]` for a whole table.
-    pub fn predict(&self, adapted: &Adapted, table: &Table) -> Result<Vec<f32>, InferenceError> {
-        /// Number of rows whose inputs are in memory at a time.
-        const ROWS: usize = 8192;
-        let (mut trainer, mut values) =
-            (self.host.create_trainer(self.model, self.assets)?, Vec::new());
-        for rows in table.all_rows().chunks(ROWS) {
-            let records = self.records(trainer.as_mut(), adapted, (table, rows))?;
-            let found = adapted.regression.predict(&records);
-            values.extend(found.map_err(|error| InferenceError::file(self.path, error))?);
-        }
-        Ok(values)
     }
 }

@@ -66,6 +66,11 @@ impl<'a> HeldOut<'a> {
         Ok(Self { data, share, secret, jobs, warnings })
     }
 
+    /// Whether no stage has trained on any of the records, as at an agency that has joined since.
+    pub fn has_all(&self) -> bool {
+        self.share >= 1.0
+    }
+
     /// Returns the specification with which the table must be read.
     pub(crate) fn data(&self) -> &DataSpec {
         &self.data

@@ -5,6 +5,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 
+use tributary_data::dataset::RowNumbers;
 use tributary_data::sparse::SparseRows;
 use tributary_data::{Assets, DataError, Dataset};
 use tributary_job::Normalisation;
@@ -69,17 +70,26 @@ pub(crate) fn load(
     spec: &DataSpec,
     assets: &Assets,
 ) -> Result<Dataset, InferenceError> {
+    load_numbered(path, source, spec, assets).map(|(dataset, _)| dataset)
+}
+
+/// As [`load`], and also returns where the records are in the table, unless they are a language model's.
+pub(crate) fn load_numbered(
+    path: &Path,
+    source: &dyn Source,
+    spec: &DataSpec,
+    assets: &Assets,
+) -> Result<(Dataset, RowNumbers), InferenceError> {
     let read = source.open_for(spec).and_then(|mut table| {
         if spec.is_language_model() {
-            return read_dataset(source, &mut table, spec, assets);
+            let (dataset, _) = read_dataset(source, &mut table, spec, assets)?;
+            return Ok((dataset, RowNumbers::default()));
         }
         // Rows without a label are common. The row account reports them, and any unusable cells.
-        Dataset::read_table_tolerant(&mut table, spec, assets)
+        Dataset::read_table_numbered(&mut table, spec, assets)
     });
     let dataset =
-        read.and_then(
-            |(dataset, _)| if dataset.is_empty() { Err(DataError::Empty) } else { Ok(dataset) },
-        );
+        read.and_then(|read| if read.0.is_empty() { Err(DataError::Empty) } else { Ok(read) });
     dataset.map_err(|error| match error {
         DataError::MissingColumn { .. } => match source.explain(error) {
             InferenceError::Data(problem) => InferenceError::Data(format!(

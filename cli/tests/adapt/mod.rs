@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 mod classifier;
+mod versions;
 
 use std::fs;
 use std::process::{Command, Output};

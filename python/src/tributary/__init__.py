@@ -29,6 +29,7 @@ from ._arrays import write_table
 from ._messages import SimulatedPrivacyWarning, TributaryWarning
 from ._program import SimulationError
 from .adapting import Adapted, adapt
+from .comparing import compare
 from .evaluating import evaluate
 from .export import ExportError, Network, export, group_norm, load, write_job
 from .federation import Federation, FederationError, connect, load_fit, local
@@ -59,6 +60,7 @@ __all__ = [
     "TributaryWarning",
     "Tuned",
     "adapt",
+    "compare",
     "connect",
     "evaluate",
     "export",

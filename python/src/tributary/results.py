@@ -169,7 +169,10 @@ class Run:
 
     @cached_property
     def automation(self) -> pandas.DataFrame:
-        """The ``share`` of test records whose prediction reaches each ``confidence``, and the ``accuracy`` on them."""
+        """The ``share`` of test records whose prediction reaches each ``confidence``, and the ``accuracy`` on them.
+
+        A record without a text counts as not reaching it.
+        """
         return self._class_scores("automation", ("share", "accuracy"))
 
     def _gain_at(self, agency: str) -> dict[str, Any]:

@@ -136,6 +136,11 @@ class Verbs(unittest.TestCase):
 
 
 class Tables(Verbs):
+    def check_comparison(self, model: tributary.Model) -> None:
+        super().check_comparison(model)
+        first, second = tributary.compare([model, model], self.rows)["scores"][:2]
+        self.assertEqual((second["score"], second["difference"]), (first["score"], 0))
+
     def test_trees(self) -> None:
         self.cross(self.fit(), NO_STAGE)
 

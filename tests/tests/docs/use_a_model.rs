@@ -140,6 +140,7 @@ fn an_agency_predicts_through_its_mapping() {
     let outcome = agency.run(&script(section).replace("NAME", "own"));
     expect_words("warnings", &outcome.stderr, &["1 of the rows cannot be read", "line 3"]);
     expect_words("adaptation", &outcome.stderr, &["fixed weight", "held out no records"]);
+    let notes = outcome.stderr.clone();
     outcome.ok();
     let adapted = agency.read("adapted-predictions.csv");
     assert!(
@@ -150,6 +151,20 @@ fn an_agency_predicts_through_its_mapping() {
     assert_eq!(
         agency.read("today-predictions.csv"),
         format!("case,line,probability\nnew,2,{}\n,3,NaN\nlast,4,{}\n", expected[1], expected[0])
+    );
+
+    expect_words("notes", &notes, &["@1; the probability is that of y = \"1\"", "3 read, 2 used"]);
+    let coded = agency.read("today-codes.csv");
+    assert!(coded.starts_with("case,line,code,confidence,review,review_reason,code_1,"), "{coded}");
+    assert!(coded.contains("\n,3,,,yes,invalid_row,"), "{coded}");
+    // The dataset is CSV with semicolons.
+    agency.write("today.json", "[{\"quarters\": 1, \"x2\": 1, \"colour\": \"G\"}]");
+    let from_json = agency.run("tributary node model predict JOB - --out - < today.json").ok();
+    assert_eq!(from_json, format!("line,probability\n1,{}\n", expected[1]));
+    agency.write("none.csv", "case;quarters;x2;colour\n");
+    assert_eq!(
+        agency.run("tributary node model predict JOB none.csv --out -").ok(),
+        with_lines(&[])
     );
 
     agency.write("own.csv", &own_table());
@@ -165,6 +180,9 @@ fn an_agency_predicts_through_its_mapping() {
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
 
     agency.run("tributary node model compare JOB").refused(&["held out no records", "--test"]);
+    agency
+        .run("tributary node model compare JOB JOB")
+        .refused(&["may have trained on any", "--test"]);
     agency.run("tributary node dataset withdraw own --reason ended --yes").ok();
     for command in ["predict JOB --out -", "compare JOB", "adapt JOB --out adapted"] {
         agency.run(&format!("tributary node model {command}")).refused(&["own has been withdrawn"]);

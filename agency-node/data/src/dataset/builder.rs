@@ -135,6 +135,7 @@ impl Builder {
             split_keys: OnceLock::new(),
             log: RowLog {
                 read: 0,
+                labelled_blanks: 0,
                 origins: Vec::new(),
                 origin_of: ChunkedRows::new(1),
                 left_out_by_person: BTreeMap::new(),
@@ -259,7 +260,8 @@ impl Builder {
         changes.dedup();
         let rows = cells.joined_rows.unwrap_or(u32::from(!cells.continues));
         let origins = &mut self.dataset.log.origins;
-        *self.origin_indices.entry(Origin { rows, changes }).or_insert_with_key(|origin| {
+        let origin = Origin { rows, changes, lacks_text: cells.lacks_text };
+        *self.origin_indices.entry(origin).or_insert_with_key(|origin| {
             origins.push(origin.clone());
             origins.len() as u32 - 1
         })
@@ -332,6 +334,7 @@ impl RowLog {
     /// Stores the rows that the reader has left out, by the index of their person.
     fn add_omissions(&mut self, omissions: Omissions, grouping: Option<&Grouping>) {
         self.read = omissions.read;
+        self.labelled_blanks = omissions.labelled_blanks;
         let mut persons_without_records = BTreeMap::new();
         for ((person, outcome), rows) in omissions.counts {
             let counts = match person.zip(grouping) {

@@ -13,6 +13,7 @@ mod features;
 mod inputs;
 mod local;
 mod moments;
+mod numbered;
 mod reading;
 mod real_targets;
 mod row_log;
@@ -44,6 +45,8 @@ use tasks::TaskLabels;
 
 pub use columns::{Columns, TableId};
 pub use features::STANDARDISED_LIMIT;
+pub use numbered::RowNumbers;
+pub use row_log::TextProblem;
 pub use stored::{Encode, FeatureCounts, MemoryRows, RowStore, StoreFactory};
 
 /// The records of one dataset, in file order.

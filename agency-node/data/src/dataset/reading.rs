@@ -110,11 +110,23 @@ impl Dataset {
         mode: ReadMode,
         stores: Option<StoreFactory<'_>>,
     ) -> Result<(Self, Skipped), DataError> {
+        let (Built { dataset, over_person_limit, .. }, skipped) =
+            Self::build(table, (spec, assets), (mode, stores), &mut || {})?;
+        Ok((dataset, Skipped { over_person_limit, ..skipped }))
+    }
+
+    /// Reads a table, and calls `on_record` for each record that the builder accepts.
+    pub(super) fn build(
+        table: &mut dyn Table,
+        (spec, assets): (&DataSpec, &Assets),
+        (mode, stores): (ReadMode, Option<StoreFactory<'_>>),
+        on_record: &mut dyn FnMut(),
+    ) -> Result<(Built, Skipped), DataError> {
         let mut builder = Builder::new(spec);
         if let Some(stores) = stores {
             builder.use_stores(stores).map_err(DataError::from_store)?;
         }
-        let push = |cells: &TypedRow| builder.push(cells);
+        let push = |cells: &TypedRow| builder.push(cells).then(&mut *on_record).is_some();
         let table = &mut OptionalColumnsTable::new(table, spec);
         let mut omissions = Omissions::default();
         let skipped = match &spec.text {
@@ -127,9 +139,9 @@ impl Dataset {
                 table::read_table(table, spec, mode_and_limit, &mut omissions, push)?
             }
         };
-        let Built { dataset, over_person_limit, .. } = builder.finish(omissions);
-        dataset.check_storage()?;
-        Ok((dataset, Skipped { over_person_limit, ..skipped }))
+        let built = builder.finish(omissions);
+        built.dataset.check_storage()?;
+        Ok((built, skipped))
     }
 }
 

@@ -25,6 +25,8 @@ pub(crate) struct KeyColumns {
 pub(crate) struct Omissions {
     /// Number of rows read.
     pub read: u64,
+    /// Number of rows that have a label, and were left out for lack of a text.
+    pub labelled_blanks: u64,
     /// Number of rows left out, by their person, if known, and the reason.
     pub counts: BTreeMap<(Option<PersonKey>, RowOutcome), u64>,
 }

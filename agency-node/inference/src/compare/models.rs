@@ -1,8 +1,11 @@
 //! Scores the models of a comparison on the same test records: the shared one, the adapted one, and the agency alone.
 
+use std::path::Path;
+
 use tributary_job::family::Mlp;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
+use tributary_model_files::export::ModelFile;
 use tributary_training::Trainer;
 use tributary_training::alone::own::{self, TooLarge, shared_outputs};
 use tributary_training::alone::{Method, Task};
@@ -11,7 +14,7 @@ use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::parts::Scores;
 
 use super::{rows, start};
-use crate::classifier::{Adapted, SharedModel, Table, regression_spec};
+use crate::classifier::{Adapted, SharedModel, Table, read_model, regression_spec};
 use crate::error::InferenceError;
 use crate::learning::has_federated_base;
 
@@ -24,6 +27,44 @@ const NO_NETWORK_WARNING: &str = "\"alone\" is only a regression, because the jo
 
 /// Some rows of a table.
 pub(crate) type Part<'a> = (&'a Table, &'a [u32]);
+
+/// As [`read_model`], for a model that can be applied by itself.
+pub(super) fn read_whole_model(
+    path: &Path,
+) -> Result<(ModelDescription, ModelFile, Option<Adapted>), InferenceError> {
+    let (model, file, adapted) = read_model(path)?;
+    if !model.personal.is_empty() && model.agency.is_none() {
+        let problem = "lacks the personalised parameters, which stay at each agency: use `tributary node model compare`";
+        return Err(InferenceError::file(path, problem));
+    }
+    Ok((model, file, adapted))
+}
+
+/// Scores a model as `predict` applies it, on the given parts of some records. Also returns a classifier's probabilities.
+pub(super) fn score_model(
+    (shared, adapted): (SharedModel<'_>, Option<&Adapted>),
+    trainer: &mut dyn Trainer,
+    (table, rows): Part<'_>,
+    parts: &[Vec<u32>],
+) -> Result<(Scores, Option<Vec<f32>>), InferenceError> {
+    let test = Source { dataset: &table.dataset, rows };
+    let (parameters, norm) = (&shared.file.parameters[..], &shared.model.normalisation);
+    let data = adapted.map_or(&shared.model.data, |adapted| &adapted.data);
+    let probabilities = match adapted {
+        Some(adapted) => {
+            let records = shared.records(trainer, adapted, (table, rows))?;
+            let predicted = adapted.regression.predict(&records);
+            predicted.map_err(|error| InferenceError::file(shared.path, error))?
+        }
+        None if data.label.targets().is_empty() => {
+            let scores = Scores::measure_in_parts(trainer, (parameters, norm), data, test, parts)?;
+            return Ok((scores, None));
+        }
+        None => predict(trainer, parameters, test.dataset, rows, norm)?,
+    };
+    let scores = Scores::from_probabilities_in_parts(&probabilities, data, test, parts);
+    Ok((scores, Some(probabilities)))
+}
 
 /// Scores the shared model on records that were read with `data`. That may have further classes, which the model never
 /// predicts, and further tasks, whose scores mean nothing. Returns `None` if the model has none of the tasks.

@@ -3,12 +3,23 @@
 use std::fmt;
 
 use serde_json::json;
-use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_job::spec::DataSpec;
 use tributary_model_files::adapted_classifier::TaskTable;
 use tributary_training::scoring::classes::ClassScores;
-use tributary_training::scoring::evaluation::has_auc;
 use tributary_training::scoring::gain::{Gain, Verdict};
 use tributary_training::scoring::parts::Scores;
+
+use super::review::Review;
+use super::{Outcome, SEPARATE_TABLE, metric};
+
+/// Which records the models were scored on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    HeldOut,
+    /// A part of a table of which the jobs have read nothing.
+    SetAside,
+    Separate,
+}
 
 /// The shared model against the agency's own.
 #[derive(Debug)]
@@ -16,8 +27,11 @@ pub struct Comparison {
     pub(super) data: DataSpec,
     /// The numbers of training records and of test records.
     pub(super) records: [usize; 2],
-    /// Whether the test records are those that the jobs held out.
-    pub(super) is_held_out: bool,
+    pub(super) origin: Origin,
+    /// The number of labelled test rows that were not scored for lack of a text.
+    pub(super) blanks: u64,
+    /// The thresholds of the compared model.
+    pub(super) review: Vec<Review>,
     /// Absent if the shared model lacks one of an adapted model's tasks.
     pub(super) shared: Option<Scores>,
     pub(super) adapted: Option<Scores>,
@@ -29,7 +43,30 @@ pub struct Comparison {
     pub warnings: Vec<String>,
 }
 
+impl Origin {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::HeldOut => "that the shared model's jobs held out",
+            Self::SetAside => "set aside here, because the shared model's jobs have read none",
+            Self::Separate => SEPARATE_TABLE,
+        }
+    }
+}
+
 impl Comparison {
+    /// Returns how the compared model has done against training alone, if the scores are defined.
+    pub fn outcome(&self) -> Option<Outcome> {
+        Some(Outcome {
+            against: "training alone".to_owned(),
+            metric: metric::name(&self.data).to_owned(),
+            score: self.score(self.compared()?.1)?,
+            other_score: self.score(&self.alone)?,
+            gain: self.gain()?,
+            records: self.records[1],
+            origin: self.origin.describe().to_owned(),
+        })
+    }
+
     /// Returns what a command prints.
     pub fn format(&self, is_json: bool) -> String {
         if !is_json {
@@ -39,8 +76,9 @@ impl Comparison {
         let gain = self.gain();
         let mut report = json!({
             "records": { "training": self.records[0], "test": self.records[1] },
-            "held_out": self.is_held_out,
-            "metric": self.metric_name(),
+            "held_out": self.origin == Origin::HeldOut,
+            "review": self.review,
+            "metric": metric::name(&self.data),
             "shared": self.shared.as_ref().map(to_json),
             "alone": to_json(&self.alone),
             "alone_model": self.alone_model,
@@ -65,39 +103,17 @@ impl Comparison {
         adapted.or(self.shared.as_ref().map(|scores| ("shared", scores)))
     }
 
-    fn metric_name(&self) -> &'static str {
-        match self.data.label.values {
-            _ if self.data.is_language_model() => "perplexity",
-            _ if self.data.targets_are_features() => "loss",
-            _ if self.data.label.duration.is_some() => "concordance",
-            _ if has_auc(&self.data) => "AUC",
-            LabelValues::Number { .. } => "R\u{b2}",
-            LabelValues::Count { .. } => "explained deviance",
-            _ => "accuracy",
-        }
-    }
-
-    fn score(&self, Scores { whole, .. }: &Scores) -> Option<f64> {
-        if self.data.is_language_model() {
-            whole.log_loss.map(f64::exp).filter(|value| value.is_finite())
-        } else {
-            whole.primary_metric(&self.data)
-        }
+    fn score(&self, scores: &Scores) -> Option<f64> {
+        metric::score(&self.data, scores)
     }
 
     fn score_classes(&self, scores: &Scores) -> Option<ClassScores> {
-        ClassScores::new(&self.data.label, &scores.decisions)
+        Some(ClassScores::new(&self.data.label, &scores.decisions)?.with_blanks(self.blanks))
     }
 
     /// Returns by how much the compared model's score is better.
     fn gain(&self) -> Option<Gain> {
-        let (_, scores) = self.compared()?;
-        if !self.data.is_language_model() {
-            return Gain::in_primary_metric(&self.data, scores, &self.alone);
-        }
-        let (gain, shared) = (Gain::in_loss(scores, &self.alone)?, self.score(scores)?);
-        let to_perplexity = |nats: f64| shared * nats.exp_m1();
-        Some(Gain::new(to_perplexity(gain.value), gain.interval.map(|all| all.map(to_perplexity))))
+        metric::gain(&self.data, self.compared()?.1, &self.alone)
     }
 }
 
@@ -117,22 +133,17 @@ impl fmt::Display for Comparison {
             _ if interval.is_some() => "chance can explain the difference",
             _ => "the test records are too few to rule out chance",
         };
-        let interval =
-            interval.map(|[low, high]| format!(" (95 % interval {low:.3} to {high:.3})"));
+        let gain = gain.as_ref().map_or_else(|| number(None), metric::describe_gain);
+        writeln!(f, "gain       {gain}: {verdict}")?;
         writeln!(
             f,
-            "gain       {}{}: {verdict}",
-            number(gain.map(|gain| gain.value)),
-            interval.unwrap_or_default()
+            "{:10} {}",
+            metric::name(&self.data),
+            pair(self.score(shared), self.score(alone))
         )?;
-        writeln!(f, "{:10} {}", self.metric_name(), pair(self.score(shared), self.score(alone)))?;
-        let origin = if self.is_held_out {
-            "that the shared model's jobs held out"
-        } else {
-            "of a separate table"
-        };
-        writeln!(f, "test       {test} records {origin}")?;
+        writeln!(f, "test       {test} records {}", self.origin.describe())?;
         writeln!(f, "alone      {alone_model}, trained on {training} records")?;
+        self.review.iter().try_for_each(|review| writeln!(f, "review     {review}"))?;
         if let Some(tasks) = &self.tasks {
             writeln!(f, "\n{}", tasks.table().lines().join("\n"))?;
         }
@@ -148,8 +159,17 @@ impl fmt::Display for Comparison {
                 shared.unlisted
             )?;
         }
+        if shared.blank > 0 {
+            writeln!(
+                f,
+                "blank      {} further rows have no text, and count as not coded",
+                shared.blank
+            )?;
+        }
         for (name, scores) in [(name, shared), ("alone", alone)] {
-            if let Some(line) = scores.describe_automation() {
+            if let Some(tenth) = scores.riskiest_tenth {
+                writeln!(f, "risk       {name}: {tenth}")?;
+            } else if let Some(line) = scores.describe_automation() {
                 writeln!(f, "automatic  {name}: {line}")?;
             }
         }

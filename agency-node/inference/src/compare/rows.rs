@@ -66,6 +66,12 @@ pub(super) fn describe_unlearned(
     })
 }
 
+/// Returns how many labelled rows without a text go with some of a table's records. Those rows have no record and no side of a
+/// split, so a part of the table gets its share of them.
+pub(super) fn count_blanks(Source { dataset, rows }: Source<'_>) -> u64 {
+    (dataset.labelled_blanks() * rows.len() as u64).div_ceil(dataset.len().max(1) as u64)
+}
+
 /// Counts records, and the windows of a text as one.
 pub(super) fn count_records(Source { dataset, rows }: Source<'_>) -> usize {
     let Some(texts) = dataset.texts() else { return rows.len() };

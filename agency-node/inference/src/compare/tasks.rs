@@ -3,7 +3,7 @@
 use tributary_job::spec::DataSpec;
 use tributary_model_files::adapted_classifier::{TaskRow, TaskTable};
 use tributary_training::alone::own::shared_outputs;
-use tributary_training::scoring::gain::{Gain, Verdict};
+use tributary_training::scoring::gain::Gain;
 use tributary_training::scoring::parts::Scores;
 use tributary_training::scoring::tasks::metric;
 
@@ -98,11 +98,7 @@ impl Models {
             adapted: score(adapted),
             gain: gain.map(|gain| gain.value),
             interval: gain.and_then(|gain| gain.interval),
-            verdict: gain.map(|gain| match gain.verdict {
-                Verdict::Better => "better",
-                Verdict::Worse => "worse",
-                Verdict::Undecided => "undecided",
-            }),
+            verdict: gain.map(|gain| gain.verdict.name()),
             ..TaskRow::default()
         }
     }

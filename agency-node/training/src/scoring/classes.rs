@@ -1,14 +1,16 @@
-//! A classifier's scores on labelled records: macro-F1, recall by class, and accuracy against the share of records that are
-//! coded automatically.
+//! A classifier's scores on labelled records: macro-F1, recall by class, accuracy against the share of records that are
+//! coded automatically, and the cases that a risk model finds.
 //!
 //! The scores are exact, and as confidential as the records. This module applies no model.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tributary_job::spec::{LabelSpec, LabelValues};
 
 use super::metrics::predicted_class;
+use crate::selected_units::Source;
 
 /// The confidences at which [`Automation`] is measured.
 const CONFIDENCES: [f64; 11] = [0.0, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 0.95, 0.99];
@@ -25,6 +27,8 @@ pub struct Decision {
     pub predicted: Option<u32>,
     /// The probability of that class.
     pub confidence: f32,
+    /// Whether the record may be coded automatically, which one without a readable text never is.
+    pub is_codable: bool,
 }
 
 /// A classifier's scores. A record whose label is none of its classes counts as an error in all of them.
@@ -43,6 +47,25 @@ pub struct ClassScores {
     pub classes: Vec<ClassScore>,
     /// The results of accepting only confident predictions, by ascending confidence.
     pub automation: Vec<Automation>,
+    /// Number of further labelled rows, which were not scored for lack of a text. They count as not coded automatically.
+    #[serde(default)]
+    pub blank: u64,
+    /// For a yes-or-no label: how many of the cases the model finds. It is shown instead of automatic coding, because
+    /// always answering no is accurate if the outcome is rare.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub riskiest_tenth: Option<RiskiestTenth>,
+}
+
+/// The cases among the tenth of the records with the highest predicted risk. Records with equal risks share the last places.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RiskiestTenth {
+    /// Number of cases among all records.
+    pub cases: u64,
+    /// The share of these that are in the tenth. Guessing finds 0.1.
+    pub found: f64,
+    /// The share of the tenth's records that are cases.
+    pub precision: f64,
 }
 
 /// The scores of one class.
@@ -79,15 +102,58 @@ pub fn decide(probabilities: &[f32], outputs: usize, labels: &[f32]) -> Vec<Deci
             label: *label as u32,
             predicted: class.map(|class| class as u32),
             confidence: confidence.unwrap_or_default(),
+            is_codable: true,
         }
     };
     probabilities.chunks_exact(outputs.max(1)).zip(labels).map(decision).collect()
+}
+
+/// Marks the decisions on those `test` records that `predict` flags for review at every threshold.
+pub fn mark_uncodable(mut decisions: Vec<Decision>, test: Source<'_>) -> Vec<Decision> {
+    for (decision, row) in decisions.iter_mut().zip(test.rows) {
+        decision.is_codable = test.dataset.text_problem(*row).is_none();
+    }
+    decisions
 }
 
 impl Decision {
     /// Whether the true class is predicted.
     pub fn is_correct(&self) -> bool {
         self.predicted == Some(self.label)
+    }
+
+    /// Returns the probability of yes, for a yes-or-no label.
+    fn risk(&self) -> f32 {
+        match self.predicted {
+            Some(0) => 1.0 - self.confidence,
+            Some(1) => self.confidence,
+            _ => 0.0,
+        }
+    }
+}
+
+impl RiskiestTenth {
+    fn new(decisions: &[Decision]) -> Self {
+        let count = |decisions: &[Decision]| decisions.iter().filter(|one| one.label == 1).count();
+        let mut sorted = decisions.to_vec();
+        sorted.sort_by(|a, b| b.risk().total_cmp(&a.risk()));
+        let (cases, tenth) = (count(decisions), decisions.len() as f64 / 10.0);
+        let (mut places, mut found) = (tenth, 0.0);
+        for tied in sorted.chunk_by(|a, b| a.risk() == b.risk()) {
+            let taken = places.min(tied.len() as f64);
+            found += count(tied) as f64 * taken / tied.len() as f64;
+            places -= taken;
+        }
+        Self { cases: cases as u64, found: found / cases.max(1) as f64, precision: found / tenth }
+    }
+}
+
+impl fmt::Display for RiskiestTenth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.cases == 0 {
+            return f.write_str("the test records have no case");
+        }
+        write!(f, "the riskiest tenth has {:.0} % of the {} cases", 100.0 * self.found, self.cases)
     }
 }
 
@@ -121,7 +187,20 @@ impl ClassScores {
             macro_f1: counts.values().filter_map(f1).sum::<f64>() / counts.len() as f64,
             classes: (0..).zip(names).map(score).collect(),
             automation: CONFIDENCES.map(|confidence| automate(decisions, confidence)).into(),
+            blank: 0,
+            riskiest_tenth: matches!(label.values, LabelValues::Binary { .. })
+                .then(|| RiskiestTenth::new(decisions)),
         })
+    }
+
+    /// Adds labelled rows that were not scored for lack of a text, and that people must therefore code.
+    #[must_use]
+    pub fn with_blanks(mut self, rows: u64) -> Self {
+        let before = self.records + self.blank;
+        for point in &mut self.automation {
+            point.share *= before as f64 / (before + rows) as f64;
+        }
+        Self { blank: self.blank + rows, ..self }
     }
 
     /// Describes [`Self::automation`] at a few confidences, or returns `None` if no prediction reaches any of them.
@@ -148,7 +227,8 @@ struct Counts {
     correct: usize,
 }
 
-fn class_names(label: &LabelSpec) -> Option<Vec<String>> {
+/// Returns the name of each class in the order of [`predicted_class`], or `None` if the label has no classes.
+pub fn class_names(label: &LabelSpec) -> Option<Vec<String>> {
     match &label.values {
         LabelValues::Binary { positive, negative } if label.duration.is_none() => {
             let negative = negative.clone().unwrap_or_else(|| format!("not {positive}"));
@@ -160,7 +240,8 @@ fn class_names(label: &LabelSpec) -> Option<Vec<String>> {
 }
 
 fn automate(decisions: &[Decision], confidence: f64) -> Automation {
-    let accepted = decisions.iter().filter(|decision| decision.confidence >= confidence as f32);
+    let accepted =
+        decisions.iter().filter(|one| one.is_codable && one.confidence >= confidence as f32);
     let count = accepted.clone().count();
     Automation {
         confidence,
@@ -191,6 +272,27 @@ mod tests {
         let line = scores.describe_automation().unwrap();
         assert!(line.ends_with("40 % at accuracy 0.500 (confidence 0.9)"), "{line}");
         assert_eq!(ClassScores::new(&label, &[]), None);
+    }
+
+    #[test]
+    fn blank_texts_are_not_coded_whether_or_not_they_were_scored() {
+        let mut decisions = decide([[1.0, 0.0, 0.0]; 4].as_flattened(), 3, &[0.0, 0.0, 0.0, 1.0]);
+        decisions[3].is_codable = false;
+        let scores = ClassScores::new(&LabelSpec::classes("y", ["a", "b", "c"]), &decisions);
+        let scores = scores.unwrap().with_blanks(4);
+        assert_eq!((scores.automation[0].share, scores.automation[0].accuracy), (0.375, Some(1.0)));
+        assert_eq!((scores.accuracy, scores.riskiest_tenth), (0.75, None));
+    }
+
+    #[test]
+    fn the_riskiest_tenth_divides_its_last_places_among_equal_risks() {
+        let (mut risks, mut labels) = ([0.01; 20], [0.0; 20]);
+        risks[15..].copy_from_slice(&[0.2, 0.2, 0.2, 0.2, 0.7]);
+        [0, 15, 16, 19].into_iter().for_each(|case| labels[case] = 1.0);
+        let label = LabelSpec::binary("y", "yes", "no");
+        let scores = ClassScores::new(&label, &decide(&risks, 1, &labels)).unwrap();
+        let expected = RiskiestTenth { cases: 4, found: 1.5 / 4.0, precision: 0.75 };
+        assert_eq!(scores.riskiest_tenth, Some(expected));
     }
 
     #[test]

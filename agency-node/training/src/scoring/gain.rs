@@ -40,6 +40,17 @@ pub enum Verdict {
     Undecided,
 }
 
+impl Verdict {
+    /// Returns the verdict in a word.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Better => "better",
+            Self::Worse => "worse",
+            Self::Undecided => "undecided",
+        }
+    }
+}
+
 impl Gain {
     /// Creates a gain with the verdict that its interval implies.
     pub fn new(value: f64, interval: Option<[f64; 2]>) -> Self {
@@ -76,7 +87,7 @@ impl Gain {
     }
 
     /// Compares two models by a score of which more is better.
-    fn measure(
+    pub fn measure(
         model: &Scores,
         other: &Scores,
         score: impl Fn(&Evaluation) -> Option<f64>,

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, LabelValues};
 
-use super::classes::{Decision, decide};
+use super::classes::{Decision, decide, mark_uncodable};
 use super::evaluation::{CHUNK, Evaluation, evaluate, measure_windows, predict};
 use super::tasks;
 use crate::selected_units::Source;
@@ -32,17 +32,23 @@ pub struct Scores {
     pub tasks: Vec<Scores>,
 }
 
-/// Divides records into independent parts, and returns each part's positions in `test.rows`. The rows of a person, and the
-/// windows of a text, stay together. Positive labels and events are spread evenly, so that most parts have an AUC.
-pub fn parts(data: &DataSpec, Source { dataset, rows }: Source<'_>) -> Vec<Vec<u32>> {
+/// Returns the independent unit of each record: its person, its text, or else the record itself.
+pub fn units(Source { dataset, rows }: Source<'_>) -> Vec<u32> {
     let mut unit_of_row: Vec<u32> = (0..dataset.len() as u32).collect();
     if let Some(groups) = dataset.persons().or(dataset.texts()) {
         for unit in 0..groups.len() as u32 {
             groups.all_rows_of(unit).iter().for_each(|row| unit_of_row[*row as usize] = unit);
         }
     }
+    rows.iter().map(|row| unit_of_row[*row as usize]).collect()
+}
+
+/// Divides records into independent parts, and returns each part's positions in `test.rows`. The rows of a person, and the
+/// windows of a text, stay together. Positive labels and events are spread evenly, so that most parts have an AUC.
+pub fn parts(data: &DataSpec, test: Source<'_>) -> Vec<Vec<u32>> {
+    let (Source { dataset, rows }, unit_of_position) = (test, units(test));
     let mut positions: Vec<u32> = (0..rows.len() as u32).collect();
-    let unit_at = |position: &u32| unit_of_row[rows[*position as usize] as usize];
+    let unit_at = |position: &u32| unit_of_position[*position as usize];
     positions.sort_by_key(unit_at);
     let mut units: Vec<&[u32]> = positions.chunk_by(|a, b| unit_at(a) == unit_at(b)).collect();
     if let LabelValues::Binary { .. } = data.label.values {
@@ -65,17 +71,31 @@ impl Scores {
     /// As [`evaluate`].
     pub fn measure(
         trainer: &mut dyn Trainer,
+        model: (&[f32], &Normalisation),
+        data: &DataSpec,
+        test: Source<'_>,
+    ) -> Result<Self, TrainerError> {
+        Self::measure_in_parts(trainer, model, data, test, &parts(data, test))
+    }
+
+    /// As [`Self::measure`], on given [`parts`], which models that read different columns must share.
+    ///
+    /// # Errors
+    /// As [`evaluate`].
+    pub fn measure_in_parts(
+        trainer: &mut dyn Trainer,
         (parameters, norm): (&[f32], &Normalisation),
         data: &DataSpec,
         test: Source<'_>,
+        parts: &[Vec<u32>],
     ) -> Result<Self, TrainerError> {
         let Source { dataset, rows } = test;
         if data.class_count().is_some() || data.label.has_targets() {
             let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
-            return Ok(Self::from_probabilities(&probabilities, data, test));
+            return Ok(Self::from_probabilities_in_parts(&probabilities, data, test, parts));
         }
         if dataset.has_labels() {
-            return Self::try_from_rows(data, test, |rows| {
+            return Self::evaluate_parts(test, parts, |rows| {
                 evaluate(trainer, parameters, dataset, rows, norm)
             });
         }
@@ -84,39 +104,55 @@ impl Scores {
             measure_windows(trainer, parameters, (dataset, rows), norm, (CHUNK, &mut |_| {}))?
                 .into_iter()
                 .collect();
-        Ok(Self::from_rows(data, test, |rows| {
-            Evaluation::from_token_losses(dataset, rows.iter().filter_map(|row| losses.get(row)))
-        }))
+        Self::evaluate_parts(test, parts, |rows| {
+            let own = rows.iter().filter_map(|row| losses.get(row));
+            Ok(Evaluation::from_token_losses(dataset, own))
+        })
     }
 
     /// Scores a classifier by its probabilities for the test records, `[records, outputs]`.
     pub fn from_probabilities(probabilities: &[f32], data: &DataSpec, test: Source<'_>) -> Self {
+        Self::from_probabilities_in_parts(probabilities, data, test, &parts(data, test))
+    }
+
+    /// As [`Self::from_probabilities`], on given [`parts`].
+    pub fn from_probabilities_in_parts(
+        probabilities: &[f32],
+        data: &DataSpec,
+        test: Source<'_>,
+        parts: &[Vec<u32>],
+    ) -> Self {
         if data.label.has_targets() {
-            return Self::from_task_probabilities(probabilities, data, test);
+            return Self::from_task_probabilities(probabilities, data, test, parts);
         }
         let (outputs, labels) = (data.output_width(), test.dataset.labels(test.rows));
-        let evaluate_part = |positions: Vec<u32>| {
-            let positions = positions.into_iter().map(|position| position as usize);
+        let evaluate_part = |positions: &Vec<u32>| {
+            let positions = positions.iter().map(|position| *position as usize);
             let rows = positions.clone().flat_map(|at| &probabilities[at * outputs..][..outputs]);
             let labels: Vec<f32> = positions.map(|at| labels[at]).collect();
             Evaluation::from_probabilities(&Vec::from_iter(rows.copied()), outputs, &labels)
         };
         Self {
             whole: Evaluation::from_probabilities(probabilities, outputs, &labels),
-            parts: parts(data, test).into_iter().map(evaluate_part).collect(),
-            decisions: decide(probabilities, outputs, &labels),
+            parts: parts.iter().map(evaluate_part).collect(),
+            decisions: mark_uncodable(decide(probabilities, outputs, &labels), test),
             tasks: Vec::new(),
         }
     }
 
     /// As [`Self::from_probabilities`], for several targets.
-    fn from_task_probabilities(probabilities: &[f32], data: &DataSpec, test: Source<'_>) -> Self {
+    fn from_task_probabilities(
+        probabilities: &[f32],
+        data: &DataSpec,
+        test: Source<'_>,
+        parts: &[Vec<u32>],
+    ) -> Self {
         let (outputs, Source { dataset, rows }) = (data.output_width(), test);
         let whole = tasks::evaluate(dataset.tasks(), probabilities, &dataset.task_labels(rows));
         let mut scores = Self::default();
         scores.whole.records = rows.len();
         scores.tasks = whole.into_iter().map(|whole| Self { whole, ..Self::default() }).collect();
-        for positions in parts(data, test) {
+        for positions in parts {
             let positions = positions.iter().map(|position| *position as usize);
             let own = positions.clone().flat_map(|at| &probabilities[at * outputs..][..outputs]);
             let labels = dataset.task_labels(&Vec::from_iter(positions.clone().map(|at| rows[at])));
@@ -156,10 +192,18 @@ impl Scores {
     pub(crate) fn try_from_rows<E>(
         data: &DataSpec,
         test: Source<'_>,
+        evaluate: impl FnMut(&[u32]) -> Result<Evaluation, E>,
+    ) -> Result<Self, E> {
+        Self::evaluate_parts(test, &parts(data, test), evaluate)
+    }
+
+    fn evaluate_parts<E>(
+        test: Source<'_>,
+        parts: &[Vec<u32>],
         mut evaluate: impl FnMut(&[u32]) -> Result<Evaluation, E>,
     ) -> Result<Self, E> {
         let whole = evaluate(test.rows)?;
-        let parts = parts(data, test).into_iter().map(|positions| {
+        let parts = parts.iter().map(|positions| {
             evaluate(&Vec::from_iter(positions.iter().map(|at| test.rows[*at as usize])))
         });
         Ok(Self { whole, parts: parts.collect::<Result<_, _>>()?, ..Self::default() })
@@ -180,16 +224,57 @@ impl Scores {
         for (part, positions) in self.parts.iter_mut().zip(parts(data, test)) {
             part.accuracy = accuracy(positions);
         }
-        Self { decisions, ..self }
+        Self { decisions: mark_uncodable(decisions, test), ..self }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rand_chacha::ChaCha20Rng;
+    use rand_core::{RngCore as _, SeedableRng as _};
     use tributary_data::Dataset;
     use tributary_job::spec::LabelSpec;
 
     use super::*;
+    use crate::scoring::gain::Gain;
+
+    /// Each of a person's five rows has the same risk and outcome, so an interval that counted rows would be less than half as
+    /// wide. One model states the risk, which is uniform, and the other is right for only half of the persons.
+    #[test]
+    fn intervals_cover_the_true_differences_of_persons_with_several_rows() {
+        const PERSONS: usize = 300;
+        const ROWS: usize = 5;
+        let data = DataSpec {
+            person_column: Some("who".into()),
+            row_account: true,
+            ..DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new())
+        };
+        let mut rng = ChaCha20Rng::seed_from_u64(1);
+        let mut uniform = || (f64::from(rng.next_u32()) / 4_294_967_296.0) as f32;
+        // The models' losses are 1/2 and 1/4 + ln(2)/2. Their AUCs are 5/6 and 17/24.
+        let (truths, mut misses) = ([2_f64.ln() / 2.0 - 0.25, 0.125], [0, 0]);
+        for _ in 0..100 {
+            let (mut table, mut predicted) = ("who,y\n".to_owned(), [Vec::new(), Vec::new()]);
+            for person in 0..PERSONS {
+                let risk = uniform();
+                table += &format!("{person},{}\n", u8::from(uniform() < risk)).repeat(ROWS);
+                predicted[0].extend([risk; ROWS]);
+                predicted[1].extend([if uniform() < 0.5 { risk } else { 0.5 }; ROWS]);
+            }
+            let dataset = Dataset::read_csv(table.as_bytes(), &data).unwrap();
+            let rows = Vec::from_iter(0..dataset.len() as u32);
+            let test = Source { dataset: &dataset, rows: &rows };
+            let [one, other] = predicted.map(|all| Scores::from_probabilities(&all, &data, test));
+            let gains = [Gain::in_loss(&one, &other), Gain::in_primary_metric(&data, &one, &other)];
+            for ((gain, truth), misses) in gains.iter().zip(truths).zip(&mut misses) {
+                let [low, high] = gain.unwrap().interval.unwrap();
+                assert!(high - low < 0.25, "{low} to {high}");
+                *misses += u32::from(!(low..=high).contains(&truth));
+            }
+        }
+        // Five misses are expected, and more than ten have a probability of 1 %.
+        assert!(misses.iter().all(|count| *count <= 10), "{misses:?}");
+    }
 
     #[test]
     fn parts_keep_persons_together_and_share_the_positive_labels() {

@@ -6,7 +6,7 @@ import dataclasses
 import json
 import math
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
@@ -17,7 +17,7 @@ from .._program import call
 from .._progress import without_progress
 from .._scenario import AnyPath, temporary_folder
 from .._units import in_column_order, scales
-from . import prediction, scores, tables, targets
+from . import coding, prediction, scores, tables, targets
 from .files import CARD_FILE, CARD_JSON, ModelFiles
 
 if TYPE_CHECKING:
@@ -117,6 +117,23 @@ class ModelVerbs:
         rows = self._outputs(table, more)
         return rows if rows.ndim == 2 else numpy.stack([1 - rows, rows], axis=1)
 
+    def code(
+        self, table: Table, *, top: int | None = None, review_below: float | Mapping[str, float] | None = None, **more: Any
+    ) -> pandas.DataFrame:
+        """Returns each row's ``code``, with its ``title`` if the model has titles, and its ``confidence``. Needs pandas.
+
+        A text that is blank, a marker such as ``N/A``, or mostly unknown to the tokenizer gets no code. With several
+        targets, each has its own columns, such as ``series.code``. ``attrs["notes"]`` names the model and accounts for the rows.
+
+        Args:
+            table: The rows, as for ``predict``.
+            top: Adds this many of the most probable codes, as ``code_1``, ``title_1``, ``probability_1`` and so on.
+            review_below: Adds ``review``, which is true for a row without a code or with a lower confidence, and
+                ``review_reason``. ``compare`` derives the threshold. A dictionary gives one for each of several targets.
+            more: Further options of ``tributary predict``, such as ``id="case"``.
+        """
+        return coding.code(self._stored, self._named(table), self.classes_, review_below, {"top": top, **more})
+
     def score(self, table: Table, y: Any = None, **more: Any) -> float:
         """Returns the accuracy of a classifier, or the R squared of a regression, as scikit-learn does.
 
@@ -159,7 +176,8 @@ class ModelVerbs:
         """Compares the model with the best one that an agency can train alone, on this machine and without privacy budget.
 
         The result has the ``metric``, the scores of ``shared`` and ``alone``, and the ``gain`` with its ``interval``. A
-        positive gain means that the shared model is better.
+        positive gain means that the shared model is better. A classifier's ``review`` has the threshold for automatic coding
+        at the ``accuracy`` that you pass. ``tributary.compare`` compares versions with each other.
 
         Args:
             data: The agency's records to train on.

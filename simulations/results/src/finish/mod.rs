@@ -10,6 +10,7 @@ mod model_evaluator;
 mod remarks;
 mod replay_evaluator;
 mod sites;
+mod start;
 mod submitted;
 mod summarise;
 mod tasks;
@@ -189,7 +190,9 @@ fn compute_results(
         .map_or_else(|| ModelEvaluator::new(task.trainer, task.job, &tables.assets), Ok)?;
     let (mut evaluator, records) =
         (ReplayEvaluator::new(model_evaluator, task.job, &tables.test), tables.test.len());
+    let mut first_parameters = None;
     let replayed = replay_with(task.run, hashes, |plan, state| {
+        first_parameters.get_or_insert_with(|| state.parameters.clone());
         let round = format!("{subject}: {} of {}", state.completed, plan.rounds);
         progress(&round);
         evaluator.visit(plan, state, &mut |done| {
@@ -284,8 +287,20 @@ fn compute_results(
         &baselines,
     )?;
     (summary.sites, summary.gains) = (sites, gains);
-    summary.classification =
-        classification::measure(&replayed.job, &evaluator.decisions, &own_decisions, &baselines);
+    if let Some(parameters) = first_parameters
+        && start::is_trained_further(replayed.job.manifest())
+        && !start::is_compared_at_sites(task.job, &own_tests)
+    {
+        progress("evaluating the model that training started from");
+        let evaluator = &mut evaluator.model_evaluator;
+        summary.start = start::measure(&replayed, &parameters, evaluator, &tables.test)?;
+    }
+    summary.classification = classification::measure(
+        &replayed.job,
+        (&tables.test, &evaluator.decisions),
+        (&own_tests, &own_decisions),
+        &baselines,
+    );
     let site_warning = sites::warning(task, &summary);
     summary.warnings.extend(site_warning);
     match replayed.job.plan().mean_check(replayed.job.spec(), Some(&replayed.state)) {

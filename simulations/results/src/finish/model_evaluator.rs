@@ -8,7 +8,7 @@ use tributary_job::family::{Encoder, Graph};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_job::{JobSpec, Normalisation};
 use tributary_training::local::Source;
-use tributary_training::scoring::classes::{Decision, decide};
+use tributary_training::scoring::classes::{Decision, decide, mark_uncodable};
 use tributary_training::scoring::evaluation::{CHUNK, evaluate_in_parts, predict};
 use tributary_training::scoring::parts::Scores;
 use tributary_training::trainer::WINDOW_BATCH_SIZE;
@@ -48,7 +48,9 @@ pub(super) fn to_decisions(data: &DataSpec, table: &Dataset, predictions: &[f32]
     if data.class_count().is_none() {
         return Vec::new();
     }
-    decide(predictions, data.output_width(), &table.labels(&all_rows(table)))
+    let rows = &all_rows(table);
+    let decisions = decide(predictions, data.output_width(), &table.labels(rows));
+    mark_uncodable(decisions, Source { dataset: table, rows })
 }
 
 impl ModelEvaluator {

@@ -1,6 +1,7 @@
-//! The report's sections on a classifier's automatic coding and its classes, and on a network's targets.
+//! The report's sections on a classifier's automatic coding or risks and its classes, and on a network's targets.
 
 use tributary_render::{Section, Table};
+use tributary_training::scoring::classes::RiskiestTenth;
 use tributary_training::scoring::network_targets::TargetScores;
 
 use super::sentences::format_thousands;
@@ -8,8 +9,30 @@ use crate::summary::Summary;
 use crate::summary::classification::Classification;
 use crate::summary::targets::describe_mean;
 
-/// Returns the section on accuracy against the share of records that are coded automatically.
-pub fn automation(Classification { shared, alone, .. }: &Classification) -> Section {
+/// Returns the section on what the predictions achieve in use: a risk model finds cases, and another classifier codes records.
+pub fn in_use(scores: &Classification) -> Section {
+    let alone = scores.alone.as_ref().and_then(|alone| alone.riskiest_tenth);
+    scores.shared.riskiest_tenth.map_or_else(|| automation(scores), |shared| risk(shared, alone))
+}
+
+fn risk(shared: RiskiestTenth, alone: Option<RiskiestTenth>) -> Section {
+    let models = [("shared", Some(shared)), ("each agency alone", alone)];
+    let rows = models.into_iter().filter_map(|(name, tenth)| {
+        let shares =
+            [tenth?.found, tenth?.precision].map(|share| format!("{:.1} %", 100.0 * share));
+        Some([name.to_owned()].into_iter().chain(shares))
+    });
+    let headings = ["model", "share of all cases", "share of the tenth that are cases"];
+    Section::new("The riskiest tenth")
+        .paragraph(format!(
+            "An office that can follow up only a tenth of its records would take those with the highest predicted risk. With \
+             the shared model, {shared}. A tenth chosen at random has 10 %."
+        ))
+        .table(Table::new_numeric("Cases in the riskiest tenth", headings).rows(rows))
+}
+
+fn automation(scores: &Classification) -> Section {
+    let Classification { shared, alone, .. } = scores;
     let mut headings = vec!["confidence of at least", "coded automatically", "accuracy"];
     if alone.is_some() {
         headings.extend(["coded automatically alone", "accuracy alone"]);
@@ -26,6 +49,7 @@ pub fn automation(Classification { shared, alone, .. }: &Classification) -> Sect
             "An office can accept the predictions whose probability reaches a chosen confidence, and send the other \
              records to people. The accuracy is that of the accepted predictions.",
         )
+        .paragraphs(scores.describe_blank().map(|clause| format!("{clause}.")))
         .table(Table::new_numeric("Accuracy by confidence", headings).rows(rows))
 }
 

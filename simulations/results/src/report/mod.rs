@@ -54,7 +54,7 @@ pub fn page(summary: &Summary, job_log: &JobLog) -> String {
             (sections::remarks(summary))
             @if let Some(scores) = &summary.classification {
                 (agencies::section(summary))
-                (classification::automation(scores))
+                (classification::in_use(scores))
                 (classification::classes(scores))
             }
             @if !summary.targets.is_empty() { (classification::targets(summary)) }

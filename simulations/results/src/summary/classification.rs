@@ -56,7 +56,7 @@ impl From<ClassScores> for MainScores {
 }
 
 impl Classification {
-    /// Returns the summary's lines on macro-F1, the recall of the commonest classes, and automatic coding.
+    /// Returns the summary's lines on macro-F1, and on the recall of the commonest classes.
     pub(super) fn lines(&self) -> Vec<String> {
         let Self { shared, alone, .. } = self;
         let alone =
@@ -68,16 +68,37 @@ impl Classification {
             .filter_map(|one| Some(format!("{:.2} ({})", one.recall?, printable(&one.class))));
         let rest = (classes.len() > MAX_LISTED_CLASSES)
             .then(|| format!("; the report has all {} classes", classes.len()));
-        let mut lines = vec![
+        vec![
             format!("macro-F1   {:.4} federated{}", shared.macro_f1, alone.unwrap_or_default()),
             format!(
                 "recall     {}{}",
                 Vec::from_iter(recalls).join(", "),
                 rest.unwrap_or_default()
             ),
-        ];
-        lines.extend(shared.describe_automation().map(|text| format!("auto-coded {text}")));
-        lines
+        ]
+    }
+
+    /// Returns the summary's line on automatic coding or, for a yes-or-no label, on the riskiest tenth.
+    pub(super) fn describe_use(&self) -> Option<String> {
+        if let Some(tenth) = self.shared.riskiest_tenth {
+            let alone = self.alone.as_ref().and_then(|alone| alone.riskiest_tenth);
+            let alone =
+                alone.map(|alone| format!(", {:.0} % for each agency alone", 100.0 * alone.found));
+            return Some(format!("risk       {tenth}{}", alone.unwrap_or_default()));
+        }
+        let blank = self.describe_blank().map(|clause| format!("; {clause}"));
+        Some(format!(
+            "auto-coded {}{}",
+            self.shared.describe_automation()?,
+            blank.unwrap_or_default()
+        ))
+    }
+
+    /// Returns a clause on the labelled test rows that were not scored for lack of a text, if there are any.
+    pub(crate) fn describe_blank(&self) -> Option<String> {
+        let rows = format_thousands(self.shared.blank);
+        (self.shared.blank > 0)
+            .then(|| format!("{rows} test rows without a text count as not coded"))
     }
 
     /// Returns a clause on the test records whose label the model cannot predict, if there are any.

@@ -35,7 +35,8 @@ pub enum Topic {
 impl Summary {
     /// Returns the main results, each line beginning with its label.
     pub fn lines(&self) -> Vec<String> {
-        let mut lines = BaseComparison::new(self).map(|base| base.lines()).unwrap_or_default();
+        let mut lines = self.start_lines();
+        lines.extend(BaseComparison::new(self).iter().flat_map(BaseComparison::lines));
         lines.extend(self.quality_lines());
         lines.extend(targets::lines(&self.targets));
         lines.extend(site_table::lines(self));
@@ -44,6 +45,7 @@ impl Summary {
             if self.test_auc.is_none() || self.effects.is_none() {
                 lines.extend(scores.lines());
             }
+            lines.extend(scores.describe_use());
             lines.extend(scores.describe_unlisted().map(|text| format!("unlisted   {text}")));
         }
         lines.extend(self.backdoor_success.map(|share| {

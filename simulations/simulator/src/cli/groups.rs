@@ -50,7 +50,7 @@ pub enum ModelCommand {
     ///
     /// Answers a question in the prompt format used for training, or continues a text.
     Generate(WithTraining<GenerateOptions>),
-    /// Compare a shared model with the best model that one agency can train alone.
+    /// Compare a shared model with the best model that one agency can train alone, or with other versions.
     ///
     /// Runs on this machine, and spends no privacy budget. At an agency, `tributary node model compare` needs no test table,
     /// because it knows which records the jobs held out.

@@ -1,4 +1,4 @@
-//! `tributary model compare`: compares a shared model with training alone, and prints the scores.
+//! `tributary model compare`: compares a shared model with training alone or with other versions, and prints the scores.
 
 use anyhow::Result;
 use tributary_arguments::Output;
@@ -13,10 +13,10 @@ pub fn run(
     WithTraining { options, training }: &WithTraining<CompareOptions>,
     output: Output,
 ) -> Result<()> {
-    let comparison = with_progress(training, |trainer, on_status| {
-        released::compare(options, trainer, on_status)
+    let (results, warnings) = with_progress(training, |trainer, on_status| {
+        released::compare(options, (trainer, output.is_json()), on_status)
     })?;
-    comparison.warnings.iter().for_each(|warning| warning!("model_comparison", "{warning}").emit());
-    print!("{}", comparison.format(output.is_json()));
+    warnings.iter().for_each(|warning| warning!("model_comparison", "{warning}").emit());
+    print!("{results}");
     Ok(())
 }

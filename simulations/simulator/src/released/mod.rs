@@ -2,6 +2,8 @@
 //!
 //! `tributary-inference` does the work. This module supplies its options, tables, assets and trainer.
 
+#[cfg(test)]
+mod batch_tests;
 mod errors;
 mod host;
 #[cfg(test)]
@@ -15,10 +17,11 @@ use std::path::{Path, PathBuf};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::user_tables::TableFormat;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_inference::compare::{self, Comparison, Test};
+use tributary_inference::compare::versions::{self, Versions};
+use tributary_inference::compare::{self, SEPARATE_TABLE, Test};
 use tributary_inference::generate::GeneratedTexts;
 use tributary_inference::{
-    adapt, exported_state_warning, generate, prediction, unfinished_warning,
+    Host, InferenceError, adapt, exported_state_warning, generate, prediction, unfinished_warning,
 };
 use tributary_messages::warning;
 use tributary_results::finish::MODEL;
@@ -93,12 +96,16 @@ pub struct CompareOptions {
     /// The shared model or an adapted classifier: the folder of its results, export or release, or its model.safetensors.
     #[arg(value_name = "MODEL")]
     pub model: PathBuf,
-    /// The agency's records to train on: a table or folder with the columns that the model was trained on.
-    #[arg(value_name = "DATA")]
-    pub table: PathBuf,
-    /// The records to score, on which the shared model must not have trained.
+    /// The agency's records to train on: a table or folder with the columns that the model was trained on. Or further versions of
+    /// the model, each of which is then compared with the first.
+    #[arg(value_name = "DATA|MODEL", required = true)]
+    pub others: Vec<PathBuf>,
+    /// The records to score, on which no shared model may have trained.
     #[arg(long, value_name = "FILE")]
     pub test: PathBuf,
+    /// The wanted accuracy.
+    #[command(flatten)]
+    pub request: compare::Request,
     /// Folder with the tokenizer and the base model [default: the assets folder that the training run used, or else the
     /// base model's folder].
     #[arg(long, value_name = "DIR")]
@@ -108,19 +115,24 @@ pub struct CompareOptions {
     pub tables: TableOptions,
 }
 
-/// Writes the predictions, and returns warnings about the table.
+/// Writes the predictions, and reports on the table's rows.
 pub fn predict(
     options: &PredictOptions,
     trainer: TrainerKind,
-) -> Result<Vec<String>, SimulationError> {
+) -> Result<prediction::Report, SimulationError> {
     let PredictOptions { table, model, request, assets, tables } = options;
     tables.check()?;
+    if table.extension().is_some_and(|ending| ending == "toml") {
+        return Err(SimulationError::settings(format!(
+            "{} is no table. Only a node reads a database: give a connection file to `tributary node model predict`",
+            table.display()
+        )));
+    }
     let model = &model_file(model);
     let host = Workstation { model, assets: assets.as_deref(), trainer, tables, rows: Rows::All };
-    let mut warnings =
-        prediction::run(&host, model, table, request).map_err(to_simulation_error)?;
-    warnings.extend(tables.card_warning(table, model));
-    Ok(warnings)
+    let mut report = prediction::run(&host, model, table, request).map_err(to_simulation_error)?;
+    report.warnings.extend(tables.card_warning(table, model));
+    Ok(report)
 }
 
 /// Generates the texts.
@@ -149,18 +161,55 @@ pub fn adapt(
         .map_err(to_simulation_error)
 }
 
-/// Compares the model with training alone.
+/// Compares the model with training alone or with other versions. Returns the results, and the warnings.
 pub fn compare(
     options: &CompareOptions,
-    trainer: TrainerKind,
+    (trainer, is_json): (TrainerKind, bool),
     on_status: &dyn Fn(&str),
-) -> Result<Comparison, SimulationError> {
-    let CompareOptions { model, table, test, assets, tables } = options;
+) -> Result<(String, Vec<String>), SimulationError> {
+    let CompareOptions { model, others, test, request, assets, tables } = options;
     tables.check()?;
-    let (model, assets) = (&model_file(model), assets.as_deref());
-    let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
-    trainers::with_all_cores(|| compare::run(&host, model, (table, Test::Table(test)), on_status))
-        .map_err(to_simulation_error)
+    let (models, own): (Vec<_>, Vec<_>) =
+        others.iter().partition(|path| compare::names_model(path));
+    let named: Vec<&PathBuf> = [model].into_iter().chain(models).collect();
+    let (files, assets) =
+        (Vec::from_iter(named.iter().map(|path| model_file(path))), assets.as_deref());
+    let hosts = files.iter().map(|model| Workstation {
+        model,
+        assets,
+        trainer,
+        tables,
+        rows: Rows::Records,
+    });
+    let hosts: Vec<Workstation<'_>> = hosts.collect();
+    let compared = trainers::with_all_cores(|| match (&hosts[..], &own[..]) {
+        ([host], [table]) => {
+            let records = (table.as_path(), Test::Table(test));
+            let found = compare::run(host, host.model, records, *request, on_status)?;
+            Ok((found.format(is_json), found.warnings))
+        }
+        (_, []) => {
+            let names = Vec::from_iter(named.iter().map(|path| path.display().to_string()));
+            let files = Vec::from_iter(
+                names.iter().zip(&hosts).map(|(name, host)| (&name[..], host.model)),
+            );
+            let hosts = Vec::from_iter(hosts.iter().map(|host| host as &dyn Host));
+            let test = versions::Test {
+                table: test,
+                held_out: &[],
+                trained_on: None,
+                origin: SEPARATE_TABLE,
+            };
+            let found = Versions::open(&files, *request)?.compare(&hosts, &test, on_status)?;
+            Ok((found.format(is_json), found.warnings))
+        }
+        (_, [.., table]) => Err(InferenceError::Settings(format!(
+            "{} is no model: name one model and one table to compare with training alone, or only models to compare them \
+             with each other",
+            table.display()
+        ))),
+    });
+    compared.map_err(to_simulation_error)
 }
 
 /// Returns the model file for a path that names it or its folder. Warns if the model is unfinished or not current.

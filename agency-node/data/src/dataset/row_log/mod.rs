@@ -23,12 +23,25 @@ pub(super) struct Origin {
     pub rows: u32,
     /// The changes to these rows, sorted and distinct.
     pub changes: Vec<RowOutcome>,
+    /// See [`TextProblem::Blank`].
+    pub lacks_text: bool,
+}
+
+/// Why a record's texts tell a classifier nothing, so that a person must code it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TextProblem {
+    /// Every text that the model reads is empty, has no word, or is a marker for a missing value.
+    Blank,
+    /// The encoder's text is mostly unknown tokens.
+    Unreadable,
 }
 
 /// The fates of a table's rows.
 pub(super) struct RowLog {
     /// Number of rows that the reader has read.
     pub read: u64,
+    /// See [`Dataset::labelled_blanks`].
+    pub labelled_blanks: u64,
     /// The distinct origins. Most tables have few.
     pub origins: Vec<Origin>,
     /// Each record's index in `origins`.
@@ -48,6 +61,12 @@ struct RowGroup {
     rows: u64,
     /// One omission, or any number of changes.
     outcomes: Vec<RowOutcome>,
+}
+
+impl RowLog {
+    fn origin(&self, record: u32) -> Option<&Origin> {
+        self.origins.get(*self.origin_of.row(record as usize).first()? as usize)
+    }
 }
 
 impl Dataset {
@@ -103,10 +122,21 @@ impl Dataset {
 
     /// Whether a record's text or answer was truncated to the context.
     pub fn is_text_cut(&self, record: u32) -> bool {
-        let origin = self.log.origin_of.row(record as usize).first();
-        let origin = origin.and_then(|at| self.log.origins.get(*at as usize));
         let cut = RowOutcome::changed(Change::Cut, RowCause::Text);
-        origin.is_some_and(|origin| origin.changes.contains(&cut))
+        self.log.origin(record).is_some_and(|origin| origin.changes.contains(&cut))
+    }
+
+    /// Returns why a record cannot be coded automatically, whatever the model's confidence.
+    pub fn text_problem(&self, record: u32) -> Option<TextProblem> {
+        let Origin { changes, lacks_text, .. } = self.log.origin(record)?;
+        let is_unknown = |change: &RowOutcome| change.fate == Fate::Changed(Change::UnknownTokens);
+        let unreadable = changes.iter().any(is_unknown).then_some(TextProblem::Unreadable);
+        lacks_text.then_some(TextProblem::Blank).or(unreadable)
+    }
+
+    /// Returns the number of rows that have a label, and were left out for lack of a text. It must not leave the agency.
+    pub fn labelled_blanks(&self) -> u64 {
+        self.log.labelled_blanks
     }
 
     /// Returns the number of privacy units that have no record, because all of their rows were left out.
@@ -195,9 +225,7 @@ impl Dataset {
         let is_sampled = sample_size.is_some_and(|size| records.len() > size);
         let sampled = is_sampled.then_some(RowOutcome::changed(Change::Sampled, log.unit_cause));
         let origins = records.iter().take(if log.has_joined_texts { 1 } else { usize::MAX });
-        let origins = origins.filter_map(|record| {
-            log.origins.get(*log.origin_of.row(*record as usize).first()? as usize)
-        });
+        let origins = origins.filter_map(|record| log.origin(*record));
         let used = origins.filter(|origin| origin.rows > 0).map(|origin| RowGroup {
             rows: u64::from(origin.rows),
             outcomes: origin.changes.iter().copied().chain(sampled).collect(),
@@ -220,10 +248,11 @@ fn shares(
     divisor: u64,
     counted: &[RowOutcome],
 ) -> impl Iterator<Item = (usize, u64)> {
-    // A plan without entries for filled cells counts their rows as if nothing had been filled.
+    // A plan without entries for filled cells or unknown tokens counts their rows as if there were none.
     let mut outcomes = group.outcomes.clone();
     outcomes.retain(|outcome| {
-        outcome.fate != Fate::Changed(Change::Filled) || counted.contains(outcome)
+        !matches!(outcome.fate, Fate::Changed(Change::Filled | Change::UnknownTokens))
+            || counted.contains(outcome)
     });
     if outcomes.is_empty() {
         outcomes.push(RowOutcome::USED);

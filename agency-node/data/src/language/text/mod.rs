@@ -4,6 +4,7 @@
 //! the invalid row. The windows of a row or person depend only on that row or person, so adding or removing a privacy
 //! unit does not change another unit's windows.
 
+mod encoding;
 mod with_features;
 
 use std::collections::HashMap;
@@ -12,6 +13,7 @@ use tributary_job::account::{Change, Omission};
 use tributary_job::plan::max_documents_per_node;
 use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TextSpec};
 
+use self::encoding::{encode_labelled, says_nothing};
 use crate::assets::Assets;
 use crate::error::DataError;
 use crate::holdout::ContentHash;
@@ -34,6 +36,9 @@ use crate::table::targets::TargetColumns;
 
 /// Maximum number of windows of any table, because their indices have 32 bits. They would take over 50 GB of memory.
 const MAX_INDEXED_WINDOWS: usize = 1 << 31;
+
+/// The outcome of a text that becomes mostly unknown tokens.
+const UNKNOWN_TEXT: RowOutcome = RowOutcome::changed(Change::UnknownTokens, RowCause::Text);
 
 /// Reads a table and calls `window` for each window (in [`TypedRow::plain`], with its person) until the callback has
 /// accepted `limit` of them. A person's windows are consecutive, and persons are ordered by their first row. Labelled
@@ -91,6 +96,7 @@ pub(crate) fn read_table(
             Ok(true) => {}
             Ok(false) => {
                 out.skipped.empty_texts += 1;
+                out.omissions.labelled_blanks += u64::from(reader.has_label(&row, &mut out.cells));
                 let outcome = RowOutcome::left_out(Omission::Missing, RowCause::Text);
                 out.omissions.add_row(outcome, &row, reader.person);
             }
@@ -108,41 +114,21 @@ pub(crate) fn read_table(
             Err(problem) => out.skipped.count(problem),
         }
     }
-    for JoinedTexts { person, rows, tokens } in persons.texts {
+    for JoinedTexts { person, rows, unknown_rows, tokens } in persons.texts {
         (out.cells.person, out.cells.joined_rows) = (person, Some(rows));
         out.cells.changes.clear();
         if spec.person_limit().is_some_and(|limit| reader.count_windows(&tokens) > limit as usize) {
             out.cells.changes.push(RowOutcome::changed(Change::Cut, RowCause::Text));
         }
+        out.cells
+            .changes
+            .extend((text.masked && unknown_rows >= rows.div_ceil(2)).then_some(UNKNOWN_TEXT));
         reader.emit_windows(tokens, &mut out);
     }
     if let Some((line, problem)) = first_malformed.filter(|_| out.kept == 0) {
         return Err(problem.error(line, spec));
     }
     mode.finish(out.kept, limit, out.skipped)
-}
-
-/// Returns the tokens of a labelled text, and the number of those that were cut, which it also notes in `changes`. A blank
-/// text has no tokens.
-fn encode_labelled(
-    tokenizer: &Tokenizer,
-    text: &TextSpec,
-    (cell, cause): (&str, RowCause),
-    changes: &mut Vec<RowOutcome>,
-) -> (Vec<u32>, u64) {
-    let (limit, mut tokens, is_blank) =
-        (text.max_tokens() as usize, Vec::new(), cell.trim().is_empty());
-    let prefix = if cause == RowCause::Pair { &text.pair_prefix } else { &text.prefix };
-    let prefixed = prefix.as_ref().map(|prefix| format!("{prefix}{cell}"));
-    let cell = prefixed.as_deref().unwrap_or(cell);
-    if is_blank || !tokenizer.encode(cell, &mut tokens) {
-        return (Vec::new(), 0);
-    }
-    let length = (tokens.len() >= limit).then(|| tokenizer.untruncated_len(cell)).flatten();
-    let excess = length.unwrap_or(tokens.len()).saturating_sub(limit);
-    changes.extend((excess > 0).then_some(RowOutcome::changed(Change::Cut, cause)));
-    tokens.truncate(limit);
-    (tokens, excess as u64)
 }
 
 /// The resolved columns of a specification in one table, and the encoders for its texts. Each `usize` is an index into
@@ -305,9 +291,23 @@ impl<'a> Reader<'a> {
             if !self.tokenizer.encode(cell, &mut tokens) {
                 return Ok(false);
             }
+            if self.text.masked && self.tokenizer.is_mostly_unknown(cell, &tokens) {
+                out.cells.changes.push(UNKNOWN_TEXT);
+            }
             self.emit_windows(tokens, out);
         }
         Ok(true)
+    }
+
+    /// Whether a row has a label, or one of several. `cells` is scratch space.
+    fn has_label(&self, row: &Row, cells: &mut TypedRow) -> bool {
+        if let Some(targets) = &self.targets {
+            targets.fill(row, cells);
+            return cells.task_labels.iter().any(Option::is_some);
+        }
+        let find =
+            |(at, classes): &(usize, Classes)| classes.find(row.cell(*at).text(&mut Vec::new()));
+        self.label.as_ref().and_then(find).is_some()
     }
 
     /// Handles a row that still has a mark. If the job honours marks, that can only be the name of a special token.
@@ -344,6 +344,7 @@ impl<'a> Reader<'a> {
             out.cells.plain.extend(second.into_iter().map(input_only_token));
         }
         out.cells.plain.resize(self.text.context as usize, PADDING);
+        out.cells.lacks_text = says_nothing(cell);
         self.groups.fill(row, &mut out.cells.groups);
         out.skipped.cut_texts += u64::from(cut_tokens > 0);
         out.skipped.cut_tokens += cut_tokens;
@@ -433,23 +434,29 @@ struct PersonTexts {
 }
 
 /// The texts of one person.
+#[derive(Default)]
 struct JoinedTexts {
     person: Vec<u8>,
     /// Number of texts.
     rows: u32,
+    /// Number of those that became mostly unknown tokens.
+    unknown_rows: u32,
     tokens: Vec<u32>,
 }
 
 impl PersonTexts {
     fn push(&mut self, person: &[u8], text: &str, tokenizer: &Tokenizer) {
         let at = *self.indices.entry(person.to_vec()).or_insert_with(|| {
-            self.texts.push(JoinedTexts { person: person.to_vec(), rows: 0, tokens: Vec::new() });
+            self.texts.push(JoinedTexts { person: person.to_vec(), ..JoinedTexts::default() });
             self.texts.len() - 1
         });
-        if let Some(JoinedTexts { rows, tokens, .. }) = self.texts.get_mut(at) {
+        if let Some(JoinedTexts { rows, unknown_rows, tokens, .. }) = self.texts.get_mut(at) {
             *rows = rows.saturating_add(1);
             tokens.push(tokenizer.separator());
+            let start = tokens.len();
             tokenizer.encode(text, tokens);
+            let is_unknown = tokenizer.is_mostly_unknown(text, &tokens[start..]);
+            *unknown_rows = unknown_rows.saturating_add(is_unknown.into());
         }
     }
 }

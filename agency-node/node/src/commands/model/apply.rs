@@ -1,4 +1,4 @@
-//! The `tributary node model predict`, `generate`, `compare` and `adapt` commands, and `export --merged`.
+//! The `tributary node model predict`, `generate` and `adapt` commands, and `export --merged`.
 //!
 //! They share their code and options with the researcher's commands of the same names. They use no network and spend no
 //! budget, and their results stay at the agency.
@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use tokio::task::block_in_place;
 use tributary_arguments::{DeviceOption, Output, Wait};
-use tributary_inference::compare::{self, Test};
 use tributary_inference::prediction::STANDARD_OUTPUT;
 use tributary_inference::{adapt, generate, prediction};
-use tributary_messages::warning;
+use tributary_messages::{note, warning};
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 
@@ -31,8 +30,8 @@ pub struct Predict {
     dir: DataDirArg,
     #[command(flatten)]
     model: ModelArgument,
-    /// A table or folder in the layout of the dataset, or `-` for standard input. It needs no label column [default: the
-    /// dataset itself].
+    /// A table or folder with the dataset's columns, in any format; a connection file (.toml); or `-` for standard input.
+    /// It needs no label column [default: the dataset itself].
     #[arg(value_name = "TABLE")]
     table: Option<PathBuf>,
     #[command(flatten)]
@@ -56,27 +55,6 @@ pub struct Generate {
     device: DeviceOption,
 }
 
-/// The arguments of `model compare`.
-#[derive(Debug, clap::Args)]
-pub struct Compare {
-    #[command(flatten)]
-    dir: DataDirArg,
-    #[command(flatten)]
-    model: ModelArgument,
-    /// The records to train on, in the layout of the dataset, or `-` for standard input [default: the job's periods of the dataset].
-    #[arg(value_name = "DATA")]
-    table: Option<PathBuf>,
-    #[command(flatten)]
-    dataset: DatasetOption,
-    /// The records to score, on which no job may have trained [default: those that every stage held out].
-    #[arg(long, value_name = "FILE")]
-    test: Option<PathBuf>,
-    #[command(flatten)]
-    device: DeviceOption,
-    #[command(flatten)]
-    output: Output,
-}
-
 /// The arguments of `model adapt`.
 #[derive(Debug, clap::Args)]
 pub struct Adapt {
@@ -98,7 +76,7 @@ pub struct Adapt {
 }
 
 #[derive(Debug, clap::Args)]
-struct DatasetOption {
+pub(super) struct DatasetOption {
     /// The registered dataset whose mapping and format apply [default: the job's].
     #[arg(long, value_name = "NAME")]
     dataset: Option<String>,
@@ -118,7 +96,12 @@ impl Predict {
         }
         audit(&context, "model predict", &model, dataset).await?;
         let host = NodeHost::new(&dir, &context, Some(dataset), self.device);
-        warn(&block_in_place(|| prediction::run(&host, model.file(), table.path(), request))?);
+        let report =
+            block_in_place(|| prediction::run(&host, model.file(), table.path(), request))?;
+        let list = dir.release_list()?;
+        let version = report.job.as_ref().and_then(|hash| Some(list.find(hash)?.address()));
+        report.notes(version).iter().for_each(|text| note!("predicted", "{text}").emit());
+        warn(&report.warnings);
         if is_file {
             println!("results    {}", request.out.display());
         }
@@ -143,40 +126,6 @@ impl Generate {
     }
 }
 
-impl Compare {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
-        let (dir, context) = (self.dir.open()?, CommandContext::open(&self.dir).await?);
-        let model = ChosenModel::find(&dir, &context.storage, &self.model, Wait::default()).await?;
-        let (dataset, test) = (self.dataset.find(&context, &model)?, self.test.as_deref());
-        access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), test.as_slice())
-            .await?;
-        let table = access::Table::open(self.table.as_deref(), dataset)?;
-        let salt = context.storage.salt().await?;
-        let (separate, held_out);
-        let test = if test.is_some() {
-            separate = access::Table::open(test, dataset)?;
-            Test::Table(separate.path())
-        } else {
-            let found = model.find_held_out(&context, (table.path(), dataset), &salt).await?;
-            held_out = found.map_err(|reason| {
-                anyhow::anyhow!("{reason}: use --test to name records on which no job has trained")
-            })?;
-            Test::HeldOut(&held_out)
-        };
-        audit(&context, "model compare", &model, dataset).await?;
-        let host = NodeHost::new(&dir, &context, Some(dataset), self.device)
-            .with_records_of(model.job(), self.table.as_deref());
-        let comparison = block_in_place(|| {
-            compare::run(&host, model.file(), (table.path(), test), &show_status)
-        });
-        show_status("");
-        let comparison = comparison?;
-        warn(&comparison.warnings);
-        print!("{}", comparison.format(self.output.is_json()));
-        Ok(())
-    }
-}
-
 impl Adapt {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let (dir, request) = (self.dir.open()?, &self.request);
@@ -192,7 +141,7 @@ impl Adapt {
         }
         access::check_writable_folder(&request.out)?;
         let salt = context.storage.salt().await?;
-        let held_out = model.find_held_out(&context, (table.path(), dataset), &salt).await?;
+        let held_out = model.find_held_out(&context, (table.path(), dataset), &[], &salt).await?;
         let data = (table.path(), held_out.as_ref().map_err(String::as_str));
         audit(&context, "model adapt", &model, dataset).await?;
         let host = NodeHost::new(&dir, &context, Some(dataset), self.device)
@@ -232,7 +181,7 @@ pub(super) async fn export_merged(
 }
 
 impl DatasetOption {
-    fn find<'a>(
+    pub(super) fn find<'a>(
         &self,
         context: &'a CommandContext,
         model: &ChosenModel,
@@ -243,7 +192,7 @@ impl DatasetOption {
     }
 }
 
-async fn audit(
+pub(super) async fn audit(
     context: &CommandContext,
     command: &str,
     model: &ChosenModel,
@@ -254,12 +203,12 @@ async fn audit(
 }
 
 /// Replaces the current line of a terminal with `text`.
-fn show_status(text: &str) {
+pub(super) fn show_status(text: &str) {
     if std::io::stderr().is_terminal() {
         eprint!("\r\x1b[K{text}");
     }
 }
 
-fn warn(warnings: &[String]) {
+pub(super) fn warn(warnings: &[String]) {
     warnings.iter().for_each(|warning| warning!("model_use", "{warning}").emit());
 }

@@ -7,9 +7,12 @@ use tempfile::NamedTempFile;
 use tributary_arguments::Wait;
 use tributary_inference::{HeldOut, unfinished_warning};
 use tributary_job::Job;
+use tributary_job::period::{self, Period};
+use tributary_job::spec::stage::Content;
 use tributary_messages::warning;
 use tributary_model_files::export::read_description;
 use tributary_model_files::provenance::MODEL;
+use tributary_model_files::release_list::Release;
 
 use super::{access, held};
 use crate::budget_ledger::BudgetEntry;
@@ -38,6 +41,8 @@ pub(super) struct ChosenModel {
     personalised: Option<NamedTempFile>,
     /// The job, if the user has named one.
     job: Option<Job>,
+    /// NAME@VERSION if the model is listed, and otherwise what the user has called it.
+    name: String,
     description: String,
 }
 
@@ -74,7 +79,13 @@ impl ChosenModel {
                 recall.check(dir.release_list()?.find(&hash))?;
             }
             let description = "the model in a local file".to_owned();
-            return Ok(Self { file, personalised: None, job: None, description });
+            return Ok(Self {
+                file,
+                personalised: None,
+                job: None,
+                name: argument.clone(),
+                description,
+            });
         }
         let held = held::find_delivered(dir, storage, argument, wait).await?;
         recall.check(held.listed.as_ref())?;
@@ -89,12 +100,17 @@ impl ChosenModel {
             file: release.folder.join(MODEL),
             personalised,
             job: Some(release.job),
+            name: held.listed.as_ref().map_or_else(|| argument.clone(), Release::address),
             description: format!("the model of job {}", held.hash),
         })
     }
 
     pub(super) fn file(&self) -> &Path {
         self.personalised.as_ref().map_or(self.file.as_path(), NamedTempFile::path)
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
     }
 
     pub(super) fn job(&self) -> Option<&Job> {
@@ -105,12 +121,13 @@ impl ChosenModel {
         self.job.as_ref().map(|job| job.spec().dataset.as_str())
     }
 
-    /// Returns the records of `table` that no stage of the model has trained on, or the reason why they are unknown. `salt`
-    /// is the node's.
+    /// Returns the records of `table` that no stage of the model has trained on, or the reason why they are unknown. The table
+    /// is read for these `periods`, or whole if there are none. `salt` is the node's.
     pub(super) async fn find_held_out<'a>(
         &self,
         context: &CommandContext,
         (table, dataset): (&Path, &DatasetRow),
+        periods: &[Period],
         salt: &'a [u8],
     ) -> anyhow::Result<Result<HeldOut<'a>, String>> {
         let Some(job) = &self.job else {
@@ -118,11 +135,18 @@ impl ChosenModel {
                 "a model file, unlike a job, does not say which records were held out".to_owned()
             ));
         };
-        if job.spec().dataset != dataset.name {
-            return Ok(Err(format!("the job did not read the dataset {}", dataset.name)));
+        let mut stages = job.stages()?;
+        for stage in stages.iter_mut().filter(|stage| stage.dataset == dataset.name) {
+            // A job that names no periods has read those that were open here, which only the ledger knows.
+            if !period::may_share_records(context.ledger.periods_of_job(&stage.job_hash), periods) {
+                stage.content = Content::Nothing;
+            }
         }
-        let mut rule = match HeldOut::new(job.spec(), &job.stages()?, &context.config.agency, salt)
-        {
+        let mut rule = match HeldOut::new(job.spec(), &stages, &context.config.agency, salt) {
+            Ok(rule) if rule.has_all() && rule.warnings.is_empty() => return Ok(Ok(rule)),
+            _ if job.spec().dataset != dataset.name => {
+                return Ok(Err(format!("the job did not read the dataset {}", dataset.name)));
+            }
             Ok(rule) => rule,
             Err(reason) => return Ok(Err(reason)),
         };

@@ -5,19 +5,20 @@ use std::sync::Once;
 
 use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
-use tributary_data::records::{self, Records};
-use tributary_data::source::survey::Expectation;
-use tributary_inference::{Host, InferenceError, ReadSource, records_with_detected_format};
+use tributary_data::periods::PeriodFilter;
+use tributary_data::records::Records;
+use tributary_inference::{Host, InferenceError, ReadSource};
+use tributary_job::Job;
+use tributary_job::period::{self, Period};
 use tributary_job::spec::{DataSpec, ModelSpec};
-use tributary_job::{Job, period};
 use tributary_messages::note;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::reading::ReadingRules;
 use tributary_training::Trainer;
 
+use super::other_table;
 use crate::commands::support::context::CommandContext;
 use crate::data_dir::DataDir;
-use crate::datasets::records::Kind;
 use crate::state::storage::DatasetRow;
 use crate::trainers::Trainers;
 
@@ -27,8 +28,8 @@ pub(super) struct NodeHost<'a> {
     trainers: Trainers,
     /// The dataset as which every table is read.
     dataset: Option<&'a DatasetRow>,
-    /// The job to whose periods the dataset itself is restricted.
-    job: Option<&'a Job>,
+    /// The periods to which the dataset itself is restricted.
+    filter: Option<PeriodFilter>,
     /// Names the device when the first trainer is created.
     announcement: Once,
 }
@@ -43,11 +44,11 @@ impl<'a> NodeHost<'a> {
         let trainers = dir
             .trainers(&context.config, context.config.trainer, &context.policy)
             .with_device(device);
-        Self { context, trainers, dataset, job: None, announcement: Once::new() }
+        Self { context, trainers, dataset, filter: None, announcement: Once::new() }
     }
 
     /// Reads the dataset itself as `job` has read it, unless the user has named a `table`.
-    pub(super) fn with_records_of(self, job: Option<&'a Job>, table: Option<&Path>) -> Self {
+    pub(super) fn with_records_of(self, job: Option<&Job>, table: Option<&Path>) -> Self {
         let Some((job, dataset)) = job.zip(self.dataset).filter(|_| table.is_none()) else {
             return self;
         };
@@ -61,7 +62,19 @@ impl<'a> NodeHost<'a> {
             "only the job's periods are read ({periods}); name {path} as DATA to read all records"
         )
         .emit();
-        Self { job: Some(job), ..self }
+        Self { filter: Some(filter), ..self }
+    }
+
+    /// Reads only some open periods of the dataset itself, if any are given.
+    pub(super) fn with_periods(self, periods: &[Period]) -> Self {
+        let open = self.dataset.and_then(|dataset| self.context.ledger.open_filter(&dataset.name));
+        let open = open.filter(|_| !periods.is_empty());
+        Self { filter: open.map(|open| PeriodFilter { periods: periods.to_vec(), ..open }), ..self }
+    }
+
+    /// Returns the periods of the dataset that are read, or none if all rows are.
+    pub(super) fn periods(&self) -> &[Period] {
+        self.filter.as_ref().map_or(&[], |filter| &filter.periods)
     }
 
     fn records(
@@ -70,31 +83,14 @@ impl<'a> NodeHost<'a> {
         path: &Path,
         spec: &DataSpec,
     ) -> Result<Records, InferenceError> {
-        let source = &dataset.source;
         if path == Path::new(&dataset.path) {
-            let records = match self.job {
-                Some(job) => self.context.records_of(job),
+            let records = match &self.filter {
+                Some(filter) => self.context.records_in(&dataset.name, Some(filter)),
                 None => self.context.records(&dataset.name),
             };
             return records.map_err(InferenceError::Data);
         }
-        if Kind::parse(&source.kind) == Ok(Kind::Postgres) {
-            // A database has no file format, so that of its extract is detected.
-            let mapping = (source.mapping.as_deref().unwrap_or_default(), &source.card_rules);
-            let model = (spec, &Expectation::default());
-            return records_with_detected_format(path, &records::Source::File, mapping, model);
-        }
-        let records = source.records(path).map(Records::in_any_layout);
-        let records = records.map_err(InferenceError::Data)?;
-        if let Some(column) = records.find_contradicted_column(spec) {
-            return Err(InferenceError::Data(format!(
-                "{}: column {column:?} has another decimal mark or order of day and month than the dataset {}, so cells such \
-                 as 1.234 or 3/4/2024 would be misread: export the file in the dataset's format",
-                path.display(),
-                dataset.name
-            )));
-        }
-        Ok(records)
+        other_table::open(dataset, path, spec)
     }
 }
 

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, bail, ensure};
+use tributary_daemon::process::ErrorCode;
+use tributary_data::periods::PeriodFilter;
 use tributary_job::plan::TableSize;
 use tributary_job::{Job, Operation};
 use tributary_messages::warning;
@@ -170,9 +172,16 @@ impl CommandContext {
     /// Returns the records of the periods that a job reads, with its split.
     pub fn records_of(&self, job: &Job) -> Result<Records, String> {
         let filter = self.ledger.period_filter(job).map_err(|error| error.to_string())?;
-        self.records(&job.spec().dataset)?
-            .for_job(filter.as_ref(), &self.salt)
-            .map_err(|error| error.to_string())
+        self.records_in(&job.spec().dataset, filter.as_ref())
+    }
+
+    /// Returns the records of a dataset as a job reads them under a restriction to periods.
+    pub fn records_in(
+        &self,
+        dataset: &str,
+        filter: Option<&PeriodFilter>,
+    ) -> Result<Records, String> {
+        self.records(dataset)?.for_job(filter, &self.salt).map_err(|error| error.to_string())
     }
 
     fn row(&self, dataset: &str) -> Result<&DatasetRow, String> {
@@ -308,10 +317,10 @@ pub async fn find_request(storage: &Storage, job: &str) -> anyhow::Result<Reques
         let hashes: String = found.iter().map(|request| format!("\n  {}", request.job)).collect();
         bail!("more than one job matches {job}: give more of the hash{hashes}");
     }
-    found.pop().with_context(|| {
-        format!(
+    found.pop().ok_or_else(|| {
+        ErrorCode::UnknownJob.error(format!(
             "no job {job} has been offered for approval here; `tributary node study list --all` lists all requests"
-        )
+        )).into()
     })
 }
 
@@ -409,7 +418,8 @@ pub fn checked_reason(reason: &str, max_chars: usize) -> anyhow::Result<String> 
 /// The dataset of this name.
 pub fn find_dataset<'a>(datasets: &'a [DatasetRow], name: &str) -> anyhow::Result<&'a DatasetRow> {
     let found = datasets.iter().find(|row| row.name == name);
-    found.with_context(|| {
-        format!("no dataset {name} is registered; see `tributary node dataset list`")
+    found.ok_or_else(|| {
+        let problem = format!("no dataset {name} is registered; see `tributary node dataset list`");
+        ErrorCode::UnknownDataset.error(problem).into()
     })
 }
