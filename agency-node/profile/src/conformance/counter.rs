@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_data::source::{ArrayProblem, Cell, Number, Row, UnmappedCodes, Zone};
 use tributary_job::catalogue::{ArrayCard, ColumnCard, NumberCard};
-use tributary_value::matching::{ValueIndex, is_missing};
+use tributary_value::matching::{ValueIndex, exact_number, is_missing};
 
 use crate::lengths::{cell_text, count_characters};
 
@@ -29,6 +29,8 @@ pub struct ColumnCounts {
     pub unlisted: u64,
     /// Number of numbers or dates beyond the bounds, or of texts beyond the length.
     pub out_of_bounds: u64,
+    /// Number of cells that are stored as a number which several listed values spell, as `1.1` and `1.10` do.
+    pub ambiguous: u64,
     /// The first distinct unlisted texts of a categorical column, each with its number of cells.
     pub spellings: BTreeMap<String, u64>,
     /// The positions of the listed values that occur.
@@ -54,7 +56,8 @@ enum Kind {
     Arrays(ArrayCard),
     /// Dates from the first to the last day, which count from 1970-01-01.
     Days(std::ops::RangeInclusive<f64>),
-    Values(Box<ValueIndex>),
+    /// Listed values, and the numbers that several of them spell.
+    Values(Box<ValueIndex>, Vec<f64>),
     /// Anything else, with the length that texts should not exceed.
     Texts(Option<u32>),
 }
@@ -93,7 +96,11 @@ impl ColumnCounter {
         let kind = match (&card.category, &card.number, days) {
             (Some(category), ..) => {
                 let values = category.values.iter().map(String::as_str);
-                Kind::Values(Box::new(ValueIndex::new((0..).zip(values))))
+                let mut numbers = Vec::from_iter(values.clone().filter_map(exact_number));
+                numbers.sort_by(f64::total_cmp);
+                let shared = numbers.chunk_by(f64::eq).filter(|equal| equal.len() > 1);
+                let shared = shared.map(|equal| equal[0]).collect();
+                Kind::Values(Box::new(ValueIndex::new((0..).zip(values))), shared)
             }
             (None, Some(number), _) => Kind::Numbers(number.clone()),
             (None, None, Some((first, last))) => Kind::Days(first.days as f64..=last.days as f64),
@@ -150,7 +157,12 @@ impl ColumnCounter {
                     counts.out_of_bounds += u64::from(!days.contains(&day));
                 }
             },
-            Kind::Values(listed) => {
+            Kind::Values(listed, shared) => {
+                counts.ambiguous += u64::from(match cell {
+                    Cell::Real(number) => shared.contains(&number),
+                    Cell::Integer(number) => shared.contains(&(number as f64)),
+                    Cell::Missing | Cell::Text(_) => false,
+                });
                 let text = cell.text(scratch);
                 // In a column with a decimal comma, `1,5` matches the listed value `1.5`.
                 let by_number = || match row.number_override(at)? {

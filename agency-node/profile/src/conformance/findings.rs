@@ -242,6 +242,16 @@ impl ColumnCounts {
                 ),
             );
         }
+        if self.ambiguous > 0 {
+            add(
+                reaches(self.ambiguous, self.rows, SERIOUS_SHARE),
+                format!(
+                    "{} of the values are stored as a number that the card lists in several spellings, such as 1.1 and \
+                     1.10, so jobs cannot tell these codes apart. Export the column as text",
+                    describe_part(self.ambiguous, self.rows)
+                ),
+            );
+        }
         let are_many_beyond = reaches(self.out_of_bounds, self.rows, SERIOUS_SHARE_OUT_OF_BOUNDS);
         if card.may_hold_texts() {
             if let Some(problem) = self.describe_long_texts(card) {

@@ -59,6 +59,23 @@ fn cells_are_counted_as_jobs_read_them() {
 }
 
 #[test]
+fn a_stored_number_that_two_listed_codes_spell_is_reported_but_a_text_is_not() {
+    let codebook =
+        Codebook::from_toml("columns.code.category.values = ['1.1', '1.10', '1.2']").unwrap();
+    let findings = |rows: &str| {
+        with_table("t.jsonl", rows, "", |records| {
+            compare(records, &codebook).unwrap().findings(&codebook)
+        })
+    };
+    let found = findings("{\"code\": 1.1}\n{\"code\": 1.2}\n");
+    assert!(
+        matches!(&found[..], [one] if one.text.starts_with("code: 1 (50.0 %) of the values are stored")),
+        "{found:?}"
+    );
+    assert_eq!(findings("{\"code\": \"1.1\"}\n{\"code\": 1.2}\n"), []);
+}
+
+#[test]
 fn a_rare_spelling_of_a_listed_value_is_serious_but_a_rare_other_value_is_not() {
     let table = |last: &str| {
         format!(
