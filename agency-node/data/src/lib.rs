@@ -28,7 +28,7 @@ mod structure;
 mod table;
 
 pub use assets::Assets;
-pub use dataset::{CategoryCoverage, DataError, Dataset};
+pub use dataset::{CategoryCoverage, DataError, Dataset, TextProblem};
 pub use language::detokenizer::Detokenizer;
 pub use language::prompt_encoder::PromptEncoder;
 pub use language::token_file::{TokenizerCache, Vocabulary};

@@ -41,7 +41,8 @@ impl InferenceError {
         move |source| Self::Io { path, source }
     }
 
-    pub(crate) fn file(path: &Path, problem: impl ToString) -> Self {
+    /// Returns the error for a file that does not suit the command.
+    pub fn file(path: &Path, problem: impl ToString) -> Self {
         Self::File { path: path.to_owned(), problem: problem.to_string() }
     }
 }

@@ -99,7 +99,16 @@ fn summary_card_and_predictions_report_each_task() {
 
     fs::write(folder.join("new.csv"), "id,text\n1,flame street wound\n2,\n3,a b c d e\n").unwrap();
     let warnings = call(folder, "predict new.csv --model out --out predicted.csv").unwrap();
-    assert!(warnings.contains("no words in 1 of") && warnings.contains("4 distinct words in 1 of"));
+    assert!(warnings.contains("no words in 1 of") && warnings.contains("changed: 1 (text cut)"));
+    let coded = call(folder, "predict new.csv --model out --review-below 0.5 --out -").unwrap();
+    assert!(
+        coded.starts_with("fire.code,fire.confidence,fire.review,fire.review_reason,place.code,"),
+        "{coded}"
+    );
+    assert!(
+        coded.contains(",no,,road,") && coded.contains("\n,,yes,blank,,,yes,blank,"),
+        "{coded}"
+    );
     let predicted = read("predicted.csv");
     let lines = Vec::from_iter(predicted.lines());
     assert_eq!(

@@ -54,7 +54,7 @@ class Model(ModelVerbs):
             more: Further options of ``tributary predict``, such as ``card="table.card.toml"`` or ``device="cuda"``.
 
         Every row gets a prediction, in order. A ``TributaryWarning`` names each column that is absent, lies
-        outside the model's bounds, or has mostly values that the model does not know.
+        outside the model's bounds, has values that the model does not know, or has texts that it cuts or cannot read.
 
         Raises:
             SimulationError: If the prediction command fails.

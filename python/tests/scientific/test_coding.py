@@ -41,6 +41,11 @@ class Coding(unittest.TestCase):
         model = fit(reports()[["story", "code"]], "code", text="story", codes=titles)
         new = pandas.DataFrame({"story": ["hurt her hand", "sprained shoulder"]})
         self.assertEqual(list(model.predict(new)), [850, 7])
+        with self.assertWarnsRegex(tributary.TributaryWarning, "no words in 1 of"):
+            coded = model.code(pandas.DataFrame({"story": ["hurt her hand", "N/A"]}, index=["a", "b"]), top=2, review_below=0.3)
+        self.assertEqual(coded.loc["a", ["code", "title", "code_1", "review"]].tolist(), [850, "hand", 850, False])
+        self.assertEqual(coded.loc["b", ["code", "title_2", "review", "review_reason"]].tolist(), [None, None, True, "blank"])
+        self.assertEqual(coded.loc["a", "confidence"], model.predict_proba(new)[0].max())
 
     def test_an_agency_adapts_the_model_to_its_own_code_and_target(self) -> None:
         table = reports()
@@ -51,6 +56,10 @@ class Coding(unittest.TestCase):
             new = pandas.DataFrame({"story": ["hurt her hand and died"]})
             answers, loaded = adapted.predict(new), tributary.load_model(adapted.save(folder)).predict(new)
         self.assertTrue(adapted.predict_proba(new).equals(loaded))
+        coded = adapted.code(new, review_below={"died": 0.5})
+        self.assertEqual(coded.loc[0, ["code.code", "died.code", "died.review"]].tolist(), ["999", "True", False])
+        self.assertNotIn("code.review", coded)
+        self.assertEqual(coded.loc[0, "code.confidence"], loaded.loc[0, "code=999"])
         code, died = adapted.scores["tasks"]
         self.assertEqual((code["adapted"], died["adapted"], died["shared"]), (1, 1, None))
         self.assertLess(code["shared"], 0.8)

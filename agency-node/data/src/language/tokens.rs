@@ -9,6 +9,10 @@ use tributary_job::spec::{ChatPart, TextSpec, TokenizerSpec};
 use crate::assets::Assets;
 use crate::error::DataError;
 use crate::language::token_file::{MarkedToken, PromptSegment, TextLayout, TokenizerFile};
+use crate::language::truncation::prefix;
+
+/// The bytes at the start of a text that decide whether it is mostly unknown tokens.
+const JUDGED_BYTES: usize = 4096;
 
 /// The value that fills a window after the end of its text.
 pub const PADDING: f32 = -1.0;
@@ -137,6 +141,24 @@ impl Tokenizer {
             Self::File(file) => file.untruncated_len(text),
             Self::Bytes | Self::Characters(_) => None,
         }
+    }
+
+    /// Whether at least half of the letters of a text became the unknown token among its `tokens`. Counting tokens would
+    /// not do, because a single one may stand for a whole sentence in a script without spaces.
+    pub(crate) fn is_mostly_unknown(&self, text: &str, tokens: &[u32]) -> bool {
+        let start = prefix(text, JUDGED_BYTES);
+        let (unknown, all) = match self {
+            Self::Bytes => return false,
+            Self::Characters(token_ids) => {
+                let letters = || start.chars().filter(|character| character.is_alphabetic());
+                (
+                    letters().filter(|letter| !token_ids.contains_key(letter)).count(),
+                    letters().count(),
+                )
+            }
+            Self::File(file) => file.count_unknown_letters(start, tokens).unwrap_or_default(),
+        };
+        unknown > 0 && 2 * unknown >= all
     }
 
     /// Appends the tokens of a text. Returns false if tokenization fails.

@@ -14,6 +14,8 @@ pub(crate) struct TypedRow {
     pub words: Vec<HashedText>,
     /// For a row with both features and a text: the encoder's text, which may be empty.
     pub text: String,
+    /// Whether the model reads texts, and none of them has a word other than a marker for a missing value.
+    pub lacks_text: bool,
     /// A numeric label as it was read, if it is beyond its bounds.
     pub unclamped_label: Option<f32>,
     /// The follow-up time, or 0 if the job has no duration column.

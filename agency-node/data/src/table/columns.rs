@@ -377,6 +377,8 @@ impl<'a> Columns<'a> {
             out.missing.extend(hashed.buckets.is_empty().then_some(*feature));
             out.words.push(hashed);
         }
+        out.lacks_text =
+            !out.words.is_empty() && out.words.iter().all(|text| text.buckets.is_empty());
         self.fill_text(row, out);
         self.targets.fill(row, out);
         out.unclamped_label = numeric_label.and_then(|label| label.unclamped);

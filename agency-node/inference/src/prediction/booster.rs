@@ -11,12 +11,8 @@ use tributary_model_files::xgboost::{self, Column, Inputs};
 
 use crate::error::InferenceError;
 
-/// Writes the XGBoost form of the model in the file `source` to `target`.
-pub(super) fn write(
-    model: &ModelDescription,
-    source: &Path,
-    target: &Path,
-) -> Result<(), InferenceError> {
+/// Returns the XGBoost form of the model in the file `source`.
+pub(super) fn export(model: &ModelDescription, source: &Path) -> Result<Vec<u8>, InferenceError> {
     let family = model.model.family();
     let Some(trees) = family.forest() else {
         let problem = format!(
@@ -27,14 +23,18 @@ pub(super) fn write(
     };
     let bytes = fs::read(source).map_err(InferenceError::io(source))?;
     let file = xgboost::file(&bytes, trees, &model.data, Inputs::Encoded);
-    let file = file.map_err(|error| InferenceError::file(source, error))?;
-    fs::write(target, file).map_err(InferenceError::io(target))
+    file.map_err(|error| InferenceError::file(source, error))
 }
 
-/// Returns XGBoost's feature names, and its inputs row by row. A number keeps its original unit, but its column may
+/// Returns XGBoost's feature names.
+pub(super) fn input_names(spec: &DataSpec) -> Vec<String> {
+    Column::all(spec, Inputs::Encoded).into_iter().map(|column| column.name).collect()
+}
+
+/// Returns XGBoost's inputs row by row. A number keeps its original unit, but its column may
 /// have a constant that is subtracted to preserve precision in f32. A category becomes the index of its value among the
 /// values that the job lists for the column. `numbers` are the unscaled cells of `data`.
-pub(super) fn inputs(spec: &DataSpec, data: &Dataset, numbers: &[f64]) -> (Vec<String>, Vec<f32>) {
+pub(super) fn inputs(spec: &DataSpec, data: &Dataset, numbers: &[f64]) -> Vec<f32> {
     let (columns, cells) = (Column::all(spec, Inputs::Encoded), data.columns());
     let mut values = Vec::with_capacity(numbers.len());
     for (row, numbers) in (0..).zip(numbers.chunks_exact(columns.len().max(1))) {
@@ -43,5 +43,5 @@ pub(super) fn inputs(spec: &DataSpec, data: &Dataset, numbers: &[f64]) -> (Vec<S
         };
         values.extend(columns.iter().zip(numbers).enumerate().map(input));
     }
-    (columns.into_iter().map(|column| column.name).collect(), values)
+    values
 }

@@ -1,11 +1,12 @@
-//! A table adapter that adds a placeholder label to every row, because the dataset reader requires a label. The adapter
-//! also records what a dataset does not keep: identifiers, exposures (the time or size to which a count is
-//! proportional), unscaled numbers, and which cells are empty.
+//! A table adapter that adds a placeholder label to every row, because the dataset reader requires a label, and that ends
+//! after each batch. The adapter also records what a dataset does not keep: identifiers, exposures (the time or size to which
+//! a count is proportional), unscaled numbers, and the rows that the model cannot read.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use tributary_data::source::{Cell, Defect, Number, Row, Table};
+use tributary_data::source::{ArrayProblem, Cell, Defect, Notes, Number, Row, Table};
 use tributary_data::{DataError, DatePartsTable};
+use tributary_job::account::{Omission, RowAccount, RowCounter};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
 /// Name of the placeholder label column. The surrounding spaces ensure that no feature has the same name.
@@ -17,6 +18,12 @@ pub(super) const PLACEHOLDER_LABEL: &str = "1";
 /// Maximum number of distinct texts that are counted in a column of categories.
 const MAX_COUNTED_TEXTS: usize = 10_000;
 
+/// Maximum number of rows in a batch, including those that the model cannot read.
+const MAX_BATCH_ROWS: usize = 1 << 16;
+
+/// Maximum number of invalid rows that a warning describes.
+const MAX_DESCRIBED_ROWS: usize = 5;
+
 /// The number of cells with each text.
 pub(super) type TextCounts = HashMap<Vec<u8>, u64>;
 
@@ -27,31 +34,56 @@ pub(super) struct RetainedColumns<'a> {
     pub(super) ids: &'a [String],
     /// Whether the rows are read as jobs read them: each is identified by its line too, and an invalid one is no error.
     pub(super) are_records: bool,
-    /// Whether [`TableObservations::numbers`] is filled.
+    /// Whether [`BatchRows::numbers`] is filled.
     pub(super) numbers: bool,
 }
 
-/// The observations recorded while a table is read.
+/// What is kept of the rows of one batch.
+#[derive(Debug, Default)]
+pub(super) struct BatchRows {
+    /// The state of each row.
+    pub(super) states: Vec<RowState>,
+    /// The identifiers of each row, row by row.
+    pub(super) ids: Vec<Vec<u8>>,
+    /// Number of records, which are the rows that the model can read.
+    pub(super) records: usize,
+    /// The model's columns as numbers, record by record. A cell that is not a number gives NaN.
+    pub(super) numbers: Vec<f64>,
+    /// The exposure of each record, 1 where its cell is empty. The vector is empty if the table has no exposure column.
+    pub(super) exposures: Vec<f64>,
+    /// Whether the batch was read to its end.
+    pub(super) is_complete: bool,
+}
+
+/// Whether the model can read a row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowState {
+    Scored,
+    /// It gets a prediction, although all of the model's columns are empty.
+    Empty,
+    /// The dataset omits it.
+    Unscored(RowProblem),
+}
+
+/// The observations about all rows so far. Their size does not grow with the rows.
 #[derive(Debug, Default)]
 pub(super) struct TableObservations {
     /// The error for the first array whose shape is not the model's.
     pub(super) wrong_shape: Option<DataError>,
     /// Number of rows in the table.
     pub(super) rows: usize,
-    /// The identifiers of each row, row by row.
-    pub(super) ids: Vec<Vec<u8>>,
+    /// Number of those that the model can read.
+    pub(super) records: usize,
     /// The count and range of the numbers in each of the model's columns.
     pub(super) ranges: Vec<NumberRange>,
     /// The texts in each column of categories.
     pub(super) categories: HashMap<String, TextCounts>,
-    /// The model's columns as numbers, row by row. A cell that is not a number gives NaN.
-    pub(super) numbers: Vec<f64>,
     /// The number of rows in which all of the model's columns are empty, and the line of the first such row.
     pub(super) empty: Option<(usize, u64)>,
-    /// The rows that the model cannot read, in ascending order. The dataset omits these rows.
-    pub(super) unscored: Vec<UnscoredRow>,
-    /// The exposure of each row, 1 where its cell is empty. The vector is empty if the table has no exposure column.
-    pub(super) exposures: Vec<f64>,
+    /// The number of rows without a text, a vector or an array, and the position of the first, from 1.
+    pub(super) without_input: Option<(usize, usize)>,
+    /// The lines and the problems of the first few other rows that the model cannot read.
+    pub(super) invalid_rows: Vec<(u64, RowProblem)>,
     /// Number of rows whose exposure is read from the table instead of defaulting to 1.
     pub(super) given_exposures: usize,
     /// The first line whose exposure is negative or not a number.
@@ -60,20 +92,11 @@ pub(super) struct TableObservations {
     pub(super) invalid_date: Option<InvalidDate>,
 }
 
-/// A row without a prediction.
-#[derive(Debug)]
-pub(super) struct UnscoredRow {
-    /// The row's index among all rows.
-    pub(super) index: usize,
-    pub(super) line: u64,
-    pub(super) problem: RowProblem,
-}
-
 /// Why a row has no prediction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RowProblem {
-    /// The row has no text or no usable vector or array.
-    NoInput,
+    /// The selected column `at` has no text, or no usable vector or array.
+    NoInput { at: usize, is_invalid: bool },
     /// The row is not valid in its file format.
     Defect(Defect),
     /// The exposure is negative or not a number.
@@ -112,6 +135,12 @@ pub(super) struct LabelledTable<'a> {
     /// The current source row: the model's columns, then the exposure, then the identifiers.
     row: Row,
     observations: TableObservations,
+    /// The number of rows without a prediction, by reason and selected column.
+    unscored: BTreeMap<(Omission, Option<usize>), u64>,
+    batch: BatchRows,
+    /// The number of records after which the batch ends.
+    batch_records: usize,
+    is_finished: bool,
 }
 
 impl<'a> LabelledTable<'a> {
@@ -141,7 +170,35 @@ impl<'a> LabelledTable<'a> {
             columns: Vec::new(),
             row,
             observations: observed,
+            unscored: BTreeMap::new(),
+            batch: BatchRows::default(),
+            batch_records: 0,
+            is_finished: false,
         }
+    }
+
+    /// Lets the table go on for this many records. Returns false if it has ended.
+    pub(super) fn begin_batch(&mut self, records: usize) -> bool {
+        self.batch_records = records;
+        !self.is_finished
+    }
+
+    pub(super) fn take_batch(&mut self) -> BatchRows {
+        std::mem::take(&mut self.batch)
+    }
+
+    pub(super) fn observations(&self) -> &TableObservations {
+        &self.observations
+    }
+
+    /// Returns the account of the rows that the model cannot read.
+    pub(super) fn unscored_account(&self) -> RowAccount {
+        let mut counter = RowCounter::new(self.columns.clone());
+        for (&(reason, column), &rows) in &self.unscored {
+            counter.count_read(rows);
+            counter.count_left_out(reason, column, rows);
+        }
+        counter.account()
     }
 
     pub(super) fn into_observations(self) -> TableObservations {
@@ -150,11 +207,11 @@ impl<'a> LabelledTable<'a> {
 
     /// Counts the current row, and keeps its identifiers.
     fn record_identifiers(&mut self) {
-        let (observed, row) = (&mut self.observations, &self.row);
-        observed.rows += 1;
+        let (ids, row) = (&mut self.batch.ids, &self.row);
+        self.observations.rows += 1;
         let positions = self.columns.len() - self.extras.ids.len()..self.columns.len();
-        observed.ids.extend(positions.map(|at| row.cell(at).text(&mut Vec::new()).to_owned()));
-        observed.ids.extend(self.extras.are_records.then(|| row.line().to_string().into_bytes()));
+        ids.extend(positions.map(|at| row.cell(at).text(&mut Vec::new()).to_owned()));
+        ids.extend(self.extras.are_records.then(|| row.line().to_string().into_bytes()));
     }
 
     /// Returns why the model cannot read the current row, of which `inputs` has the model's columns.
@@ -171,19 +228,48 @@ impl<'a> LabelledTable<'a> {
                 Some(_) => return Some(RowProblem::Exposure),
             }
         }
-        let has_bad_vector = |(at, column): (usize, &String)| match self.wide_features.get(column) {
-            Some(FeatureSpec::Array { shape, .. }) => {
-                row.read_shaped(at, shape, &mut Vec::new()).is_err()
-            }
-            Some(vector) => row.read_vector(at, &mut Vec::new()) != Ok(vector.width()),
-            None => false,
+        let find_lack = |(at, column): (usize, &String)| {
+            let problem = match self.wide_features.get(column) {
+                Some(FeatureSpec::Array { shape, .. }) => {
+                    row.read_shaped(at, shape, &mut Vec::new()).err()?
+                }
+                Some(vector) => match row.read_vector(at, &mut Vec::new()) {
+                    Ok(length) if length == vector.width() => return None,
+                    read => read.err().unwrap_or(ArrayProblem::Invalid),
+                },
+                None if self.reads_text && is_blank(row.cell(at)) => ArrayProblem::Missing,
+                None => return None,
+            };
+            Some(RowProblem::NoInput { at, is_invalid: problem == ArrayProblem::Invalid })
         };
-        let lacks_input = if self.reads_text {
-            (0..width).any(|at| row.cell(at) == Cell::Missing)
-        } else {
-            !self.wide_features.is_empty() && self.columns.iter().enumerate().any(has_bad_vector)
+        let may_lack_input = self.reads_text || !self.wide_features.is_empty();
+        self.columns
+            .iter()
+            .enumerate()
+            .take(if may_lack_input { width } else { 0 })
+            .find_map(find_lack)
+    }
+
+    /// Notes why the current row has no prediction.
+    fn record_problem(&mut self, problem: RowProblem) {
+        let cause = match problem {
+            RowProblem::NoInput { at, is_invalid: false } => (Omission::Missing, Some(at)),
+            RowProblem::NoInput { at, is_invalid: true } => (Omission::Invalid, Some(at)),
+            RowProblem::Defect(Defect::File(_)) => (Omission::UnusableFile, None),
+            RowProblem::Defect(_) => (Omission::Unreadable, None),
+            RowProblem::Exposure => (Omission::Invalid, Some(self.observations.ranges.len())),
         };
-        lacks_input.then_some(RowProblem::NoInput)
+        *self.unscored.entry(cause).or_default() += 1;
+        self.batch.states.push(RowState::Unscored(problem));
+        if self.observations.wrong_shape.is_none() {
+            self.observations.wrong_shape = self.find_wrong_shape();
+        }
+        let observed = &mut self.observations;
+        if matches!(problem, RowProblem::NoInput { .. }) {
+            observed.without_input.get_or_insert((0, observed.rows)).0 += 1;
+        } else if observed.invalid_rows.len() < MAX_DESCRIBED_ROWS {
+            observed.invalid_rows.push((self.row.line(), problem));
+        }
     }
 
     /// Returns the error for an array of the current row that has another shape than the model's.
@@ -204,15 +290,17 @@ impl<'a> LabelledTable<'a> {
     }
 
     /// Adds the cells of the current row, which the model can read, to the observations.
-    fn record_features(&mut self) {
-        let (observed, row) = (&mut self.observations, &self.row);
+    fn record_features(&mut self) -> RowState {
+        let (observed, batch, row) = (&mut self.observations, &mut self.batch, &self.row);
         let width = observed.ranges.len();
         if observed.invalid_date.is_none() {
             let invalid = (0..width).find(|at| row.is_invalid_date(*at));
             let column = invalid.and_then(|at| self.columns.get(at)).cloned();
             observed.invalid_date = column.map(|column| InvalidDate { line: row.line(), column });
         }
-        if self.wide_features.is_empty() && (0..width).all(|at| row.cell(at) == Cell::Missing) {
+        let is_missing = |at| row.cell(at) == Cell::Missing && row.list(at).is_none();
+        let is_empty = self.wide_features.is_empty() && (0..width).all(is_missing);
+        if is_empty {
             observed.empty.get_or_insert((0, row.line())).0 += 1;
         }
         let mut scratch = Vec::new();
@@ -230,22 +318,32 @@ impl<'a> LabelledTable<'a> {
                 if let Number::Finite(number) = row.number(at) { number } else { f64::NAN };
             range.count += u64::from(!number.is_nan());
             (range.min, range.max) = (range.min.min(number), range.max.max(number));
-            observed.numbers.extend(self.extras.numbers.then_some(number));
+            batch.numbers.extend(self.extras.numbers.then_some(number));
         }
         match self.exposure.map(|_| row.number(width)) {
             None => {}
-            Some(Number::Missing) => observed.exposures.push(1.0),
+            Some(Number::Missing) => batch.exposures.push(1.0),
             Some(Number::Finite(exposure)) if exposure >= 0.0 => {
-                observed.exposures.push(exposure);
+                batch.exposures.push(exposure);
                 observed.given_exposures += 1;
             }
             Some(_) => _ = observed.bad_exposure.get_or_insert(row.line()),
         }
+        if is_empty { RowState::Empty } else { RowState::Scored }
     }
+}
+
+/// Whether a cell has only white space, which may be of another kind than that which reading trims.
+fn is_blank(cell: Cell<'_>) -> bool {
+    std::str::from_utf8(cell.text(&mut Vec::new())).is_ok_and(|text| text.trim().is_empty())
 }
 
 impl Table for LabelledTable<'_> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
+        if self.label.is_some() {
+            // Every batch selects the same columns.
+            return Ok(());
+        }
         self.label = columns.iter().position(|column| column == LABEL);
         let mut source_columns: Vec<String> =
             columns.iter().filter(|name| *name != LABEL).cloned().collect();
@@ -259,7 +357,11 @@ impl Table for LabelledTable<'_> {
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         let width = self.observations.ranges.len() + usize::from(self.label.is_some());
-        while self.table.next(&mut self.row)? {
+        while self.batch.records < self.batch_records && self.batch.states.len() < MAX_BATCH_ROWS {
+            if !self.table.next(&mut self.row)? {
+                self.is_finished = true;
+                break;
+            }
             row.start(self.row.line(), width);
             match self.row.defect() {
                 Some(defect) if !self.extras.are_records && !matches!(defect, Defect::File(_)) => {
@@ -274,19 +376,22 @@ impl Table for LabelledTable<'_> {
             }
             self.record_identifiers();
             if let Some(problem) = self.find_problem(row) {
-                let (index, line) = (self.observations.rows - 1, self.row.line());
-                self.observations.unscored.push(UnscoredRow { index, line, problem });
-                self.observations.wrong_shape =
-                    self.observations.wrong_shape.take().or_else(|| self.find_wrong_shape());
+                self.record_problem(problem);
                 continue;
             }
-            if !self.reads_text {
-                self.record_features();
-            }
+            let state = if self.reads_text { RowState::Scored } else { self.record_features() };
+            self.batch.states.push(state);
+            self.batch.records += 1;
+            self.observations.records += 1;
             self.label.into_iter().for_each(|at| row.set_text(at, PLACEHOLDER_LABEL.as_bytes()));
             return Ok(true);
         }
+        self.batch.is_complete = true;
         Ok(false)
+    }
+
+    fn notes(&self) -> Notes {
+        self.table.notes()
     }
 
     fn names(&self) -> Option<Vec<String>> {

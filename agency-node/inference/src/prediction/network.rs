@@ -6,22 +6,23 @@ use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::trainer::NetworkValues;
 use tributary_training::{Trainer, TrainerError};
 
-use super::input_names;
+use super::output::Layout;
+use super::outputs::input_names;
 
-/// Returns the names of the outputs, and each row's outputs. `data` need not have the targets. A network with its own loss
+/// Returns each row's outputs. `data` need not have the targets. A network with its own loss
 /// gives its output as it is, and one with `model.target` gives the target columns in their own units.
 pub(super) fn predict(
     trainer: &mut dyn Trainer,
     (model, parameters): (&ModelDescription, &[f32]),
     data: &Dataset,
-) -> Result<(Vec<String>, Vec<f32>), TrainerError> {
+) -> Result<Vec<f32>, TrainerError> {
     let (normalisation, width) = (&model.normalisation, model.data.input_width());
     let rows = Vec::from_iter(0..data.len() as u32);
     let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
     let mut values = network.values(&rows, width, NetworkValues::Outputs)?;
     let outputs = (values.len() / rows.len().max(1)).max(1);
     if model.model.has_own_loss() {
-        return Ok(((0..outputs).map(|at| format!("output[{at}]")).collect(), values));
+        return Ok(values);
     }
     // The targets are the last of a record's values.
     let first_target = width.saturating_sub(outputs);
@@ -34,11 +35,19 @@ pub(super) fn predict(
     for (value, (feature, (mean, inverse_sd))) in values.iter_mut().zip(encodings.iter().cycle()) {
         *value = feature.decode(f64::from(*value / **inverse_sd + **mean)) as f32;
     }
-    Ok((input_names(&model.data).into_iter().skip(first_target).collect(), values))
+    Ok(values)
 }
 
-/// Returns the shape of one row's prediction, if it is an array of the network's own.
-pub(super) fn shape(model: &ModelDescription) -> Option<Vec<usize>> {
-    let network = model.model.family().custom_network();
-    network.filter(|network| network.loss.is_some())?.prediction_shape()
+/// Returns the names of the outputs. Only a network with its own loss keeps their shape.
+pub(super) fn layout(model: &ModelDescription) -> Layout {
+    let shape =
+        model.model.family().custom_network().and_then(|network| network.prediction_shape());
+    let shape = shape.unwrap_or_else(|| vec![model.data.input_width()]);
+    let outputs: usize = shape.iter().product();
+    if model.model.has_own_loss() {
+        let names = (0..outputs).map(|at| format!("output[{at}]")).collect();
+        return Layout { shape, ..Layout::flat(names) };
+    }
+    let mut names = input_names(&model.data);
+    Layout::flat(names.split_off(names.len().saturating_sub(outputs)))
 }

@@ -1,6 +1,7 @@
 //! Reads the labels of a table as training does, so that predictions can be scored against them. This module applies no
 //! model.
 
+use std::fs::File;
 use std::path::Path;
 
 use tributary_data::DataError;
@@ -11,12 +12,12 @@ use tributary_value::matching::ValueIndex;
 use crate::error::InferenceError;
 use crate::source::Source;
 
-/// Returns CSV with each row's line number and label. The cell of a missing label is empty.
-pub(super) fn read(
-    path: &Path,
-    source: &dyn Source,
+/// Writes CSV with each row's line number and label into `file`, which becomes `out`. The cell of a missing label is empty.
+pub(super) fn write(
+    (path, source): (&Path, &dyn Source),
     spec: &DataSpec,
-) -> Result<Vec<u8>, InferenceError> {
+    (out, file): (&Path, &File),
+) -> Result<(), InferenceError> {
     let explain = |error: DataError| source.explain(error);
     let mut table = source.open_for(spec).map_err(explain)?;
     let column = &spec.label.column;
@@ -30,8 +31,8 @@ pub(super) fn read(
     };
     let classes = ValueIndex::new((0..).zip(classes.into_iter().map(String::as_str)));
     let (mut csv, mut row, mut scratch) =
-        (csv::Writer::from_writer(Vec::new()), Row::default(), Vec::new());
-    let write_error = |error: csv::Error| InferenceError::file(path, error);
+        (csv::Writer::from_writer(file), Row::default(), Vec::new());
+    let write_error = |error: csv::Error| InferenceError::file(out, error);
     csv.write_record(["line", column.as_str()]).map_err(write_error)?;
     while table.next(&mut row).map_err(explain)? {
         let text = row.cell(0).text(&mut scratch);
@@ -47,5 +48,5 @@ pub(super) fn read(
         let label: &[u8] = if is_missing { b"" } else { text };
         csv.write_record([row.line().to_string().as_bytes(), label]).map_err(write_error)?;
     }
-    csv.into_inner().map_err(|error| InferenceError::file(path, error))
+    csv.flush().map_err(InferenceError::io(out))
 }

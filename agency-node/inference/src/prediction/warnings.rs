@@ -1,39 +1,87 @@
-//! Warnings about inputs that make predictions unreliable: absent columns, numbers out of range and unknown categories,
-//! and about rows without a prediction.
+//! Warnings about a table that was predicted. Those about changed rows come from the row account. This module adds what an
+//! account does not hold: empty columns, the range of a column's numbers, and the lines of rows without a prediction.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use tributary_data::dataset::CategoryCoverage;
 use tributary_data::source::{Defect, Notes};
-use tributary_data::{DataError, Dataset, Skipped};
-use tributary_job::account::{Change, Entry};
+use tributary_data::{DataError, Dataset, TextProblem};
+use tributary_job::account::{Change, ColumnRole, Entry, ListedIn, RowAccount};
 use tributary_job::spec::{DataSpec, FeatureSpec};
-use tributary_value::matching::{ValueIndex, unaccented};
+use tributary_value::matching::{ValueIndex, is_missing, unaccented};
 
-use super::labelled::{NumberRange, RowProblem, TableObservations, TextCounts, UnscoredRow};
+use super::labelled::{NumberRange, RowProblem, TableObservations};
 use crate::error::InferenceError;
 use crate::source::Source;
-
-/// Maximum number of unreadable rows that a warning describes.
-const MAX_DESCRIBED_ROWS: usize = 5;
 
 /// Fraction of out-of-bounds values at which a column is reported. It is above 0 because a few new rows always exceed
 /// the range of the training data.
 const NOTABLE_SHARE_OUTSIDE: f64 = 0.01;
 
-/// An unknown category is frequent if it has at least this fraction of a column's values, and [`MIN_FREQUENT_CELLS`]
-/// cells. Rarer ones are expected, because a model's list omits rare values.
+/// Fraction of the rows at which unknown categories are reported. Fewer are expected, because a model's list omits rare
+/// values. A warning names a value that has this fraction alone, and [`MIN_FREQUENT_CELLS`] cells.
 const FREQUENT_SHARE: f64 = 0.05;
 const MIN_FREQUENT_CELLS: u64 = 10;
 
 /// Maximum number of unknown categories that a warning names.
 const MAX_NAMED_VALUES: usize = 5;
 
-/// Returns one-line warnings about the columns that the model reads.
+/// The totals of the batches' datasets.
+#[derive(Default)]
+pub(super) struct CellCounts {
+    /// The clamped cells of each feature.
+    clamped: Vec<u64>,
+    /// The empty cells of each feature of numbers or words.
+    missing: Vec<u64>,
+    /// The cells with a value, of each feature of categories.
+    categories: Vec<u64>,
+    /// The records whose texts say nothing.
+    blank_texts: usize,
+}
+
+impl CellCounts {
+    pub fn add(&mut self, data: &Dataset) {
+        let add = |totals: &mut Vec<u64>, counts: &[u64]| {
+            totals.resize(counts.len(), 0);
+            totals.iter_mut().zip(counts).for_each(|(total, count)| *total += count);
+        };
+        add(&mut self.clamped, data.clamped());
+        add(&mut self.missing, data.missing());
+        let values = data.category_coverage().iter().map(|cells| cells.listed + cells.unlisted);
+        add(&mut self.categories, &Vec::from_iter(values));
+        let is_blank = |record: &u32| data.text_problem(*record) == Some(TextProblem::Blank);
+        self.blank_texts += (0..data.len() as u32).filter(is_blank).count();
+    }
+}
+
+/// Returns the account's warnings about changed rows, except for clamped numbers, of which [`input_warnings`] says more.
+pub(super) fn change_warnings(
+    spec: &DataSpec,
+    account: &RowAccount,
+    observed: &TableObservations,
+) -> Vec<String> {
+    let warn = |entry: &Entry<Change>| {
+        let column = entry.column.as_deref().unwrap_or_default();
+        let named = name_unknown_values(spec, column, observed)
+            .filter(|_| entry.reason == Change::Unlisted);
+        let min_share = match entry.reason {
+            Change::Clamped => return None,
+            Change::Unlisted if named.is_none() => FREQUENT_SHARE,
+            Change::Filled => spec.warning_share(entry.reason, column),
+            _ => 0.0,
+        };
+        let alone = RowAccount { changed: vec![entry.clone()], ..account.clone() };
+        let warning =
+            alone.change_warnings(|_| min_share, |_| ColumnRole::Predicted, ListedIn::Job);
+        Some(warning.first()?.clone() + &named.unwrap_or_default())
+    };
+    account.changed.iter().filter_map(warn).collect()
+}
+
+/// Returns one-line warnings about empty inputs, and numbers out of range.
 pub(super) fn input_warnings(
     spec: &DataSpec,
-    data: &Dataset,
+    cells: &CellCounts,
     observed: &TableObservations,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
@@ -43,37 +91,26 @@ pub(super) fn input_warnings(
              prediction; remove them if they are notes below the table"
         ));
     }
-    let mut without_input =
-        observed.unscored.iter().filter(|row| row.problem == RowProblem::NoInput);
-    if let Some(first) = without_input.next() {
-        let (rows, first) = (without_input.count() + 1, first.index + 1);
-        let input = if spec.has_arrays() {
-            "array of the model's shape"
-        } else if spec.has_vectors() {
-            "vector of the model's length"
-        } else {
-            "text"
-        };
+    if cells.blank_texts > 0 && !spec.has_words() {
         warnings.push(format!(
-            "{rows} of the rows have no {input}, the first is row {first}: their predictions are NaN"
+            "the text has no words, or is a marker such as N/A, in {} of the rows: their predictions do not rest on it",
+            cells.blank_texts
         ));
     }
-    warnings.extend(word_warnings(spec, data));
-    let (mut ranges, mut coverages) = (observed.ranges.iter(), data.category_coverage().iter());
-    for (feature, outside) in spec.features.iter().zip(data.clamped()) {
+    let (mut ranges, mut categories) = (observed.ranges.iter(), cells.categories.iter());
+    for ((feature, outside), blank) in spec.features.iter().zip(&cells.clamped).zip(&cells.missing)
+    {
         let columns: Vec<_> = feature.columns().zip(ranges.by_ref()).collect();
         match feature {
             FeatureSpec::Array { column, min, max, .. } if *outside > 0 => warnings.push(format!(
                 "{column}: {outside} of the rows have values beyond the model's bounds, {min} to {max}, which are clamped"
             )),
+            FeatureSpec::Words { column, .. } if *blank > 0 => warnings.push(format!(
+                "column {column:?} has no words in {blank} of the rows: they are predicted without that text"
+            )),
             FeatureSpec::Vector { .. } | FeatureSpec::Words { .. } | FeatureSpec::Array { .. } => {}
-            FeatureSpec::Category { column, values } => {
-                let Some(&coverage) = coverages.next() else { continue };
-                let texts = observed.categories.get(column);
-                warnings.extend(
-                    category_warning(column, coverage)
-                        .or_else(|| notable_values_warning(column, values, texts?, coverage)),
-                );
+            FeatureSpec::Category { column, .. } => {
+                warnings.extend((categories.next() == Some(&0)).then(|| absent_column_warning(column)));
             }
             FeatureSpec::Numeric { min, max, .. } | FeatureSpec::Block { min, max, .. } => {
                 let mut empty = columns.iter().filter(|(_, range)| range.count == 0);
@@ -109,32 +146,10 @@ pub(super) fn input_warnings(
     warnings
 }
 
-/// Returns warnings about the texts that have no words, or more than the model reads.
-fn word_warnings(spec: &DataSpec, data: &Dataset) -> Vec<String> {
-    let changed = if spec.has_words() { data.row_account(spec, false).changed } else { Vec::new() };
-    let mut warnings = Vec::new();
-    for (feature, blank) in spec.features.iter().zip(data.missing()) {
-        let (column, Some(words)) = (feature.name(), feature.words()) else { continue };
-        warnings.extend((*blank > 0).then(|| {
-            format!("column {column:?} has no words in {blank} of the rows: they are predicted without that text")
-        }));
-        let is_cut = |entry: &&Entry<Change>| {
-            entry.reason == Change::Cut && entry.column.as_deref() == Some(column)
-        };
-        warnings.extend(changed.iter().find(is_cut).map(|cut| {
-            format!(
-                "column {column:?} has more than {} distinct words in {} of the rows: the model ignores the later ones",
-                words.max_words, cut.rows.count
-            )
-        }));
-    }
-    warnings
-}
-
 /// Returns a warning if the model predicts counts per unit of exposure (such as time at risk) and the exposure value is
 /// missing in some rows.
 pub(super) fn exposure_warning(spec: &DataSpec, observed: &TableObservations) -> Option<String> {
-    let rows = observed.rows - observed.unscored.len();
+    let rows = observed.records;
     let column = spec.label.exposure.as_ref().filter(|_| observed.given_exposures < rows)?;
     let problem = match observed.given_exposures {
         0 => format!("the table has no column {column:?}, or no value in it"),
@@ -143,8 +158,8 @@ pub(super) fn exposure_warning(spec: &DataSpec, observed: &TableObservations) ->
     Some(format!("{problem}: the count is predicted for an exposure of 1"))
 }
 
-/// Returns warnings about what a mapping, and reading as jobs do, has left out or changed.
-pub(super) fn reading_warnings(notes: &Notes, skipped: &Skipped) -> Vec<String> {
+/// Returns warnings about what a mapping or the file's reader has left out or changed.
+pub(super) fn reading_warnings(notes: &Notes) -> Vec<String> {
     let mut warnings = Vec::new();
     if notes.filtered > 0 {
         warnings.push(format!(
@@ -164,25 +179,17 @@ pub(super) fn reading_warnings(notes: &Notes, skipped: &Skipped) -> Vec<String> 
             codes.column, codes.cells
         ));
     }
-    if skipped.bad_numbers > 0 {
-        warnings.push(format!(
-            "{} of the cells in numeric columns are not numbers: as in jobs, they count as missing",
-            skipped.bad_numbers
-        ));
-    }
-    let others = Skipped { bad_numbers: 0, ..*skipped };
-    warnings.extend(others.any().then(|| format!("the table has {others}")));
     warnings
 }
 
-/// Describes the invalid rows, which jobs skip.
-pub(super) fn unscored_warning(
+/// Describes the rows without a prediction, which jobs skip.
+pub(super) fn unscored_warnings(
     source: &dyn Source,
     observed: &TableObservations,
     spec: &DataSpec,
-) -> Option<String> {
-    let to_error = |&UnscoredRow { line, problem, .. }: &UnscoredRow| match problem {
-        RowProblem::NoInput => None,
+) -> impl Iterator<Item = String> + use<> {
+    let to_error = |&(line, problem): &(u64, RowProblem)| match problem {
+        RowProblem::NoInput { .. } => None,
         RowProblem::Defect(Defect::Ragged { expected, found }) => {
             Some(DataError::Ragged { line, expected, found })
         }
@@ -197,12 +204,23 @@ pub(super) fn unscored_warning(
         InferenceError::Data(problem) => format!("\n  {problem}"),
         other => format!("\n  {other}"),
     };
-    let errors = || observed.unscored.iter().filter_map(to_error);
-    let (rows, first) = (errors().count(), errors().take(MAX_DESCRIBED_ROWS).map(describe));
-    (rows > 0).then(|| {
-        let first: String = first.collect();
+    let (without_input, first) = observed.without_input.unwrap_or_default();
+    let rows = observed.rows - observed.records - without_input;
+    let invalid = (rows > 0).then(|| {
+        let first: String =
+            observed.invalid_rows.iter().filter_map(to_error).map(describe).collect();
         format!("{rows} of the rows cannot be read, so their predictions are NaN:{first}")
-    })
+    });
+    let input = if spec.has_arrays() {
+        "array of the model's shape"
+    } else if spec.has_vectors() {
+        "vector of the model's length"
+    } else {
+        "text"
+    };
+    invalid.into_iter().chain((without_input > 0).then(|| {
+        format!("{without_input} of the rows have no {input}, the first is row {first}: their predictions are NaN")
+    }))
 }
 
 /// Widens a range of decimal years to three decimals, for display.
@@ -214,52 +232,33 @@ fn absent_column_warning(column: &str) -> String {
     format!("column {column:?} is absent or empty in every row: the model reads it as missing")
 }
 
-fn category_warning(
+/// Returns a sentence that names a column's unknown categories that are frequent, or that differ from one of the model's
+/// only in case, accents or spaces.
+fn name_unknown_values(
+    spec: &DataSpec,
     column: &str,
-    CategoryCoverage { listed, unlisted }: CategoryCoverage,
+    observed: &TableObservations,
 ) -> Option<String> {
-    match (listed, unlisted) {
-        (0, 0) => Some(absent_column_warning(column)),
-        (0, _) => Some(format!("column {column:?}: all values are unknown to the model")),
-        _ if unlisted < listed => None,
-        _ => Some(format!(
-            "column {column:?}: {unlisted} of {} values are unknown to the model and count as missing",
-            listed + unlisted
-        )),
-    }
-}
-
-/// Names the unknown categories that are frequent, or that differ from one of the model's `values` only in case, accents
-/// or spaces.
-fn notable_values_warning(
-    column: &str,
-    values: &[String],
-    texts: &TextCounts,
-    CategoryCoverage { listed, unlisted }: CategoryCoverage,
-) -> Option<String> {
+    let texts = observed.categories.get(column)?;
+    let feature = spec.features.iter().find(|feature| feature.name() == column)?;
+    let FeatureSpec::Category { values, .. } = feature else { return None };
     let index = ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
     let plain = |text: &str| unaccented(text).replace(' ', "");
     let by_plain: HashMap<_, _> = values.iter().map(|value| (plain(value), value)).collect();
     let mut unknown: Vec<_> = texts.iter().map(|(text, cells)| (text.as_slice(), *cells)).collect();
-    unknown.retain(|&(text, cells)| cells <= unlisted && index.find(text).is_none());
+    unknown.retain(|&(text, _)| !is_missing(text) && index.find(text).is_none());
     unknown.sort_unstable_by_key(|&(text, cells)| (Reverse(cells), text));
-    let total = listed + unlisted;
     let describe = |(text, cells): (&[u8], u64)| {
         let text = String::from_utf8_lossy(text);
         let is_frequent =
-            cells >= MIN_FREQUENT_CELLS && cells as f64 >= FREQUENT_SHARE * total as f64;
+            cells >= MIN_FREQUENT_CELLS && cells as f64 >= FREQUENT_SHARE * observed.records as f64;
         match by_plain.get(&plain(&text)) {
             Some(value) => Some(format!("{text:?} ({cells}) resembles {value:?}")),
             None => is_frequent.then(|| format!("{text:?} ({cells})")),
         }
     };
     let named: Vec<_> = unknown.into_iter().filter_map(describe).take(MAX_NAMED_VALUES).collect();
-    (!named.is_empty()).then(|| {
-        format!(
-            "column {column:?}: {unlisted} of {total} values are unknown to the model and count as missing: {}",
-            named.join(", ")
-        )
-    })
+    (!named.is_empty()).then(|| format!(" Among the values: {}.", named.join(", ")))
 }
 
 /// Warns if many values are out of bounds, or if any value exceeds a bound by more than `max - min`. `outside` is the

@@ -150,6 +150,8 @@ pub enum Change {
     Undefined,
     /// Missing cells of a block, or missing pixels, were replaced by the lower bound.
     Filled,
+    /// At least half of a text's letters became the tokenizer's unknown token.
+    UnknownTokens,
 }
 
 impl Omission {

@@ -50,6 +50,8 @@ pub enum ColumnRole {
     Target,
     /// In a job with this `data.max_windows_per_text`.
     Windows(u32),
+    /// For a finished model, whose settings cannot be changed.
+    Predicted,
     /// In any other way.
     Other,
 }
@@ -173,7 +175,9 @@ impl RowAccount {
             let cause = entry.reason.cause(&entry.column_name(), role, listed);
             let cause = cause.filter(|_| !is_minor)?;
             let fate = match entry.reason {
-                Change::OutOfBounds | Change::Placeholder => "used, although",
+                Change::OutOfBounds | Change::Placeholder | Change::UnknownTokens => {
+                    "used, although"
+                }
                 _ => "changed, because",
             };
             Some(format!("{} {fate} {cause}", self.subject(entry.rows, self.used.count)))
@@ -328,6 +332,7 @@ impl Change {
             Self::Capped => "sums capped",
             Self::Filled => "gaps filled",
             Self::Undefined => "undefined",
+            Self::UnknownTokens => "mostly unknown tokens",
         }
     }
 
@@ -352,6 +357,14 @@ impl Change {
             Self::Filled => format!(
                 "{column} has missing cells, which were read as its lower bound. Fill them in the table, or read \
                  them as an array with your own network, which can tell them apart."
+            ),
+            Self::UnknownTokens => format!(
+                "{column} became mostly unknown tokens, so the model cannot read it. Train on a base model whose \
+                 tokenizer knows its script, such as a multilingual one."
+            ),
+            Self::Cut if role == ColumnRole::Predicted => format!(
+                "{column} is too long and was cut. The model ignores the rest: put what matters first, or train a \
+                 model that reads more."
             ),
             Self::Cut if role == ColumnRole::Words => format!(
                 "{column} is too long and was cut. Raise its max_words in data.features to keep more."

@@ -4,7 +4,7 @@
 use tributary_analysis_rounds::account::{Change, Fate, Item, Omission};
 
 use super::array::PICTURE;
-use super::{DataSpec, FeatureSpec, LabelValues};
+use super::{DataSpec, FeatureSpec, LabelValues, TokenizerSpec};
 
 /// The part of the job's data section whose column caused a row's fate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,6 +172,17 @@ impl DataSpec {
             other => other.is_array() && self.arrays_as_pixels,
         });
         filled.map(|(index, _)| RowOutcome::changed(Change::Filled, RowCause::Feature(index)))
+    }
+
+    /// Returns an outcome for each text of a classifier or a masked language model, if its tokenizer can meet unknown
+    /// characters.
+    pub fn unknown_token_outcomes(&self) -> impl Iterator<Item = RowOutcome> {
+        let text = self.text.iter().filter(|text| {
+            (self.has_label() || text.masked) && !matches!(text.tokenizer, TokenizerSpec::Bytes)
+        });
+        let causes = text
+            .flat_map(|text| [Some(RowCause::Text), text.pair.as_ref().map(|_| RowCause::Pair)]);
+        causes.flatten().map(|cause| RowOutcome::changed(Change::UnknownTokens, cause))
     }
 
     /// Returns the key column, unless it is the person's. A row without a key is left out: on either side of the held-out

@@ -22,6 +22,7 @@
 //! - 15: the features in `spec/version/fifteen.rs`, which are defaults in the same way.
 //! - 16: the features in `spec/version/sixteen.rs`. The tables of such a job may change while it runs.
 //! - 17: the features in `spec/version/seventeen.rs`. Model cards state the share of the weight that took part.
+//!   Row accounts count the texts that become mostly unknown tokens.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .._messages import warn
+from .._messages import Event, warn
 from .._program import Output, call
 from .._progress import Display, without_progress
 from .files import ModelFiles
@@ -22,13 +22,25 @@ if TYPE_CHECKING:
     from .tables import Table
 
 
+#: The code of the notes that name the model and account for the rows.
+SUMMARY = "predicted"
+
+
+class WithoutSummary(Display):
+    """Shows a command's notes, except those that every prediction has. The caller issues the warnings."""
+
+    def take(self, event: Event) -> None:
+        if event["event"] != "warning" and event.get("code") != SUMMARY:
+            super().take(event)
+
+
 def predict(files: ModelFiles, table: Table, options: Mapping[str, Any], quiet: bool = False) -> NDArray[numpy.float32]:
     """An array with a row for each row of the table. The program's warnings become Python's, unless ``quiet`` is set."""
     import numpy
 
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
         out = Path(folder, "rows.npy")
-        output = _call(files, table, out, options, without_progress())
+        output = run(files, table, out, options, WithoutSummary())
         rows: NDArray[numpy.float32] = numpy.load(out, allow_pickle=False)
     warn([] if quiet else output.warnings)
     return rows
@@ -48,12 +60,12 @@ def true_labels(files: ModelFiles, table: Table, options: Mapping[str, Any]) -> 
     """The table's own label in each row that ``predict`` returns, or an empty text if it is missing."""
     with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
         out = Path(folder, "labels.csv")
-        _call(files, table, out, {"labels": True, **options}, without_progress(notes=False))
+        run(files, table, out, {"labels": True, **options}, without_progress(notes=False))
         with out.open(encoding="utf-8", newline="") as lines:
             return [label for _, label in csv.reader(lines)][1:]
 
 
-def _call(files: ModelFiles, table: Table, out: Path, options: Mapping[str, Any], shown: Display) -> Output:
+def run(files: ModelFiles, table: Table, out: Path, options: Mapping[str, Any], shown: Display) -> Output:
     """Runs the command, with temporary files beside ``out``."""
     # The result for a table in memory has a row for each of its rows, even for one that looks like a total.
     every_row = {} if isinstance(table, (str, os.PathLike)) else {"skip_rows": "none"}

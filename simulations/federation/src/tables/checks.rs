@@ -64,7 +64,7 @@ impl Tables {
                 Change::Cut => {
                     spec.has_words() && spec.text.as_ref().is_none_or(|text| text.column != column)
                 }
-                reason => reason == Change::Sampled,
+                reason => matches!(reason, Change::Sampled | Change::UnknownTokens),
             }
         });
         warnings.extend(spec.account_warnings(&others));

@@ -149,13 +149,7 @@ impl Trained {
         tables: TableOptions,
     ) -> Result<Vec<String>, String> {
         let out = self.0.path().join("out.csv");
-        let request = prediction::Request {
-            out: out.clone(),
-            id: None,
-            inputs: true,
-            xgboost: None,
-            labels: false,
-        };
+        let request = prediction::Request { out: out.clone(), inputs: true, ..Default::default() };
         let (table, model) = (self.write(delimiter, lines), self.0.path().to_owned());
         let options = PredictOptions { table, model, request, assets: None, tables };
         predict(&options, TrainerKind::Reference).map_err(|error| error.to_string())?;

@@ -16,7 +16,7 @@ use super::*;
 const ROWS: &str =
     "who,age,town,p0,p1\nada,31,Rome,0,4\nada,,Bern,1,9\nada,250,Oslo,,2\nbob,0,,4,3\n";
 
-fn example_model() -> ModelDescription {
+pub(super) fn example_model() -> ModelDescription {
     let features = vec![
         FeatureSpec::numeric("age", 0.0, 100.0, Transform::Log1p),
         FeatureSpec::Category { column: "town".into(), values: vec!["Bern".into(), "Rome".into()] },
@@ -82,7 +82,7 @@ fn predict_table_in(
     std::fs::write(&table_path, table).unwrap();
     let mut options = predict_options(folder, table_path, out.clone());
     (options.request.inputs, options.tables.format) = (inputs, format);
-    let notes = predict(&options, TrainerKind::Reference)?;
+    let notes = predict(&options, TrainerKind::Reference)?.warnings;
     Ok((std::fs::read(out).unwrap(), notes))
 }
 
@@ -91,14 +91,14 @@ fn predict_options(folder: &Path, table: PathBuf, out: PathBuf) -> PredictOption
     PredictOptions {
         table,
         model: folder.to_owned(),
-        request: prediction::Request { out, id: None, inputs: false, xgboost: None, labels: false },
+        request: prediction::Request { out, ..Default::default() },
         assets: None,
         tables: TableOptions { mapping: None, card: None, format: TableFormat::default() },
     }
 }
 
 /// Writes `model` and `table` into `folder`, and returns the options that predict the table into `out.csv`.
-fn prepare(folder: &Path, model: &ModelDescription, table: &[u8]) -> PredictOptions {
+pub(super) fn prepare(folder: &Path, model: &ModelDescription, table: &[u8]) -> PredictOptions {
     let (layout, metadata) = (model.layout(), model.to_metadata().unwrap());
     write_model(&folder.join(MODEL), &layout, &layout.initial_parameters(1), &metadata).unwrap();
     std::fs::write(folder.join("rows.csv"), table).unwrap();
@@ -149,7 +149,7 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let names = ["age", "town=Bern", "town=Rome", "p0", "p1"].map(str::to_owned).to_vec();
     assert_eq!(read(written), (names, inputs));
     // The age 250 and the `p1` value 9 are out of bounds. The block `p0`, `p1` has seven non-empty cells.
-    let [age, block] = &notes[..] else { panic!("{notes:?}") };
+    let [age, block, _unknown_town, _empty_cell] = &notes[..] else { panic!("{notes:?}") };
     assert!(
         age.contains("\"age\": 1 of 3 values") && block.contains("\"p1\": 1 of 7"),
         "{notes:?}"
@@ -186,7 +186,10 @@ fn decimal_commas_are_read_and_unknown_categories_are_reported() {
     let (with_decimal_commas, notes) =
         inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
     assert_eq!(read(reference), read(with_decimal_commas));
-    assert_eq!(notes, ["column \"town\": all values are unknown to the model"]);
+    assert!(
+        matches!(&notes[..], [one] if one.starts_with("2 rows (100 %) were changed, because town")),
+        "{notes:?}"
+    );
 }
 
 #[test]
@@ -376,7 +379,7 @@ fn predictions_and_warnings(
 }
 
 /// A model whose only feature is the column `age`.
-fn age_model(label: LabelSpec) -> ModelDescription {
+pub(super) fn age_model(label: LabelSpec) -> ModelDescription {
     let data = DataSpec::new(label, example_model().data.features[..1].to_vec());
     let normalisation = Normalisation::identity(data.numeric_count());
     ModelDescription {
@@ -423,7 +426,7 @@ fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
         ),
         (
             reference + &line("\"age\":30", "Oslo").repeat(300),
-            "\"town\": 300 of 500 values are unknown",
+            "300 rows (60 %) were changed, because town has a value that is not listed",
         ),
         (line("\"age\":30", "NA"), "\"town\" is absent or empty in every row"),
     ] {
@@ -466,20 +469,22 @@ fn a_mapping_translates_the_table_and_every_row_is_accounted_for() {
         [columns.town]\nvalues = { R = 'Rome', B = 'Bern' }\n";
     std::fs::write(&mapping, rules).unwrap();
     options.tables.mapping = Some(mapping);
-    let warnings = predict(&options, TrainerKind::Reference).unwrap().join("\n");
+    let warnings = predict(&options, TrainerKind::Reference).unwrap().warnings.join("\n");
     let join = |values: &[f32]| values.iter().map(f32::to_string).collect::<Vec<_>>().join(",");
     let (first, second) = (join(&expected[..3]), join(&expected[3..]));
     assert_eq!(
         std::fs::read_to_string(&options.request.out).unwrap(),
         format!("who,line,no,flu,cold\n007,2,{first}\n9,4,{second}\n11,5,{first}\n")
     );
-    for part in ["leaves out 1 of the rows", "1 of the cells in numeric"] {
+    for part in
+        ["leaves out 1 of the rows", "1 row (33 %) was changed, because age cannot be parsed"]
+    {
         assert!(warnings.contains(part), "{part}: {warnings}");
     }
 }
 
 /// A classifier of the column `note`, whose inputs are its first eight bytes.
-fn text_model() -> ModelDescription {
+pub(super) fn text_model() -> ModelDescription {
     let encoder = r#"{"family": "encoder", "kind": "bert", "layers": 1, "width": 8, "heads": 2, "hidden": 8,
         "vocabulary": 256, "positions": 8}"#;
     let text = r#"{"column": "note", "context": 8, "tokenizer": {"kind": "bytes"}}"#;
@@ -501,7 +506,7 @@ fn every_file_of_a_folder_is_named_even_if_it_cannot_be_read() {
     std::fs::write(&mapping, "columns.note.from = 'text'").unwrap();
     let mut options = prepare(dir.path(), &text_model(), b"");
     (options.table, options.tables.mapping, options.request.inputs) = (folder, Some(mapping), true);
-    let warnings = predict(&options, TrainerKind::Reference).unwrap();
+    let warnings = predict(&options, TrainerKind::Reference).unwrap().warnings;
     assert!(warnings[0].contains("\"ill/b.txt\": is a PDF file"), "{warnings:?}");
     let csv = std::fs::read_to_string(&options.request.out).unwrap();
     let starts = [
@@ -578,7 +583,7 @@ fn a_named_card_applies_with_the_mapping_and_its_absence_is_reported() {
         options.request.inputs = true;
         options.tables.mapping = Some(write("mapping.toml", ""));
         options.tables.card = card;
-        let notes = predict(&options, TrainerKind::Reference).unwrap().concat();
+        let notes = predict(&options, TrainerKind::Reference).unwrap().warnings.concat();
         let written = std::fs::read_to_string(&options.request.out).unwrap();
         (written, notes.contains("no card was applied"))
     };
@@ -626,7 +631,7 @@ fn rules_in_the_file_apply_unless_the_tables_card_describes_the_column() {
         let mut options = predict_options(dir.path(), table.clone(), dir.path().join("out.csv"));
         (options.request.inputs, options.tables.mapping, options.tables.card) =
             (true, mapping, card);
-        let notes = predict(&options, TrainerKind::Reference).unwrap().concat();
+        let notes = predict(&options, TrainerKind::Reference).unwrap().warnings.concat();
         let (names, values) = read(std::fs::read(&options.request.out).unwrap());
         let at = names.iter().position(|name| name == "age").unwrap();
         let ages: Vec<u32> = values.chunks(names.len()).map(|row| row[at].to_bits()).collect();

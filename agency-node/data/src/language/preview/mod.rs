@@ -6,6 +6,7 @@ mod sample;
 
 use std::fmt;
 
+use tributary_job::account::{Change, Fate};
 use tributary_job::spec::{DataSpec, MAX_CONTEXT, TextSpec};
 use tributary_value::terminal::printable;
 
@@ -45,6 +46,8 @@ pub struct Preview {
     pub kept: TokenCounts,
     /// Whether each round draws other windows, so that no token is cut for good.
     pub draws_windows: bool,
+    /// The number of texts that became mostly unknown tokens.
+    pub unknown_texts: usize,
     /// The rows that were skipped or altered.
     pub skipped: Skipped,
 }
@@ -79,7 +82,8 @@ pub fn preview(
     let Some(text) = &spec.text else { return Ok(None) };
     let table = &mut OptionalColumnsTable::new(table, spec);
     let (mut sample, _tokenizers) = (Sample::new(table), TokenizerCache::enable());
-    let Tokenized { first, units, skipped } = tokenize(&mut sample, spec, text, assets)?;
+    let Tokenized { first, units, unknown_texts, skipped } =
+        tokenize(&mut sample, spec, text, assets)?;
     let limit = spec.max_windows_per_text.map_or(usize::MAX, |windows| windows as usize);
     let kept = count_tokens(&units, limit);
     let whole = if skipped.cut_prompts + skipped.cut_answers + skipped.cut_texts > 0 {
@@ -99,6 +103,7 @@ pub fn preview(
         whole,
         kept,
         draws_windows: spec.has_documents(),
+        unknown_texts,
         skipped,
     }))
 }
@@ -133,7 +138,7 @@ impl Preview {
 
     /// Returns sentences on what is cut and skipped, which have no text of a record.
     pub fn summary(&self) -> Vec<String> {
-        let Self { spans, rows, whole, kept, draws_windows, skipped } = self;
+        let Self { spans, rows, whole, kept, draws_windows, unknown_texts, skipped } = self;
         let cut = percent_cut(kept.all, whole.all);
         let outcome = if spans.is_empty() {
             "no record is usable".to_owned()
@@ -148,6 +153,12 @@ impl Preview {
             format!("{cut} % of all tokens are cut, and {learned} % of those to learn")
         };
         let mut lines = vec![format!("In the first {rows} rows, {outcome}.")];
+        lines.extend((*unknown_texts > 0).then(|| {
+            format!(
+                "{unknown_texts} of their texts become mostly unknown tokens, so the model cannot read them: choose a \
+                 base model whose tokenizer knows their script, such as a multilingual one."
+            )
+        }));
         lines.extend(skipped.any().then(|| format!("These rows include {skipped}.")));
         lines
     }
@@ -189,6 +200,7 @@ struct Tokenized {
     first: Vec<(u32, bool)>,
     /// The size of each window of each record, text or person.
     units: Vec<Vec<TokenCounts>>,
+    unknown_texts: usize,
     skipped: Skipped,
 }
 
@@ -200,7 +212,12 @@ fn tokenize(
 ) -> Result<Tokenized, DataError> {
     let (mut first, mut units) = (None, Vec::<Vec<TokenCounts>>::new());
     let (vocabulary, learns_tokens) = (text.vocabulary() as usize, spec.is_language_model());
+    let mut unknown_texts = 0;
     let on_window = |window: &TypedRow| {
+        let mut fates = window.changes.iter().map(|change| change.fate);
+        if !window.continues && fates.any(|fate| fate == Fate::Changed(Change::UnknownTokens)) {
+            unknown_texts += window.joined_rows.unwrap_or(1) as usize;
+        }
         // A masked model's window ends with the ID of the mask token, and a decoder does not predict its first token.
         let values = window.plain.iter().take(text.context as usize + usize::from(!text.masked));
         let tokens: Vec<(u32, bool)> = values
@@ -222,7 +239,7 @@ fn tokenize(
     let mode = (ReadMode::Tolerant, usize::MAX);
     let skipped =
         read_table(sample, spec, text, mode, assets, &mut Omissions::default(), on_window)?;
-    Ok(Tokenized { first: first.unwrap_or_default(), units, skipped })
+    Ok(Tokenized { first: first.unwrap_or_default(), units, unknown_texts, skipped })
 }
 
 /// Returns the expected tokens in a random draw of at most `limit` windows of each unit.

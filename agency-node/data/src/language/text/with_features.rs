@@ -2,7 +2,7 @@
 
 use tributary_job::spec::{DataSpec, RowCause, TextSpec};
 
-use super::encode_labelled;
+use super::encoding::{encode_labelled, says_nothing};
 use crate::assets::Assets;
 use crate::error::DataError;
 use crate::language::token_file::TextLayout;
@@ -30,6 +30,7 @@ pub(super) fn read_table(
             encode_labelled(&tokenizer, text, (&cells.text, RowCause::Text), &mut record.changes);
         record.plain = tokens.into_iter().map(|token| token as f32).collect();
         record.plain.resize(text.context as usize, PADDING);
+        record.lacks_text = says_nothing(&cells.text);
         cut_texts += u64::from(excess > 0);
         cut_tokens += excess;
         on_record(&record)

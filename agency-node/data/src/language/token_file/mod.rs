@@ -55,6 +55,8 @@ pub(crate) struct TokenizerFile {
     layout: TextLayout,
     separator: u32,
     mask: u32,
+    /// The token for what the vocabulary lacks.
+    unknown: Option<u32>,
     /// Special tokens before and after a text.
     frame: [Vec<u32>; 2],
     /// All special tokens by their names, the longest first.
@@ -110,6 +112,7 @@ impl TokenizerFile {
         let mut out = Self {
             special_token_aware: joins_parts.then(|| file.clone()),
             frame: vocabulary::frame(untruncated.as_ref().unwrap_or(&file)),
+            unknown: vocabulary::unknown_token(&file),
             tokenizer: file,
             untruncated,
             layout,
@@ -190,6 +193,28 @@ impl TokenizerFile {
     pub(crate) fn untruncated_len(&self, text: &str) -> Option<usize> {
         let file = self.untruncated.as_ref()?;
         Some(catch_unwind(AssertUnwindSafe(|| file.encode(text, true))).ok()?.ok()?.len())
+    }
+
+    /// Returns how many letters of a text become the unknown token, and how many are tokenized. Returns `None` if the text's
+    /// `tokens` lack that token.
+    pub(crate) fn count_unknown_letters(
+        &self,
+        text: &str,
+        tokens: &[u32],
+    ) -> Option<(usize, usize)> {
+        let unknown = self.unknown.filter(|unknown| tokens.contains(unknown))?;
+        let encoding =
+            catch_unwind(AssertUnwindSafe(|| self.tokenizer.encode(text, false))).ok()?.ok()?;
+        // Several tokens may cover one letter, as the pieces of a decomposed syllable do.
+        let mut is_unknown = vec![None; text.len()];
+        for (token, &(start, end)) in encoding.get_ids().iter().zip(encoding.get_offsets()) {
+            for byte in is_unknown.get_mut(start..end).unwrap_or_default() {
+                *byte.get_or_insert(false) |= *token == unknown;
+            }
+        }
+        let letters = text.char_indices().filter(|(_, character)| character.is_alphabetic());
+        let letters = letters.filter_map(|(at, _)| is_unknown[at]);
+        Some(letters.fold((0, 0), |(found, all), letter| (found + usize::from(letter), all + 1)))
     }
 
     /// Tokenizes the concatenated parts as one text, as the Python library `transformers` does, and recognises special

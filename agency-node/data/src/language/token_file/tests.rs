@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 use tokenizers::pre_tokenizers::byte_level::ByteLevel;
 use tributary_job::Normalisation;
-use tributary_job::spec::{DataSpec, LabelSpec, Tokenization, TokenizerSpec};
+use tributary_job::spec::{DataSpec, LabelSpec, RowOutcome, Tokenization, TokenizerSpec};
 
 use super::*;
 use crate::assets::file_sha256;
 use crate::language::tokens::input_only_token;
 use crate::source::CsvTable;
-use crate::{Dataset, PADDING};
+use crate::{Dataset, PADDING, TextProblem};
 
 fn special_token(id: u32, content: &str) -> Value {
     json!({ "id": id, "content": content, "single_word": false, "lstrip": false, "rstrip": false,
@@ -61,6 +61,18 @@ fn bert_style_tokenizer() -> Value {
 /// Reads a table with this tokenizer and returns its windows, concatenated. For masked language modelling, each window
 /// ends with the mask token's ID. `spec` adjusts the data specification.
 fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<Vec<f32>, String> {
+    let (data, _) = load(tokenizer, spec, table)?;
+    let (all, mut out): (Vec<u32>, _) = ((0..data.len() as u32).collect(), Vec::new());
+    data.features(&all, &Normalisation::identity(0), &mut out);
+    Ok(out)
+}
+
+/// As [`read`], but returns the dataset and its specification.
+fn load(
+    tokenizer: &Value,
+    spec: impl Fn(&mut DataSpec),
+    table: &str,
+) -> Result<(Dataset, DataSpec), String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokenizer.json");
     std::fs::write(&path, tokenizer.to_string()).unwrap();
@@ -88,11 +100,41 @@ fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<
     spec(&mut data);
     let assets = Assets::new(folder.path());
     let mut table = CsvTable::new(table.as_bytes(), b',').unwrap();
-    let (data, _) =
+    let read =
         Dataset::read_table_tolerant(&mut table, &data, &assets).map_err(|e| e.to_string())?;
-    let (all, mut out): (Vec<u32>, _) = ((0..data.len() as u32).collect(), Vec::new());
-    data.features(&all, &Normalisation::identity(0), &mut out);
-    Ok(out)
+    Ok((read.0, data))
+}
+
+fn classify(data: &mut DataSpec) {
+    data.label = LabelSpec::binary("y", "1", "0");
+}
+
+#[test]
+fn unknown_tokens_are_weighed_by_their_letters_and_counted_only_by_plans_with_an_entry() {
+    // The second text is one unknown token beside two known ones.
+    let table = "y,says\n1,a cat ate\n1,a คนงานตกจากบันได cat\n1,N/A\n1,?\n";
+    let (data, spec) = load(&bert_style_tokenizer(), classify, table).unwrap();
+    let (blank, unreadable) = (Some(TextProblem::Blank), Some(TextProblem::Unreadable));
+    assert_eq!(
+        [0, 1, 2, 3].map(|record| data.text_problem(record)),
+        [None, unreadable, blank, blank]
+    );
+    let summary = data.row_account(&spec, false).summary();
+    assert_eq!(summary, "Rows: 4 read, 4 used; changed: 2 (says mostly unknown tokens).");
+    let mut outcomes = vec![RowOutcome::USED];
+    assert_eq!(data.count_rows(&outcomes, 4), [4.0]);
+    outcomes.extend(spec.unknown_token_outcomes());
+    assert_eq!(data.count_rows(&outcomes, 4), [2.0, 2.0]);
+    let (data, spec) =
+        load(&bert_style_tokenizer(), enable_masking, "says\na cat\nบันได\n").unwrap();
+    assert!(data.row_account(&spec, false).summary().contains("1 (says mostly unknown"));
+}
+
+#[test]
+fn a_very_long_text_has_the_tokens_of_its_start_and_counts_as_cut() {
+    let table = format!("y,says\n1,a cat sat{} a\n", " ".repeat(1 << 17));
+    assert_eq!(read(&bert_style_tokenizer(), classify, &table).unwrap(), [1.0, 4.0, 5.0, 6.0, 2.0]);
+    assert!(load(&bert_style_tokenizer(), classify, &table).unwrap().0.is_text_cut(0));
 }
 
 fn enable_masking(data: &mut DataSpec) {

@@ -5,7 +5,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-use tokenizers::{AddedToken, Tokenizer};
+use tokenizers::{AddedToken, ModelWrapper, Tokenizer};
 
 use super::END_TOKEN_NAMES;
 use crate::error::DataError;
@@ -92,6 +92,19 @@ pub(super) fn added_tokens_from(tokenizer: &Tokenizer, first: u32) -> Option<Vec
     let size = u32::try_from(tokenizer.get_vocab_size(true)).ok().filter(|size| *size >= first)?;
     let mut added = tokenizer.get_added_tokens_decoder();
     (first..size).map(|id| added.remove(&id)).collect()
+}
+
+/// Returns the token for what the vocabulary lacks, if there is one.
+pub(super) fn unknown_token(tokenizer: &Tokenizer) -> Option<u32> {
+    match tokenizer.get_model() {
+        ModelWrapper::WordPiece(model) => tokenizer.token_to_id(&model.unk_token),
+        ModelWrapper::WordLevel(model) => tokenizer.token_to_id(&model.unk_token),
+        ModelWrapper::BPE(model) => tokenizer.token_to_id(model.unk_token.as_ref()?),
+        // The library does not reveal this model's token, so the conventional names stand in.
+        ModelWrapper::Unigram(_) => {
+            ["<unk>", "[UNK]"].iter().find_map(|name| tokenizer.token_to_id(name))
+        }
+    }
 }
 
 /// Returns the special tokens that the tokenizer adds before and after a single text.

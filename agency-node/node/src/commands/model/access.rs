@@ -30,7 +30,6 @@ impl Table {
             let remedy = "let that user read it, or name `-` and redirect the input";
             return check_readable(path, remedy).map(|()| Self::Named(path.to_owned()));
         }
-        ensure!(!registered.is_dir(), "{} is a folder of files: name a folder", dataset.name);
         // The ending of the name may determine the format.
         let is_database = Kind::parse(&dataset.source.kind) == Ok(Kind::Postgres);
         let name = registered.file_name().filter(|_| !is_database);

@@ -1,0 +1,128 @@
+//! Computes what is written for a batch of records: a model's predictions, or its inputs. This module reads and writes no
+//! file.
+
+use std::borrow::Cow;
+
+use tributary_data::sums::rows_per_call;
+use tributary_job::LabelScale;
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, TargetSpec};
+use tributary_training::Trainer;
+use tributary_training::scoring::evaluation::predict;
+use tributary_training::scoring::numeric_targets::to_label_units;
+
+use super::labelled::BatchRows;
+use super::output::Layout;
+use super::{Request, booster, network};
+use crate::classifier::{Adapted, SharedModel, Table};
+use crate::error::InferenceError;
+
+/// A model that is applied to one batch after another.
+pub(super) struct Outputs<'a> {
+    pub shared: SharedModel<'a>,
+    pub adapted: Option<&'a Adapted>,
+    /// The columns that the model reads.
+    pub spec: &'a DataSpec,
+    pub request: &'a Request,
+    /// It is created for the first batch, so that a table's errors come before those of the machine.
+    pub trainer: Option<Box<dyn Trainer>>,
+}
+
+impl Outputs<'_> {
+    /// Returns the names and the shape of a row's values.
+    pub fn layout(&self) -> Layout {
+        let model = self.shared.model;
+        if self.request.xgboost.is_some() {
+            return Layout::flat(booster::input_names(self.spec));
+        }
+        if self.request.inputs {
+            return Layout::flat(input_names(self.spec));
+        }
+        let labelled = self.adapted.map_or(&model.data, |adapted| &adapted.data);
+        if labelled.targets_are_features() {
+            return network::layout(model);
+        }
+        let mut layout = Layout::flat(output_names(&labelled.label));
+        let tasks = labelled.label.tasks().into_iter().zip(labelled.predicted_tasks());
+        for (task, _) in tasks.filter(|(_, is_predicted)| !is_predicted) {
+            layout.is_empty[task.outputs].fill(true);
+        }
+        layout
+    }
+
+    /// Returns the number of records in a batch. It is what a trainer gets in one call in any case, so batches do not change
+    /// how it rounds.
+    pub fn batch_records(&self, layout: &Layout) -> usize {
+        rows_per_call(self.spec.input_width().max(layout.names.len()))
+    }
+
+    /// Returns the values `[records, names]` of a batch.
+    pub fn compute(
+        &mut self,
+        table: &Table,
+        batch: &BatchRows,
+    ) -> Result<Vec<f32>, InferenceError> {
+        let SharedModel { host, path, model, file, assets } = self.shared;
+        let (data, rows, norm) = (&table.dataset, table.all_rows(), &model.normalisation);
+        if self.request.xgboost.is_some() {
+            return Ok(booster::inputs(self.spec, data, &batch.numbers));
+        }
+        if self.request.inputs {
+            let mut values = Vec::new();
+            data.features(&rows, norm, &mut values);
+            return Ok(values);
+        }
+        // A trainer of trees is cheap to create, and would keep every batch in its cache.
+        let kept = self.trainer.take().filter(|_| model.model.family().forest().is_none());
+        let trainer = kept.map_or_else(|| host.create_trainer(model, assets), Ok)?;
+        let trainer = self.trainer.insert(trainer).as_mut();
+        if let Some(adapted) = self.adapted {
+            let records = self.shared.records(trainer, adapted, (table, &rows))?;
+            let found = adapted.regression.predict(&records);
+            return found.map_err(|error| InferenceError::file(path, error));
+        }
+        if model.data.targets_are_features() {
+            return Ok(network::predict(trainer, (model, &file.parameters), data)?);
+        }
+        let values = predict(trainer, &file.parameters, data, &rows, norm)?;
+        // Convert predicted numbers and counts from the training scale to the label's units.
+        let Some(scale) = LabelScale::from_data(&model.data, norm) else { return Ok(values) };
+        let answers = to_label_units(&scale, &values, Some(&batch.exposures));
+        Ok(answers.into_iter().map(|value| value as f32).collect())
+    }
+}
+
+/// A name for each input of a model.
+pub(super) fn input_names(spec: &DataSpec) -> Vec<String> {
+    let mut names = Vec::new();
+    for feature in &spec.features {
+        match feature {
+            FeatureSpec::Category { column, values } => {
+                names.extend(values.iter().map(|value| format!("{column}={value}")));
+            }
+            FeatureSpec::Vector { column, .. }
+            | FeatureSpec::Words { column, .. }
+            | FeatureSpec::Array { column, .. }
+                if feature.width() > 1 =>
+            {
+                names.extend((0..feature.width()).map(|at| format!("{column}[{at}]")));
+            }
+            _ => names.extend(feature.columns().map(Cow::into_owned)),
+        }
+    }
+    let tokens = spec.text.iter().flat_map(|text| 0..text.context);
+    names.extend(tokens.map(|at| format!("token{at}")));
+    names
+}
+
+/// Returns the column names of the predictions. `probability` is that of the positive class or, for a survival model,
+/// of an event by the end of the last time interval.
+fn output_names(label: &LabelSpec) -> Vec<String> {
+    match &label.values {
+        LabelValues::Classes(classes) => classes.clone(),
+        LabelValues::Targets(targets) => {
+            targets.iter().flat_map(TargetSpec::output_columns).collect()
+        }
+        LabelValues::Number { .. } | LabelValues::Count { .. } => vec!["prediction".to_owned()],
+        _ => vec!["probability".to_owned()],
+    }
+}
