@@ -61,15 +61,14 @@ fn files_of_sas_stata_and_spss_are_converted_as_pyreadstat_reads_them() {
 
 #[test]
 fn documents_are_converted_to_the_text_that_their_readers_see() {
-    let scripts = ["conversion/test_readers.py", "conversion/test_layout.py"];
-    run_python_tests(&scripts);
-    run_python_tests(&["conversion/test_folders.py", "conversion.test_numbers.Libraries"]);
+    run_python_tests(&["conversion/test_readers.py", "conversion/test_layout.py"]);
+    run_python_tests(&["conversion/test_numbers.py", "conversion/test_folders.py"]);
 }
 
 #[test]
 #[ignore = "slow: `cargo xtask test --all` runs it"]
 fn documents_that_libreoffice_saves_keep_their_numbers() {
-    run_python_tests(&["conversion.test_numbers.LibreOffice"]);
+    run_python_tests(&["conversion/test_libreoffice.py"]);
 }
 
 /// A sample of `benchmarks/public_tables`, which fails if it misses a target.
