@@ -8,7 +8,6 @@ lie. Run by agency-node/training/src/remote/python_tests.rs; needs no PyTorch.
 
 import ctypes
 import errno
-import importlib.machinery
 import importlib.util
 import json
 import os
@@ -49,7 +48,8 @@ class EditableFinder:
 
     @staticmethod
     def find_spec(name, path=None, target=None):
-        return importlib.machinery.PathFinder.find_spec(name, [f"{sys.argv[1]}/home/project"])
+        source = Path(sys.argv[1], "home/project", name, "__init__.py")
+        return importlib.util.spec_from_file_location(name, source) if source.exists() else None
 
 
 def make(folder):

@@ -72,12 +72,12 @@ class OwnPyTorch(unittest.TestCase):
         self.assertLess(loss(tuned.save(self.folder / "merged", merged=True)), 0.8 * loss(base))
 
     def test_a_network_learns_once_the_trainer_has_its_own_libtorch(self) -> None:
-        x = numpy.random.default_rng(0).random((1000, 2, 5), dtype="float32")
+        x = numpy.random.default_rng(0).standard_normal((1000, 2, 5), dtype="float32")
         y = x[:, 0].mean(1, keepdims=True)
         torch.manual_seed(0)
 
         def fit() -> tributary.Model:
-            options = {"loss": nn.functional.mse_loss, "epsilon": None, "rounds": 60, "learning_rate": 0.03, "seed": 1}
+            options = {"loss": nn.functional.mse_loss, "epsilon": None, "rounds": 60, "seed": 1}
             return tributary.fit({"x": x, "y": y}, target="y", model=Network(), progress=False, **options)
 
         self.assertRaisesRegex(tributary.SimulationError, "tributary get-libtorch", fit)
