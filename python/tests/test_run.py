@@ -104,8 +104,9 @@ class MockProgram(unittest.TestCase):
 
     def test_a_failure_has_the_words_of_the_program(self):
         with self.assertRaises(tributary.SimulationError) as caught:
-            self.call("""echo note >&2; echo '{"event":"error","text":"toy.toml: seed is missing"}' >&2; exit 3""")
+            self.call("""echo note >&2; echo '{"event":"error","code":"scenario","text":"toy.toml: seed is missing"}' >&2; exit 3""")
         self.assertEqual((str(caught.exception), caught.exception.code), ("toy.toml: seed is missing", 3))
+        self.assertEqual(caught.exception.error_code, "scenario")
         with self.assertRaisesRegex(tributary.SimulationError, "SIGKILL"):
             self.call("kill -9 $$")
 

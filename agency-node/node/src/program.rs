@@ -1,6 +1,7 @@
 //! The node's commands as a program: `agency-node`, the subtree `tributary node`, and an agency's own `tributary`, which
 //! has only that subtree and so contains none of the aggregator's code.
 
+use std::error::Error;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -9,11 +10,13 @@ use tokio::runtime::Builder;
 use tributary_command_line::{
     ShellSupport, TRIBUTARY, hide_subcommands, program_name, with_subsections,
 };
+use tributary_daemon::process::ErrorCode;
 use tributary_daemon::{installed, process};
 
 pub use crate::commands::Cli;
 use crate::commands::support::help::SECTIONS;
 use crate::datasets::records::postgres;
+use crate::state::storage::StorageError;
 
 /// The name of the node's subtree in `tributary`.
 pub const SUBTREE: &str = "node";
@@ -49,7 +52,13 @@ pub fn execute(cli: Cli) -> ExitCode {
     }
     postgres::ignore_environment();
     tributary_process::exit_on_failed_output();
-    process::run(Builder::new_multi_thread().worker_threads(2), cli.run())
+    process::run(Builder::new_multi_thread().worker_threads(2), classify_error, cli.run())
+}
+
+/// Returns the code of a database error, which is not among the sources of the error that wraps it.
+fn classify_error(error: &(dyn Error + 'static)) -> Option<ErrorCode> {
+    let Some(StorageError::Database(cause)) = error.downcast_ref() else { return None };
+    Some(ErrorCode::from_chain(cause, |_| None))
 }
 
 fn tributary() -> Command {

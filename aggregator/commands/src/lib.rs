@@ -3,6 +3,7 @@
 
 mod administration;
 mod client;
+mod error_codes;
 #[cfg(test)]
 mod fixtures;
 mod help;
@@ -60,7 +61,7 @@ pub fn run(cli: Cli, serve: Serve) -> ExitCode {
         return support.run(command());
     }
     tributary_process::exit_on_failed_output();
-    process::run(&mut Builder::new_multi_thread(), cli.run(serve))
+    process::run(&mut Builder::new_multi_thread(), error_codes::classify, cli.run(serve))
 }
 
 /// The server of a Tributary federation. It enrols agencies and runs jobs with secure aggregation, so it can unmask

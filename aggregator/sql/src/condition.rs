@@ -158,7 +158,7 @@ fn invalid_operand(expr: &Expr) -> Refusal {
         other => unsupported_message(other),
     };
     let at = start_location(expr);
-    Refusal { line: at.line, column: at.column, problem }
+    Refusal::new(at, problem)
 }
 
 fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {

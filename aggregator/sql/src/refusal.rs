@@ -13,6 +13,14 @@ pub struct Refusal {
     pub column: u64,
     /// The problem and its remedy.
     pub problem: String,
+    /// Whether the query names a column that the table lacks.
+    pub is_unknown_column: bool,
+}
+
+impl Refusal {
+    pub(crate) fn new(at: Location, problem: String) -> Self {
+        Self { line: at.line, column: at.column, problem, is_unknown_column: false }
+    }
 }
 
 impl fmt::Display for Refusal {
@@ -28,5 +36,5 @@ impl std::error::Error for Refusal {}
 
 /// Returns an error at this location.
 pub(crate) fn refuse<T>(at: Location, problem: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal { line: at.line, column: at.column, problem: problem.into() })
+    Err(Refusal::new(at, problem.into()))
 }

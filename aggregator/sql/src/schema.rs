@@ -136,7 +136,8 @@ impl Schema {
                 let suggestion = suggestion
                     .map(|suggestion| format!("; did you mean {suggestion}?"))
                     .unwrap_or_default();
-                refuse(name.location, format!("there is no column {}{suggestion}", name.text))
+                let problem = format!("there is no column {}{suggestion}", name.text);
+                Err(Refusal { is_unknown_column: true, ..Refusal::new(name.location, problem) })
             }
         }
     }

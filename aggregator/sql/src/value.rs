@@ -227,7 +227,7 @@ fn non_column_argument(name: &str, expr: &Expr) -> Refusal {
         other => unsupported_message(other),
     };
     let Location { line, column } = start_location(expr);
-    Refusal { line, column, problem }
+    Refusal { line, column, problem, is_unknown_column: false }
 }
 
 /// Parses the argument of the quantile function `aggregate`.

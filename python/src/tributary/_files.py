@@ -44,7 +44,7 @@ def readable_file(file: Path, target: Path, encoding: str | None = None, pattern
         call("convert", file, converted, options, without_progress(), output)
     except SimulationError as error:
         problem = output.last("error")
-        raise SimulationError(describe(problem) if problem else str(error), error.code, error.folder) from None
+        raise SimulationError(describe(problem) if problem else str(error), error.code, error.folder, error.error_code) from None
     warn(Message.of(event, describe(event)) for event in output.all("warning"))
     return converted
 

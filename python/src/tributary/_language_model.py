@@ -30,7 +30,7 @@ def generate_text(folder: Path, prompt: Prompt, sampling: Mapping[str, Any]) -> 
         if not any(option["name"] == "ask" for option in problem.get("options", [])):
             raise
         advice = f"pass a dictionary with a text for each column of the prompt ({problem['text']})"
-        raise SimulationError(advice, error.code, folder) from None
+        raise SimulationError(advice, error.code, folder, error.error_code) from None
     _show_new_notes(*map(spell, output.all("note")))
     warn(output.warnings)
     return output.text.removesuffix("\n")

@@ -30,6 +30,8 @@ TORCH_VERSION = "2.13"
 EVENTS = "TRIBUTARY_EVENTS"
 #: The exit code for a command line that is wrong.
 MISUSED = 2
+#: The code of an error that has none of its own.
+UNCLASSIFIED = "failed"
 #: Seconds after which something is drawn again although nothing was told.
 SILENCE = 1.0
 #: Seconds that an interrupted command has for its last events, and that a submission has to finish.
@@ -39,16 +41,18 @@ STOP_SECONDS, FINISH_SECONDS = 3.0, 30.0
 class SimulationError(RuntimeError):
     """The simulator failed. The exception carries its error message."""
 
-    def __init__(self, message: str, code: int, folder: Optional[Path] = None) -> None:
+    def __init__(self, message: str, code: int, folder: Optional[Path] = None, error_code: str = UNCLASSIFIED) -> None:
         super().__init__(message)
         #: The simulator's exit code: 3 if evidence failed verification, negative if a signal ended the process.
         self.code = code
         #: The results folder, which may contain partial results.
         self.folder = folder
+        #: The kind of the error, such as ``"table"``, which survives any rewording of the message.
+        self.error_code = error_code
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Worker processes, such as those of scikit-learn's n_jobs, send errors back as pickles.
-        return type(self), (str(self), self.code, self.folder)
+        return type(self), (str(self), self.code, self.folder, self.error_code)
 
 
 @dataclass
@@ -81,6 +85,11 @@ class Output:
     def warnings(self) -> list[str]:
         """The texts of the warnings."""
         return [spell(event) for event in self.all("warning")]
+
+    @property
+    def error_code(self) -> str:
+        """The code of the error with which the command has failed."""
+        return str(self.last("error").get("code", UNCLASSIFIED))
 
     def problem(self, command: str) -> str:
         """Why the command has failed."""
@@ -177,7 +186,7 @@ def call(
     watch(command, options, files, shown, output)
     if output.code:
         advice = "; change other settings in the job or scenario" if output.code == MISUSED else ""
-        raise SimulationError(output.problem(command) + advice, output.code, out or files[0])
+        raise SimulationError(output.problem(command) + advice, output.code, out or files[0], output.error_code)
     return output
 
 

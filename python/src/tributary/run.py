@@ -69,7 +69,7 @@ def run_draft(folder: Path, options: Mapping[str, Any], progress: bool, caller: 
     except SimulationError as error:
         if error.code != MISUSED:
             raise
-        raise SimulationError(_misuse(output, caller), error.code, error.folder) from None
+        raise SimulationError(_misuse(output, caller), error.code, error.folder, error.error_code) from None
     print_summary(output)
     return run
 

@@ -82,7 +82,7 @@ def sweep(
         # The program writes the table of the other runs before it reports those that failed.
         if _file_version(folder / RUNS) not in (None, earlier_table):
             others = f"{error}\nthe successful runs are in tributary.Sweep({str(folder)!r})"
-            raise SimulationError(others, error.code, folder) from None
+            raise SimulationError(others, error.code, folder, error.error_code) from None
         raise
     except BaseException:
         _forget_runs(folder)

@@ -7,6 +7,7 @@ mod certificates;
 mod configuration;
 mod disk;
 mod enrolment;
+mod error_codes;
 mod load;
 mod protocol;
 mod storage;

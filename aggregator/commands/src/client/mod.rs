@@ -28,10 +28,11 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use tributary_control_plane::api::caller::AccountInterceptor;
-use tributary_control_plane::api::local;
+use tributary_control_plane::api::{local, statuses};
 use tributary_control_plane::data_dir::{DataDir, running};
 use tributary_control_plane::submission::MAX_REFUSALS;
 use tributary_control_plane::view::LOCAL;
+use tributary_daemon::process::ErrorCode;
 use tributary_messages::note;
 use tributary_secagg::VerifyingKey;
 use tributary_transport::client::address;
@@ -110,7 +111,9 @@ impl Client {
             tributary_transport::connect(&settings.aggregator, &credentials, &options).await;
         let channel = connection.map_err(|error| match error {
             TransportError::OwnCertificateExpired { .. } | TransportError::Revoked { .. } => {
-                anyhow::anyhow!("{}", settings.reconnect_advice(folder, &error))
+                anyhow::Error::new(
+                    ErrorCode::NotAuthorised.error(settings.reconnect_advice(folder, &error)),
+                )
             }
             error => error.into(),
         })?;
@@ -196,7 +199,8 @@ fn status_to_error(status: Status) -> anyhow::Error {
             // omitted reasons.
             let lines = status.message().lines().take(MAX_REFUSALS + 2);
             let lines: Vec<String> = lines.map(|line| Text::clipped(line).into_string()).collect();
-            anyhow::anyhow!("the aggregator returned an error: {}", lines.join("\n  "))
+            let text = format!("the aggregator returned an error: {}", lines.join("\n  "));
+            statuses::read_error_code(&status).error(text).into()
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `tributary evaluate` at real agencies: submits one job for each model, waits for them, and compares their cards.
+//! `tributary evaluate` at real agencies: submits the jobs that score the models, waits for them, and compares their cards.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use tributary_analysis_client::evaluation::{
     Candidate, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob, JOB_NAME, read_card,
 };
 use tributary_arguments::Wait;
+use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::models::predecessor::SEEN_HOLDOUT;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Scope};
 use tributary_drafting::{JobOptions, TuningOptions};
-use tributary_job::{Operation, WrittenJob};
+use tributary_job::{Operation, Version, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::provenance::{MODEL, sha256};
 use tributary_store::JobState;
@@ -43,6 +44,10 @@ const DIFFERENT_TABLES: &str = "the models were scored on different versions of 
 /// The warning for a comparison that reuses an earlier job. No party learns whether a table was refreshed since.
 const DIFFERENT_TIMES: &str = "the models were scored at different times, and so possibly on different versions of the \
     agencies' tables, whose refreshes stay private: --again scores all of them on the current tables";
+
+/// The note for margins that rest on no count of the scored records.
+const DECLARED_SIZE: &str = "the expected margins assume that every declared record can be scored. They are wider in proportion \
+    if the periods hold fewer records, or if persons have several";
 
 /// The longest time, in days, between the submissions of jobs that one command has made.
 const MAX_SUBMISSION_DAYS: f64 = 1.0 / (24.0 * 60.0);
@@ -100,7 +105,7 @@ impl Evaluate {
             ..Scope::default()
         };
 
-        let columns = drafting::offered_columns(&entries, dataset).map_err(anyhow::Error::msg)?;
+        let columns = drafting::offered_columns(&entries, dataset)?;
         let dataset = EvaluatedDataset { name: dataset, columns: &columns, is_simulated: false };
         let mut evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
             let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
@@ -123,6 +128,36 @@ impl Evaluate {
         }
         let frame = drafting::frame(&request, &scope).map_err(anyhow::Error::msg)?;
         frame.notes.iter().for_each(|note| note!("participants", "{note}").emit());
+        let is_participant = |entry: &&Entry| {
+            entry.report.dataset.as_str().eq_ignore_ascii_case(dataset.name)
+                && frame.agencies.iter().any(|agency| agency == entry.agency())
+        };
+        let reports =
+            Vec::from_iter(entries.iter().filter(is_participant).map(|entry| &entry.report));
+        if reports
+            .iter()
+            .all(|report| !Version::shared_with(report.manifest_version).predates_release_0_8())
+        {
+            evaluation.pair_with_first();
+        }
+        let files = evaluation.job_files(&frame.text, frame.delta)?;
+        let pinned =
+            evaluation.jobs.iter().zip(&files).map(|(job, file)| {
+                pin(file).with_context(|| format!("model {}", job.candidate.name))
+            });
+        let pinned = pinned.collect::<Result<Vec<_>>>()?;
+        let declared = Vec::from_iter(reports.iter().map(|report| report.declared_records));
+        let periods = pinned.first().map_or(&[][..], |spec| &spec.periods);
+        let counted =
+            candidates.iter().rev().find_map(|model| model.counted_units(periods, declared.len()));
+        evaluation.forecast(
+            &pinned,
+            &declared,
+            counted.unwrap_or(declared.iter().sum::<u64>() as f64),
+        )?;
+        if counted.is_none() && candidates.len() > 1 {
+            note!("evaluation_plan", "{DECLARED_SIZE}").emit();
+        }
         if args.plan {
             evaluation.print_plan(args, &frame.agencies, frame.delta);
             return Ok(());
@@ -131,10 +166,8 @@ impl Evaluate {
             .describe(frame.delta)
             .iter()
             .for_each(|line| note!("evaluation_plan", "{line}").emit());
-        let files = evaluation.job_files(&frame.text, frame.delta)?;
         let mut specs = Vec::new();
-        for (job, file) in evaluation.jobs.iter().zip(&files) {
-            let mut spec = pin(file).with_context(|| format!("model {}", job.candidate.name))?;
+        for (job, mut spec) in evaluation.jobs.iter().zip(pinned) {
             let mut parent = None;
             if let Some(hash) = &spec.from_job {
                 let status = client.status(hash).await.with_context(|| {

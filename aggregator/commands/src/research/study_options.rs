@@ -68,7 +68,7 @@ impl StudyOptions {
         let mut studies: Vec<Study> = Vec::new();
         for dataset in &self.datasets {
             // The error for an unknown dataset suggests a similar name.
-            offered_columns(&entries, dataset).map_err(anyhow::Error::msg)?;
+            offered_columns(&entries, dataset)?;
             let offers: Vec<_> = dataset_entries(&entries, dataset).cloned().collect();
             let dataset =
                 offers.first().map_or(dataset.as_str(), |one| one.report.dataset.as_str());

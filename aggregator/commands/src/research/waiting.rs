@@ -7,6 +7,7 @@ use tributary_arguments::Wait;
 use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::projects;
 use tributary_control_plane::studies::{AgencyDecision, ApprovalState};
+use tributary_daemon::process::ErrorCode;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_messages::say;
 use tributary_store::JobState;
@@ -112,10 +113,11 @@ fn job_progress(status: &JobStatus) -> anyhow::Result<Progress> {
     let JobStatus { id, reason, .. } = status;
     Ok(match status.state {
         JobState::Done => Progress::Done,
-        JobState::Failed => match &status.recovery {
-            Some(recovery) => bail!("job {id} failed: {reason}. {}", recovery.describe(id)),
-            None => bail!("job {id} failed: {reason}"),
-        },
+        JobState::Failed => {
+            let recovery = status.recovery.as_ref().map(|way| format!(". {}", way.describe(id)));
+            let code = status.error_code().unwrap_or(ErrorCode::JobFailed);
+            bail!(code.error(format!("job {id} failed: {reason}{}", recovery.unwrap_or_default())))
+        }
         JobState::Waiting if reason.is_empty() => Progress::Pending(format!("job {id} is queued")),
         JobState::Waiting => Progress::Pending(format!("job {id} is queued: {reason}")),
         JobState::Training => {
@@ -129,27 +131,23 @@ fn approval_progress<'a>(
     decisions: impl Iterator<Item = &'a AgencyDecision>,
     approval: &str,
 ) -> anyhow::Result<Progress> {
-    use ApprovalState::{
-        Approved, Away, Ended, NotJoined, Outdated, Refused, Terms, Unanswered, UnknownDataset,
-        Waits,
-    };
     let mut undecided = Vec::new();
     let mut refusals = Vec::new();
     for decision in decisions {
-        match decision.standing {
-            Approved => {}
-            Away | Unanswered | Waits | NotJoined | Ended => {
-                undecided.push(decision.agency.as_str())
-            }
-            Refused | Terms | UnknownDataset | Outdated => {
-                refusals.push(format!("{}: {}", decision.agency, decision.describe()));
-            }
+        if decision.standing.is_undecided() {
+            undecided.push(decision.agency.as_str());
+        } else if decision.standing != ApprovalState::Approved {
+            refusals.push(format!("{}: {}", decision.agency, decision.describe()));
         }
     }
     if !undecided.is_empty() {
         return Ok(Progress::Pending(format!("no decision yet from {}", undecided.join(", "))));
     }
-    ensure!(refusals.is_empty(), "not all agencies have {approval}\n  {}", refusals.join("\n  "));
+    ensure!(
+        refusals.is_empty(),
+        ErrorCode::Refused
+            .error(format!("not all agencies have {approval}\n  {}", refusals.join("\n  ")))
+    );
     Ok(Progress::Done)
 }
 

@@ -5,3 +5,4 @@ pub mod control;
 pub mod local;
 pub mod long_poll;
 pub mod released_peers;
+pub mod statuses;

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
+use tributary_daemon::process::ErrorCode;
 use tributary_job::catalogue::{DatasetCard, Limits, card_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::spec::SecureAggregationSpec;
@@ -63,9 +64,12 @@ pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>,
             offers.retain(|o| o.agency == agency.as_str() && o.dataset == dataset.as_str());
             let entries: Vec<Entry> = offers.into_iter().filter_map(to_entry).collect();
             if entries.is_empty() {
-                return Err(OperationError::Unknown(format!(
-                    "{agency} does not offer a dataset {dataset}; `tributary catalogue search` lists the available datasets"
-                )));
+                return Err(OperationError::Unknown(
+                    ErrorCode::UnknownDataset,
+                    format!(
+                        "{agency} does not offer a dataset {dataset}; `tributary catalogue search` lists the available datasets"
+                    ),
+                ));
             }
             Ok(entries)
         }

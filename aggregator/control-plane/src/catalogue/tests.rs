@@ -193,7 +193,7 @@ async fn search_finds_only_offered_datasets() {
             .await
             .unwrap_err();
     assert!(
-        matches!(&unknown, OperationError::Unknown(text) if text.contains("va does not offer a dataset"))
+        matches!(&unknown, OperationError::Unknown(_, text) if text.contains("va does not offer a dataset"))
     );
 }
 

@@ -7,6 +7,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use tributary_daemon::process::ErrorCode;
 use tributary_store::{JobState, OrphanedWork, Person, Store};
 use tributary_transport::{EnrolmentToken, Fingerprint, Member};
 use tributary_value::calendar::format_utc_date;
@@ -171,7 +172,7 @@ async fn revoke_one(
                 };
                 let problem =
                     format!("no {kind} {name}; see `tributary aggregator {list_command}`");
-                return Err(OperationError::Unknown(problem));
+                return Err(OperationError::Unknown(ErrorCode::NotFound, problem));
             };
             tracing::info!(%member, "revoked");
             let all_certificates = store.certificates().await?;
@@ -189,9 +190,10 @@ async fn revoke_one(
         Revoke::Certificate(serial) => {
             let count = store.revoke_certificate(serial.as_str(), now).await?;
             if count == 0 {
-                return Err(OperationError::Unknown(format!(
-                    "no certificate {serial}; see `tributary aggregator certificate list`"
-                )));
+                return Err(OperationError::Unknown(
+                    ErrorCode::NotFound,
+                    format!("no certificate {serial}; see `tributary aggregator certificate list`"),
+                ));
             }
             tracing::info!(%serial, count, "certificates revoked");
             (serial.to_string(), count, Vec::new())

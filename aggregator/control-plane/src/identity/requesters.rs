@@ -1,6 +1,7 @@
 //! The requester details that data stewards see: the user's `role/name`, and contact details from the sign-in provider
 //! and from operators.
 
+use tributary_daemon::process::ErrorCode;
 use tributary_store::access::details::{OPERATOR, PersonDetails};
 use tributary_store::{Store, StoreError};
 use tributary_value::terminal::is_printable;
@@ -61,10 +62,13 @@ pub async fn describe(
     let has_access =
         persons.iter().any(|entry| entry.member == member && entry.revoked_at.is_none());
     if !has_access && member != LOCAL {
-        return Err(OperationError::Unknown(format!(
-            "{member} has no access to this aggregator. Describe a person after they have connected or signed in \
+        return Err(OperationError::Unknown(
+            ErrorCode::NotFound,
+            format!(
+                "{member} has no access to this aggregator. Describe a person after they have connected or signed in \
              (`tributary aggregator role list`), or describe `{LOCAL}`, the user name for requests from this machine"
-        )));
+            ),
+        ));
     }
     let previous_details =
         store.details_of(member).await?.into_iter().find(|entry| entry.source == OPERATOR);
@@ -130,7 +134,7 @@ mod tests {
             assert!(matches!(error, OperationError::Invalid(_)), "{error}");
         }
         let unknown_member_result = describe(&store, "researcher/ada", name("Ada"), &actor).await;
-        assert!(matches!(unknown_member_result, Err(OperationError::Unknown(_))));
+        assert!(matches!(unknown_member_result, Err(OperationError::Unknown(..))));
 
         store.submit("j", "toy", "", LOCAL, 1, None).await.unwrap();
         let details = job_requester(&store, "j").await.unwrap().unwrap().details;

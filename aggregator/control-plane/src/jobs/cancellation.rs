@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tributary_coordinator::record::KIND_END;
+use tributary_daemon::process::ErrorCode;
 use tributary_store::{Commit, JobState, Store, StoreError};
 use tributary_transport::Member;
 use tributary_wire::reasons::EndReason;
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// that member must have submitted the job.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the job has ended or, if `required_owner` is set, another user submitted it.
+/// [`OperationError::Refused`] if the job has ended, and [`OperationError::Denied`] if it is not `required_owner`'s.
 pub async fn cancel(
     store: &Store,
     id: &str,
@@ -35,10 +36,13 @@ pub async fn cancel(
     let job = resolve_job(&View::for_caller(store, required_owner), id).await?;
     let id = job.id.as_str();
     if required_owner.is_some_and(|member| job.submitter != member.to_string()) {
-        return Err(OperationError::Refused(format!(
-            "job {id} was submitted by {}; ask them or an operator to cancel it",
-            job.submitter
-        )));
+        return Err(OperationError::Denied(
+            ErrorCode::NotAuthorised,
+            format!(
+                "job {id} was submitted by {}; ask them or an operator to cancel it",
+                job.submitter
+            ),
+        ));
     }
     if matches!(job.state, JobState::Done | JobState::Failed) {
         let problem = format!(

@@ -1,5 +1,6 @@
 //! Resolves an identifier or hash prefix to a job that the user may see.
 
+use tributary_daemon::process::ErrorCode;
 use tributary_job::JobHash;
 use tributary_store::Job;
 
@@ -15,8 +16,12 @@ const MIN_HASH_DIGITS: usize = 8;
 /// # Errors
 /// [`OperationError::Unknown`].
 pub async fn find_by_id(view: &View, id: &str) -> Result<StoredJob, OperationError> {
-    let unknown_job_error =
-        || OperationError::Unknown(format!("no job {id}; see `tributary job list`"));
+    let unknown_job_error = || {
+        OperationError::Unknown(
+            ErrorCode::UnknownJob,
+            format!("no job {id}; see `tributary job list`"),
+        )
+    };
     view.job(id).await?.ok_or_else(unknown_job_error)
 }
 
@@ -27,7 +32,7 @@ pub async fn find_by_id(view: &View, id: &str) -> Result<StoredJob, OperationErr
 pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, OperationError> {
     let is_hash = name.len() >= MIN_HASH_DIGITS && name.bytes().all(|b| b.is_ascii_hexdigit());
     let unknown_job_error = match find_by_id(view, name).await {
-        Err(unknown_job_error @ OperationError::Unknown(_)) if is_hash => unknown_job_error,
+        Err(unknown_job_error @ OperationError::Unknown(..)) if is_hash => unknown_job_error,
         other => return other,
     };
     let prefix = name.to_ascii_lowercase();

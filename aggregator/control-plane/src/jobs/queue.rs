@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use tributary_coordinator::MissingWeight;
+use tributary_daemon::process::ErrorCode;
 use tributary_messages::{Diagnostic, note};
 use tributary_store::{JobState, QueuedJob, Store, StoreError, Topic};
 use tributary_transport::Member;
@@ -189,7 +190,8 @@ pub async fn initial_status(view: &View, id: &str) -> Result<Vec<Diagnostic>, Op
 /// cannot be prioritised.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the job's state does not allow the action, or the job belongs to another user.
+/// [`OperationError::Refused`] if the job's state does not allow the action, and [`OperationError::Denied`] if the
+/// job belongs to another user.
 pub async fn arrange_job(
     store: &Store,
     id: &str,
@@ -203,11 +205,11 @@ pub async fn arrange_job(
         if job.submitter != member.to_string() {
             let problem =
                 format!("job {id} was submitted by {}; ask them, or an operator", job.submitter);
-            return Err(OperationError::Refused(problem));
+            return Err(OperationError::Denied(ErrorCode::NotAuthorised, problem));
         }
         if arrangement == JobAction::First {
             let problem = "only an operator can move a job ahead of other users' jobs";
-            return Err(OperationError::Refused(problem.to_owned()));
+            return Err(OperationError::Denied(ErrorCode::NotAuthorised, problem.to_owned()));
         }
     }
     if arrangement == JobAction::Hold && job.state == JobState::Training && job.is_known_query() {

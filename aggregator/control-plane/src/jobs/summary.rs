@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tributary_daemon::process::ErrorCode;
 use tributary_store::JobState;
 use tributary_store::access::revoked_members::is_detached;
-use tributary_wire::reasons::{PauseReason, RefusalReason, WaitReason};
+use tributary_wire::reasons::{EndReason, PauseReason, RefusalReason, WaitReason};
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 use tributary_wire::summary::{Cause, JobSummary, Responsible, Wait};
 
@@ -65,9 +66,33 @@ impl JobStatus {
             status: &'a JobStatus,
             summary_text: String,
             summary: JobSummary,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            error_code: Option<&'static str>,
         }
         let summary = self.summary();
-        Printed { status: self, summary_text: summary.describe(), summary }
+        Printed {
+            status: self,
+            summary_text: summary.describe(),
+            summary,
+            error_code: self.error_code().map(ErrorCode::name),
+        }
+    }
+
+    /// Returns the code of the job's failure, if it has failed.
+    pub fn error_code(&self) -> Option<ErrorCode> {
+        (self.state == JobState::Failed).then(|| match &self.end_reason {
+            Some(EndReason::Cancelled) => ErrorCode::JobCancelled,
+            Some(EndReason::Refused(refusal)) => ErrorCode::from_refusal(&refusal.reason),
+            Some(EndReason::NotAccepted { agencies })
+                if agencies.iter().any(|agency| !self.missing.contains(agency)) =>
+            {
+                ErrorCode::AwaitingApproval
+            }
+            Some(EndReason::NotAccepted { .. } | EndReason::AgenciesLost { .. }) => {
+                ErrorCode::TooFewAgencies
+            }
+            Some(EndReason::Completed | EndReason::Other) | None => ErrorCode::JobFailed,
+        })
     }
 
     /// Also lists what would still stop the job if it were resumed.

@@ -2,6 +2,7 @@
 //!
 //! Each operation makes several separate database writes, and can be repeated after an interruption.
 
+use tributary_daemon::process::ErrorCode;
 use tributary_job::catalogue::{StudyRequester, study_digest};
 use tributary_messages::{Diagnostic, note};
 use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
@@ -120,9 +121,12 @@ async fn change_members(
                 groups.join(", ")
             )));
         }
-        return Err(OperationError::Unknown(format!(
-            "{non_member} is not on the member list of {name}; `tributary project show {name}` lists the members"
-        )));
+        return Err(OperationError::Unknown(
+            ErrorCode::NotFound,
+            format!(
+                "{non_member} is not on the member list of {name}; `tributary project show {name}` lists the members"
+            ),
+        ));
     }
     all.extend(added.iter().cloned());
     all.retain(|member| !removed.contains(member));

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_daemon::process::ErrorCode;
 use tributary_job::JobSpec;
 use tributary_job::catalogue::Study;
 use tributary_messages::{Diagnostic, note};
@@ -126,9 +127,12 @@ async fn visible_holders(
     let mut visible: Vec<String> = offered.map(|offer| offer.agency).collect();
     visible.sort();
     match named.iter().find(|agency| !visible.contains(agency)) {
-        Some(agency) => Err(OperationError::Unknown(format!(
-            "{agency} does not offer a dataset {dataset}; `tributary catalogue search` lists the available datasets"
-        ))),
+        Some(agency) => Err(OperationError::Unknown(
+            ErrorCode::UnknownDataset,
+            format!(
+                "{agency} does not offer a dataset {dataset}; `tributary catalogue search` lists the available datasets"
+            ),
+        )),
         None => Ok(Some(visible)),
     }
 }

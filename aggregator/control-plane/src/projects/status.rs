@@ -5,6 +5,7 @@
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tributary_daemon::process::ErrorCode;
 use tributary_render::{Section, Table};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::format_utc_date;
@@ -129,7 +130,7 @@ pub fn find_by_name<'a>(
     all.iter().find(|project| project.name() == name).ok_or_else(|| {
         let suggestion = nearest(name, all.iter().map(ProjectStatus::name));
         let suggestion = suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_else(|| ".".to_owned());
-        OperationError::Unknown(format!(
+        OperationError::Unknown(ErrorCode::NotFound, format!(
             "no project {name}{suggestion} `tributary project list` lists your projects, and an operator adds members"
         ))
     })

@@ -1,6 +1,7 @@
 //! A compiled query with the agencies that can answer it, and the reasons for omitting the others.
 
 use anyhow::{Context, bail, ensure};
+use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_dp::Release;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::period::{self, Period};
@@ -15,7 +16,7 @@ use super::outliers::AcceptedBounds;
 use super::subject::{Subject, shared_methods};
 use crate::catalogue::{Entry, periods};
 use crate::planning::selection::{
-    Available, MIN_AGENCIES, NOT_CONNECTED, OmittedAgency, describe_shortage, outside_largest_group,
+    Available, MIN_AGENCIES, NOT_CONNECTED, OmittedAgency, outside_largest_group, shortage_error,
 };
 use crate::projects::ProjectStatus;
 use crate::studies::StudyStatus;
@@ -153,7 +154,7 @@ impl PreparedQuery {
         let mut entries: Vec<&Entry> = catalogue.iter().filter(is_wanted).collect();
         entries.sort_by(|a, b| a.report.agency.as_str().cmp(b.report.agency.as_str()));
         let dataset = entries.first().map(|entry| entry.report.dataset.to_string());
-        let dataset = dataset.with_context(|| unknown_table_message(table, catalogue))?;
+        let dataset = dataset.ok_or_else(|| unknown_table_error(table, catalogue))?;
         let mut left_out = Vec::new();
         let mut cards: Vec<(&Entry, &DatasetCard)> = Vec::new();
         for entry in entries {
@@ -162,11 +163,15 @@ impl PreparedQuery {
                 left_out.push(omitted.clone());
                 continue;
             }
-            let exclusion = project.and_then(|project| project.exclusion_reason(agency, &dataset));
-            let exclusion =
-                exclusion.or_else(|| study.and_then(|study| study.exclusion_reason(agency)));
+            let outside_project =
+                project.and_then(|project| project.exclusion_reason(agency, &dataset));
+            let exclusion = outside_project.map(|why| (why, ErrorCode::Refused)).or_else(|| {
+                Some((study?.exclusion_reason(agency)?, study?.exclusion_code(agency)))
+            });
             match (exclusion, &entry.card) {
-                (Some(why), _) => left_out.push(OmittedAgency::new(entry.agency(), why)),
+                (Some((why, code)), _) => {
+                    left_out.push(OmittedAgency::new(entry.agency(), why).with_code(code))
+                }
                 (None, Some(card)) => cards.push((entry, card)),
                 (None, None) => {
                     left_out.push(OmittedAgency::new(entry.agency(), "it has published no card"))
@@ -176,7 +181,7 @@ impl PreparedQuery {
         if cards.is_empty() {
             // Report now that no agency is eligible. Compiling the query without any dataset card would instead report
             // a misleading unknown column.
-            bail!(describe_shortage(&dataset, &[], &left_out));
+            bail!(shortage_error(&dataset, &[], &left_out));
         }
         let candidates: Vec<&Entry> = cards.iter().map(|(entry, _)| *entry).collect();
         let untrusted = outside_largest_group(&candidates, |entry| !entry.report.away);
@@ -188,7 +193,7 @@ impl PreparedQuery {
             left_out
                 .extend(away.iter().map(|entry| OmittedAgency::new(entry.agency(), NOT_CONNECTED)));
             let group: Vec<Available<'_>> = group.into_iter().map(Available::from).collect();
-            bail!(describe_shortage(&dataset, &group, &left_out));
+            bail!(shortage_error(&dataset, &group, &left_out));
         }
         let person_of_cards = PrivacyUnit::person_of_cards(cards.iter().map(|(_, card)| *card))
             .filter(|_| person.is_none());
@@ -216,7 +221,7 @@ impl PreparedQuery {
             false
         });
         if cards.is_empty() {
-            bail!(describe_shortage(&dataset, &[], &left_out));
+            bail!(shortage_error(&dataset, &[], &left_out));
         }
         let all: Vec<&DatasetCard> = cards.iter().map(|(_, card)| *card).collect();
         let accepted_bounds = AcceptedBounds::from_cards(&all, subject.columns());
@@ -252,7 +257,9 @@ impl PreparedQuery {
             let exclusion =
                 query.sources().into_iter().find_map(|name| columns.exclusion_reason(agency, name));
             match exclusion {
-                Some(why) => left_out.push(OmittedAgency::new(entry.agency(), why)),
+                Some(why) => left_out.push(
+                    OmittedAgency::new(entry.agency(), why).with_code(ErrorCode::UnknownColumn),
+                ),
                 None => agencies.push(Agency {
                     name: entry.report.agency.to_string(),
                     records: entry.report.declared_records,
@@ -335,7 +342,7 @@ impl PreparedQuery {
     /// Fails if there are too few agencies, or the query is too large.
     pub fn job(&self, agencies: &[String]) -> anyhow::Result<JobSpec> {
         if agencies.len() < MIN_AGENCIES {
-            bail!(self.describe_shortage(agencies));
+            bail!(self.shortage_error(agencies));
         }
         let mut job = JobSpec::from_query(self.query.clone(), &self.dataset, agencies, DELTA)?;
         let is_asked =
@@ -468,15 +475,15 @@ pub fn format_agency_count(count: usize) -> String {
     if count == 1 { "1 agency".to_owned() } else { format!("{count} agencies") }
 }
 
-/// Builds the message for an unknown table, suggesting a similar name.
-pub(super) fn unknown_table_message(table: &str, catalogue: &[Entry]) -> String {
+/// Builds the error for an unknown table, suggesting a similar name.
+pub(super) fn unknown_table_error(table: &str, catalogue: &[Entry]) -> CodedError {
     let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
     let suggestion =
         nearest(table, names).map(|suggestion| format!("; did you mean {suggestion}?"));
     let suggestion = suggestion.unwrap_or_else(|| ".".to_owned());
-    format!(
+    ErrorCode::UnknownDataset.error(format!(
         "no agency has a dataset {table}{suggestion} `tributary catalogue search` lists the available datasets"
-    )
+    ))
 }
 
 /// The error for a requested accuracy that no permitted noise multiplier achieves.

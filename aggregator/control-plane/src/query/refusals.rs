@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use tributary_daemon::process::ErrorCode;
 use tributary_wire::reasons::{AgencyRefusal, EndReason, RefusalReason};
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 
@@ -59,7 +60,8 @@ impl QueryRefusal {
         let minimum = self.reason.text.rsplit(' ').next().and_then(|word| word.parse().ok());
         match minimum.filter(|minimum: &usize| is_about_size && *minimum > asked) {
             Some(minimum) => OmittedAgency::needing(&self.agency, minimum),
-            None => OmittedAgency::new(&self.agency, self.to_string()),
+            None => OmittedAgency::new(&self.agency, self.to_string())
+                .with_code(ErrorCode::from_refusal(&self.reason)),
         }
     }
 

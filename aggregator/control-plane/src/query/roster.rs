@@ -1,9 +1,11 @@
 //! Narrows the agencies of a prepared query as they turn out to be unable to answer, and reports who is left out.
 
+use tributary_daemon::process::CodedError;
+
 use super::{PreparedQuery, WaitOutcome};
 use crate::planning::forecast::refusing_agencies;
 use crate::planning::selection::{
-    Available, MIN_AGENCIES, NOT_CONNECTED, OmissionCause, OmittedAgency, describe_shortage,
+    Available, MIN_AGENCIES, NOT_CONNECTED, OmissionCause, OmittedAgency, shortage_error,
 };
 
 impl PreparedQuery {
@@ -47,10 +49,7 @@ impl PreparedQuery {
         let (Ok(spec), Ok(plan)) = (self.job(&connected), self.plan(&connected)) else {
             return false;
         };
-        let refusing = refusing_agencies(&spec, &plan, &self.entries_with_limits).into_iter();
-        let refusing = refusing
-            .map(|(name, why)| OmittedAgency::new(&name, format!("it would refuse: {why}")));
-        if self.leave_out(refusing) {
+        if self.leave_out(refusing_agencies(&spec, &plan, &self.entries_with_limits)) {
             return true;
         }
         let demanding = connected.iter().map(|name| self.available(name));
@@ -92,7 +91,7 @@ impl PreparedQuery {
     }
 
     /// Explains that the agencies in `asked` are too few.
-    pub(super) fn describe_shortage(&self, asked: &[String]) -> String {
+    pub(super) fn shortage_error(&self, asked: &[String]) -> CodedError {
         let omissions = self.omissions(asked);
         let mut available: Vec<Available<'_>> =
             asked.iter().map(|name| self.available(name)).collect();
@@ -105,7 +104,7 @@ impl PreparedQuery {
                 OmissionCause::Own | OmissionCause::Untrusted => unavailable.push(omitted.clone()),
             }
         }
-        describe_shortage(&self.dataset, &available, &unavailable)
+        shortage_error(&self.dataset, &available, &unavailable)
     }
 
     fn available<'a>(&'a self, agency: &'a str) -> Available<'a> {

@@ -8,7 +8,7 @@ use tributary_job::query::{Methods, QuerySpec};
 use tributary_sql::{Options, ParsedQuery};
 
 use super::columns::merge_cards;
-use super::prepared::unknown_table_message;
+use super::prepared::unknown_table_error;
 use crate::catalogue::Entry;
 use crate::jobs::omitted_settings::short_list;
 
@@ -109,7 +109,7 @@ pub fn analysis_schema(
         .iter()
         .filter(|entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table))
         .collect();
-    anyhow::ensure!(!entries.is_empty(), unknown_table_message(table, catalogue));
+    anyhow::ensure!(!entries.is_empty(), unknown_table_error(table, catalogue));
     entries.sort_by_key(|entry| entry.report.agency.as_str());
     let cards: Vec<_> =
         entries.into_iter().filter_map(|entry| Some((entry, entry.card.as_ref()?))).collect();

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
+use tributary_daemon::process::ErrorCode;
 use tributary_store::JobState;
 
 use super::refusals::restarted_agency;
@@ -40,12 +41,17 @@ impl WaitOutcome {
             JobState::Done => Ok(Some(Self::Done)),
             JobState::Failed => {
                 if let Some(agency) = restarted_agency(status) {
-                    bail!("no answer: {agency} restarted while the query was waiting: ask again");
+                    bail!(ErrorCode::JobFailed.error(format!(
+                        "no answer: {agency} restarted while the query was waiting: ask again"
+                    )));
                 }
                 let refused = QueryRefusal::from_status(status).map(Self::Refused);
                 let timed_out = || MissingAgencies::from_timeout(status).map(Self::TimedOut);
                 let outcome = refused.or_else(timed_out);
-                outcome.map(Some).with_context(|| format!("no answer: {}", status.reason))
+                let code = status.error_code().unwrap_or(ErrorCode::JobFailed);
+                Ok(Some(
+                    outcome.ok_or_else(|| code.error(format!("no answer: {}", status.reason)))?,
+                ))
             }
             JobState::Waiting | JobState::Training => Ok(MissingAgencies::from_status(status)
                 .filter(|_| has_stopped_waiting)
@@ -59,9 +65,20 @@ impl WaitOutcome {
             Self::Done => Vec::new(),
             Self::Refused(refusal) => vec![refusal.to_omission(asked)],
             Self::Missing(missing) | Self::TimedOut(missing) => {
-                let omit = |agency: &String| OmittedAgency::new(agency, missing.reason.as_str());
+                let omit = |agency: &String| {
+                    OmittedAgency::new(agency, missing.reason.as_str()).with_code(missing.code)
+                };
                 missing.agencies.iter().map(omit).collect()
             }
+        }
+    }
+
+    /// Returns the code of the error for an outcome without an answer.
+    pub fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Done => ErrorCode::Failed,
+            Self::Refused(refusal) => ErrorCode::from_refusal(&refusal.reason),
+            Self::Missing(missing) | Self::TimedOut(missing) => missing.code,
         }
     }
 

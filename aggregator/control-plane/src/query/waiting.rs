@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tributary_daemon::process::ErrorCode;
 use tributary_store::JobState;
 use tributary_wire::reasons::{AgencyRefusal, EndReason, WaitReason};
 use tributary_wire::session::RefusalCode;
@@ -19,6 +20,8 @@ pub struct MissingAgencies {
     pub agencies: Vec<String>,
     /// The reason, for display.
     pub reason: String,
+    /// The code of the error if the job cannot do without them.
+    pub code: ErrorCode,
 }
 
 impl MissingAgencies {
@@ -51,11 +54,15 @@ impl MissingAgencies {
         } else {
             "it did not answer in time, or its data steward has not reviewed the query"
         };
-        Some(Self::new(agencies, why))
+        Some(Self { code: status.error_code()?, ..Self::new(agencies, why) })
     }
 
     fn new(agencies: &[String], why: &str) -> Self {
-        Self { agencies: agencies.to_vec(), reason: why.to_owned() }
+        Self {
+            agencies: agencies.to_vec(),
+            reason: why.to_owned(),
+            code: ErrorCode::TooFewAgencies,
+        }
     }
 }
 

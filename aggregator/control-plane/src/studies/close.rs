@@ -1,5 +1,6 @@
 //! Closes a study early, so that no new job can use it.
 
+use tributary_daemon::process::ErrorCode;
 use tributary_messages::{Diagnostic, note};
 use tributary_store::{JobState, Store};
 
@@ -13,7 +14,8 @@ use crate::view::View;
 /// before the closure, with notes for the user.
 ///
 /// # Errors
-/// [`OperationError::Refused`] if the study has ended or belongs to another user, and any error of [`status`].
+/// [`OperationError::Refused`] if the study has ended, [`OperationError::Denied`] if it belongs to another user, and
+/// any error of [`status`].
 pub async fn close(
     store: &Store,
     hash: &str,
@@ -26,7 +28,7 @@ pub async fn close(
     if study.submitter != submitter && !is_operator(submitter) {
         let problem =
             format!("study {short_hash} belongs to {}: ask that user to close it", study.submitter);
-        return Err(OperationError::Refused(problem));
+        return Err(OperationError::Denied(ErrorCode::NotAuthorised, problem));
     }
     if study.is_over {
         let problem = format!("study {short_hash} has already ended: {}", study.summary());

@@ -18,6 +18,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_daemon::process::ErrorCode;
 use tributary_job::catalogue::{Study, TermsMatch, UnpublishedColumns, fit, study_digest};
 use tributary_messages::{Diagnostic, note};
 use tributary_secagg::Digest;
@@ -409,5 +410,8 @@ impl AgencySnapshot {
 }
 
 fn unknown_study_error(hash: &str) -> OperationError {
-    OperationError::Unknown(format!("no study {hash}; `tributary study list` shows the studies"))
+    OperationError::Unknown(
+        ErrorCode::NotFound,
+        format!("no study {hash}; `tributary study list` shows the studies"),
+    )
 }

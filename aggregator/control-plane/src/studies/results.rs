@@ -1,6 +1,7 @@
 //! Access to the model or answer of a study's job. Agencies approved one researcher's purpose, so other researchers
 //! need their own study.
 
+use tributary_daemon::process::ErrorCode;
 use tributary_store::Store;
 use tributary_transport::{Member, Role};
 
@@ -13,7 +14,7 @@ use crate::view::View;
 /// federation.
 ///
 /// # Errors
-/// [`OperationError::Refused`] for a researcher who does not own the study, or if the stored job cannot be parsed.
+/// [`OperationError::Denied`] for a researcher who does not own the study, or if the stored job cannot be parsed.
 pub async fn check_results(
     store: &Store,
     job: &StoredJob,
@@ -28,9 +29,12 @@ pub async fn check_results(
     if study.submitter == who {
         return Ok(());
     }
-    Err(OperationError::Refused(format!(
-        "job {} belongs to a study of {}, and the agencies have approved only that study's purpose: ask for access \
+    Err(OperationError::Denied(
+        ErrorCode::NotAuthorised,
+        format!(
+            "job {} belongs to a study of {}, and the agencies have approved only that study's purpose: ask for access \
          yourself (`tributary study request`)",
-        job.id, study.submitter
-    )))
+            job.id, study.submitter
+        ),
+    ))
 }

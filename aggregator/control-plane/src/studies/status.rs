@@ -5,6 +5,7 @@
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tributary_daemon::process::ErrorCode;
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, study_digest};
 use tributary_render::{Section, Table};
@@ -76,6 +77,20 @@ pub enum ApprovalState {
     Outdated,
     /// The agency has not joined the study's project, so it has not been offered the study.
     NotJoined,
+}
+
+impl ApprovalState {
+    /// Returns whether the agency has not approved, but still may.
+    pub fn is_undecided(self) -> bool {
+        match self {
+            Self::Away | Self::Unanswered | Self::Waits | Self::NotJoined | Self::Ended => true,
+            Self::Approved
+            | Self::Refused
+            | Self::Terms
+            | Self::UnknownDataset
+            | Self::Outdated => false,
+        }
+    }
 }
 
 /// The value that is stored instead of an answer if an agency's software cannot read the study.
@@ -181,6 +196,18 @@ impl StudyStatus {
                 Some(format!("it has not approved the study ({})", decision.describe()))
             }
             None => Some("the study was not sent to the agency".to_owned()),
+        }
+    }
+
+    /// Returns the error code that goes with [`Self::exclusion_reason`].
+    pub fn exclusion_code(&self, agency: &str) -> ErrorCode {
+        let may_approve = |decision: &AgencyDecision| {
+            decision.agency == agency && decision.standing.is_undecided()
+        };
+        if self.agencies.iter().any(may_approve) {
+            ErrorCode::AwaitingApproval
+        } else {
+            ErrorCode::Refused
         }
     }
 

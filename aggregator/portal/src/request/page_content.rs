@@ -84,11 +84,13 @@ impl From<OperationError> for ErrorPage {
     fn from(error: OperationError) -> Self {
         let text = error.to_string();
         match error {
-            OperationError::Unknown(_) => Self::not_found(&text),
+            OperationError::Unknown(..) => Self::not_found(&text),
             OperationError::Invalid(_) | OperationError::InvalidField { .. } => {
                 Self::new(StatusCode::BAD_REQUEST, "Invalid request", &text)
             }
-            OperationError::Refused(_) => Self::new(StatusCode::CONFLICT, "Request refused", &text),
+            OperationError::Refused(_) | OperationError::Denied(..) => {
+                Self::new(StatusCode::CONFLICT, "Request refused", &text)
+            }
             OperationError::Store(error) => error.into(),
         }
     }

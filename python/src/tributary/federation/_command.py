@@ -15,13 +15,15 @@ class FederationError(RuntimeError):
     """A command or a job has failed. The message is that of the command, or the job's failure reason."""
 
     def __init__(
-        self, message: str, code: int | None = None, job: str | None = None
+        self, message: str, code: int | None = None, job: str | None = None, error_code: str = _program.UNCLASSIFIED
     ) -> None:
         super().__init__(message)
         #: The command's exit code, if a command has failed.
         self.code = code
         #: The identifier of the job, if one is known.
         self.job = job
+        #: The kind of the error, such as ``"budget_exceeded"``, which survives any rewording of the message.
+        self.error_code = error_code
 
 
 class Output(_program.Output):
@@ -82,7 +84,7 @@ def run(
             Display().say(comeback_hint(job["id"]))
         raise
     if output.code:
-        raise FederationError(output.problem(command), output.code, output.last("job").get("id"))
+        raise FederationError(output.problem(command), output.code, output.last("job").get("id"), output.error_code)
     warn(output.warnings)
     return output
 

@@ -107,6 +107,7 @@ class LocalJob(Job):
             "rounds": shown.of or 0,
             "step": shown.status,
             "warnings": output.warnings,
+            **({"error_code": "job_cancelled"} if state == "failed" and (self.folder / CANCELLED).exists() else {}),
         }
 
     def cancel(self) -> None:

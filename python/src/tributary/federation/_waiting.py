@@ -15,6 +15,13 @@ MIN_PAUSE_SECONDS, MAX_PAUSE_SECONDS = 0.1, 10.0
 MAX_OUTAGE_SECONDS = 120.0
 
 
+class WaitTimeoutError(TimeoutError):
+    """A wait has reached its timeout."""
+
+    #: As ``FederationError.error_code``.
+    error_code = "timed_out"
+
+
 def poll(fetch: Callable[[], T], timeout: float | None, subject: str) -> Iterator[T]:
     """Yields what ``fetch`` returns, at growing intervals, until the caller stops.
 
@@ -28,7 +35,7 @@ def poll(fetch: Callable[[], T], timeout: float | None, subject: str) -> Iterato
     while True:
         elapsed = time.monotonic() - started
         if timeout is not None and elapsed >= timeout:
-            raise TimeoutError(
+            raise WaitTimeoutError(
                 f"{subject} after {timeout:g} s. Nothing was cancelled: wait() can be called again"
             )
         pause = min(max(elapsed / 20, MIN_PAUSE_SECONDS), MAX_PAUSE_SECONDS)

@@ -87,7 +87,8 @@ class LocalFederation(Federation):
             if job.id == id:
                 return job
         raise FederationError(
-            f"there is no job {id!r} in {self.jobs_folder}: jobs() lists the training jobs of these files"
+            f"there is no job {id!r} in {self.jobs_folder}: jobs() lists the training jobs of these files",
+            error_code="unknown_job",
         )
 
     def study(self, hash: str) -> Study:
@@ -100,7 +101,8 @@ class LocalFederation(Federation):
                     self.progress,
                 )
         raise FederationError(
-            f"there is no study {hash!r}: local files need no study, and local studies are lost when Python exits"
+            f"there is no study {hash!r}: local files need no study, and local studies are lost when Python exits",
+            error_code="not_found",
         )
 
     def _located(self, options: Mapping[str, Any]) -> dict[str, Any]:

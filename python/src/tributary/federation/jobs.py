@@ -103,7 +103,7 @@ class Job(ABC):
                 shown.close()
         if status["state"] != "done":
             raise FederationError(
-                f"job {self.id} failed: {status['reason']}", job=self.id
+                f"job {self.id} failed: {status['reason']}", job=self.id, error_code=status.get("error_code", "job_failed")
             )
         return status
 

@@ -109,7 +109,8 @@ class Study:
                         or "no agency has its dataset"
                     )
                     raise FederationError(
-                        f"too few agencies can approve study {self.hash[:8]}: {standings}"
+                        f"too few agencies can approve study {self.hash[:8]}: {standings}",
+                        error_code="refused",
                     )
                 if not undecided or (at_least is not None and approved >= at_least):
                     break

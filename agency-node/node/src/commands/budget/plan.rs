@@ -11,6 +11,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use serde::Serialize;
 use tributary_arguments::Output;
+use tributary_daemon::process::ErrorCode;
 use tributary_dp::{Part, SampledNoise, subsampled_gaussian};
 use tributary_job::{Operation, Plan, WrittenJob};
 
@@ -112,9 +113,9 @@ impl PlanArgs {
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
         if forecasts.is_empty() {
             match &self.dataset {
-                Some(name) => bail!(
+                Some(name) => bail!(ErrorCode::UnknownDataset.error(format!(
                     "no dataset {name}; `tributary node dataset list` lists the registered datasets"
-                ),
+                ))),
                 None => bail!("no dataset is registered; see `tributary node dataset add --help`"),
             }
         }

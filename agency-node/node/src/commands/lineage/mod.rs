@@ -7,9 +7,9 @@ mod audit_history;
 
 use std::fmt;
 
-use anyhow::Context;
 use serde::Serialize;
 use tributary_arguments::Output;
+use tributary_daemon::process::ErrorCode;
 use tributary_messages::warning;
 
 use self::audit_history::{JobPeriod, RecordedJob};
@@ -109,11 +109,11 @@ async fn report(dir: &DataDir, prefix: &str) -> anyhow::Result<Report> {
         prefix.to_owned()
     };
     let job = find_recorded_job(&storage, &hash).await?;
-    let job = job.with_context(|| {
-        format!(
+    let job = job.ok_or_else(|| {
+        ErrorCode::UnknownJob.error(format!(
             "no job whose hash begins with {prefix:?} was accepted here; `tributary node study list --all` lists the \
              jobs that were offered"
-        )
+        ))
     })?;
     let datasets = storage.datasets().await?;
     let row = datasets.iter().find(|row| row.name == job.dataset);

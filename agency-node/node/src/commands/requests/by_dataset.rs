@@ -4,6 +4,7 @@
 
 use anyhow::{Context, bail, ensure};
 use tributary_arguments::Wait;
+use tributary_daemon::process::ErrorCode;
 use tributary_daemon::waiting::{Progress, wait_until};
 
 use super::{RequestStatus, studies, texts};
@@ -56,7 +57,9 @@ pub(super) async fn choose(
 async fn pending(context: &CommandContext, dataset: &str) -> anyhow::Result<Vec<RequestStatus>> {
     ensure!(
         context.datasets.iter().any(|row| row.name == dataset),
-        "this node has no dataset {dataset}; `tributary node dataset list` shows its datasets"
+        ErrorCode::UnknownDataset.error(format!(
+            "this node has no dataset {dataset}; `tributary node dataset list` shows its datasets"
+        ))
     );
     let mut found = studies::list(context, false).await?;
     found.retain(|study| study.kind == "study" && study.dataset == dataset && study.is_pending());

@@ -17,6 +17,7 @@ use tributary_control_plane::query::{
     few_agencies_warning, guess_strangers,
 };
 use tributary_control_plane::studies::StudyStatus;
+use tributary_daemon::process::ErrorCode;
 use tributary_daemon::waiting::TimedOut;
 use tributary_job::JobSpec;
 use tributary_messages::{note, say};
@@ -114,10 +115,10 @@ pub(super) async fn run_query(
             Err(error) => return Err(error),
         }
     }
-    bail!(
+    bail!(ErrorCode::Refused.error(format!(
         "no answer: {}: {refusal}. If you know agencies that have pinned each other, name them with --agencies",
         refusal.agency
-    )
+    )))
 }
 
 impl QueryRun<'_> {
@@ -162,8 +163,7 @@ impl QueryRun<'_> {
             let has_removed_agencies = prepared.leave_out_blocking(&outcome);
             ensure!(
                 has_removed_agencies || is_reused_job,
-                "no answer: {}: {why}",
-                agencies.join(", ")
+                outcome.error_code().error(format!("no answer: {}: {why}", agencies.join(", ")))
             );
             // Without that agency, a newcomer that it had not pinned may be able to take part.
             if has_removed_agencies
@@ -237,7 +237,7 @@ impl QueryBackend for Backend<'_> {
     ) -> anyhow::Result<String> {
         ensure!(
             self.client.is_service_running()?,
-            "the service is not running, so no agency can be queried: start it with `tributary aggregator serve`"
+            ErrorCode::AggregatorUnreachable.error("the service is not running, so no agency can be queried: start it with `tributary aggregator serve`")
         );
         report_omitted_agencies(prepared_query, &spec.agencies, &mut self.printed_notes);
         warn_of_few_agencies(spec.agencies.len());
@@ -261,17 +261,17 @@ pub(super) async fn await_answer(
     let status = client.status(job).await?;
     let is_query = status.rounds == 1 || status.name.starts_with("query-");
     ensure!(is_query, "job {job} trains a model: `tributary model export` writes the model");
-    match interruptible(job, wait, poll_until_ended(client, wait, job, None)).await? {
-        WaitOutcome::Done => interruptible(job, wait, fetch_answer(client, job)).await,
-        WaitOutcome::Refused(refused) => bail!("{}: {refused}", refused.agency),
-        WaitOutcome::Missing(missing) | WaitOutcome::TimedOut(missing) => {
-            bail!(
-                "{}: {}. Run the query again to send it to the other agencies",
-                missing.agencies.join(", "),
-                missing.reason
-            )
-        }
-    }
+    let outcome = interruptible(job, wait, poll_until_ended(client, wait, job, None)).await?;
+    let problem = match &outcome {
+        WaitOutcome::Done => return interruptible(job, wait, fetch_answer(client, job)).await,
+        WaitOutcome::Refused(refused) => format!("{}: {refused}", refused.agency),
+        WaitOutcome::Missing(missing) | WaitOutcome::TimedOut(missing) => format!(
+            "{}: {}. Run the query again to send it to the other agencies",
+            missing.agencies.join(", "),
+            missing.reason
+        ),
+    };
+    bail!(outcome.error_code().error(problem))
 }
 
 /// Prints each omitted agency with the reason, unless that note was printed before.

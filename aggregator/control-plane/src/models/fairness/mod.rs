@@ -74,7 +74,7 @@ pub async fn results_visible_to(
     }
     if let Some(member) = member {
         match studies::check_results(store, job, member).await {
-            Err(OperationError::Refused(_)) => return Ok(None),
+            Err(OperationError::Denied(..)) => return Ok(None),
             other => other?,
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
 use serde::{Deserialize, Serialize};
+use tributary_daemon::process::ErrorCode;
 use tributary_job::JobSpec;
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::format_utc_date;
@@ -140,10 +141,13 @@ pub(super) async fn find_uses_of_known(
     let suggestion = nearest(name, names.iter().map(String::as_str));
     let suggestion =
         suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
-    Err(OperationError::Unknown(format!(
-        "{name} is not offered, and no job has ever used it{suggestion} (`tributary catalogue search` lists the \
+    Err(OperationError::Unknown(
+        ErrorCode::UnknownDataset,
+        format!(
+            "{name} is not offered, and no job has ever used it{suggestion} (`tributary catalogue search` lists the \
          available datasets)"
-    )))
+        ),
+    ))
 }
 
 fn only_evaluates(job: &StoredJob) -> bool {

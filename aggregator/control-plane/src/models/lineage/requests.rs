@@ -1,6 +1,7 @@
 //! Answers a user's request for the lineage of a job or a release, or for the uses of a dataset.
 
 use tokio::sync::Semaphore;
+use tributary_daemon::process::ErrorCode;
 use tributary_store::Store;
 use tributary_wire::control::LineageSubject;
 use tributary_wire::limits::MAX_MESSAGE_BYTES;
@@ -32,9 +33,10 @@ pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, Ope
         LineageSubject::JobHash(hash) => {
             let hash = hex::encode(hash);
             let job = find_by_hash(view, &hash).await?.ok_or_else(|| {
-                OperationError::Unknown(format!(
-                    "no job with the hash {hash}: it may have run at another aggregator"
-                ))
+                OperationError::Unknown(
+                    ErrorCode::UnknownJob,
+                    format!("no job with the hash {hash}: it may have run at another aggregator"),
+                )
             })?;
             serde_json::to_string(&load_report(store, job).await?)
         }

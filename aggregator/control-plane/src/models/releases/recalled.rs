@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tributary_daemon::process::ErrorCode;
 use tributary_job::{Job, JobSpec};
 use tributary_store::Store;
 
@@ -11,7 +12,7 @@ use crate::error::OperationError;
 /// Checks that no recalled model is among the weights of `job`, or among the bases of `next`.
 ///
 /// # Errors
-/// [`OperationError::Refused`] with the reason for the recall, and from the store.
+/// [`OperationError::Denied`] with the reason for the recall, and from the store.
 pub async fn check_not_recalled(
     store: &Store,
     job: Option<&Job>,
@@ -23,11 +24,14 @@ pub async fn check_not_recalled(
     hashes
         .extend(next.iter().flat_map(|spec| &spec.base_stages).map(|stage| stage.job_hash.clone()));
     let Some(release) = registry.find_recalled(&hashes) else { return Ok(()) };
-    Err(OperationError::Refused(format!(
-        "choose another model from `tributary model list`: {} is {}",
-        release.address(),
-        release.describe_state()
-    )))
+    Err(OperationError::Denied(
+        ErrorCode::ModelRecalled,
+        format!(
+            "choose another model from `tributary model list`: {} is {}",
+            release.address(),
+            release.describe_state()
+        ),
+    ))
 }
 
 /// Returns the hashes of the jobs that, according to its manifest, a job's weights come from.

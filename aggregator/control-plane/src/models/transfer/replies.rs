@@ -1,9 +1,12 @@
 //! Converts the chunks and the failures of a download to gRPC replies.
 
 use tonic::Status;
+use tributary_daemon::process::ErrorCode;
 use tributary_store::StoreError;
 use tributary_wire::control::FileChunk;
 use tributary_wire::v1;
+
+use crate::error::OperationError;
 
 const LOST_OBJECT: &str = "a stored object of this job is lost: ask an operator to run `tributary aggregator store check`";
 
@@ -13,7 +16,8 @@ pub(crate) fn export_error(error: anyhow::Error) -> Status {
         tracing::error!("an export failed: {error:#}");
         return Status::failed_precondition(LOST_OBJECT);
     }
-    Status::failed_precondition(format!("{error:#}"))
+    let code = error.downcast_ref().map_or(ErrorCode::Failed, OperationError::code);
+    OperationError::Denied(code, format!("{error:#}")).into()
 }
 
 /// Converts the next chunk of a download, or the failure to read it.

@@ -11,6 +11,7 @@ mod unpinned;
 
 use std::collections::BTreeMap;
 
+use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_drafting::{
     Ask, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, classifies_pictures,
     default_delta, draft_job, sanitise_name,
@@ -102,9 +103,27 @@ fn offering<'a>(entries: &'a [Entry], name: &str) -> Result<Vec<&'a Entry>, Stri
 ///
 /// # Errors
 /// If no agency offers the dataset.
-pub fn offered_columns(entries: &[Entry], name: &str) -> Result<Vec<String>, String> {
-    let cards = offering(entries, name)?.into_iter().filter_map(|entry| entry.card.as_ref());
+pub fn offered_columns(entries: &[Entry], name: &str) -> Result<Vec<String>, CodedError> {
+    let offering = offering(entries, name).map_err(|text| ErrorCode::UnknownDataset.error(text))?;
+    let cards = offering.into_iter().filter_map(|entry| entry.card.as_ref());
     Ok(cards.flat_map(|card| card.columns.keys().cloned()).collect())
+}
+
+/// Returns the code of a failed draft, which says whether the request names a dataset or a column that no agency offers.
+pub fn failure_code(request: &DraftRequest, entries: &[Entry]) -> ErrorCode {
+    let columns = match offered_columns(entries, &request.dataset) {
+        Ok(columns) => columns,
+        Err(error) => return error.code,
+    };
+    let options = with_kind_from_cards(request, entries).options;
+    let mut named = options
+        .targets()
+        .chain(&options.text)
+        .chain(&options.keep)
+        .chain(&options.ignore)
+        .chain(&options.category);
+    let is_unknown = |name: &String| !columns.iter().any(|known| known.eq_ignore_ascii_case(name));
+    if named.any(is_unknown) { ErrorCode::UnknownColumn } else { ErrorCode::Failed }
 }
 
 /// The part of a job file that does not depend on its model.

@@ -8,6 +8,7 @@ mod spending;
 #[cfg(test)]
 mod tests;
 
+use tributary_daemon::process::ErrorCode;
 use tributary_dp::Unit;
 use tributary_job::catalogue::{Budget, Limits};
 use tributary_job::period::{self, Period};
@@ -17,6 +18,7 @@ use self::cost::{ComposedCost, CostCalculator};
 pub use self::spending::Spending;
 use crate::catalogue::Entry;
 use crate::jobs::omitted_settings::short_list;
+use crate::planning::selection::OmittedAgency;
 
 /// The budget that is assumed where an agency publishes none: the default of `dataset add`.
 const DEFAULT_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: None };
@@ -123,18 +125,39 @@ pub fn format_findings<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<S
     groups.map(|(text, agencies)| format!("at {}: {text}", short_list(&agencies))).collect()
 }
 
+/// Returns the code of the error for a job with these findings and `other_refusals`. The budget is the cause only if
+/// nothing else is certain to stop the job.
+pub fn refusal_code<'a>(
+    findings: impl IntoIterator<Item = &'a Finding>,
+    other_refusals: &[String],
+) -> ErrorCode {
+    let mut certain = findings.into_iter().filter(|finding| finding.is_certain);
+    let is_about_cost = |finding: &Finding| {
+        finding.epsilon_factor.is_some() || finding.limit == Some("max_epsilon_per_job")
+    };
+    if other_refusals.is_empty() && certain.all(is_about_cost) {
+        ErrorCode::BudgetExceeded
+    } else {
+        ErrorCode::Refused
+    }
+}
+
 /// Returns the agencies whose published limits refuse a job, each with the reason. If any agency refuses for a reason
 /// other than its budget, only such refusals are returned, because they do not change as budgets are spent. A job with
 /// too few agencies is not counted as refused.
-pub fn refusing_agencies(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, String)> {
+pub fn refusing_agencies(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<OmittedAgency> {
     let mut found = findings(spec, plan, entries, &[]);
     found.retain(|finding| finding.is_certain && !finding.needs_more_agencies);
     if found.iter().any(|finding| finding.epsilon_factor.is_none()) {
         found.retain(|finding| finding.epsilon_factor.is_none());
     }
-    let pairs = found.into_iter().map(|finding| (finding.agency, finding.text));
-    let by_agency = crate::studies::catalogue_text::group_by_key(pairs).into_iter();
-    by_agency.map(|(agency, texts)| (agency, texts.join("; "))).collect()
+    let pairs = found.iter().map(|finding| (finding.agency.as_str(), finding));
+    let omit = |(agency, own): (&str, Vec<&Finding>)| {
+        let texts: Vec<&str> = own.iter().map(|finding| finding.text.as_str()).collect();
+        OmittedAgency::new(agency, format!("it would refuse: {}", texts.join("; ")))
+            .with_code(refusal_code(own, &[]))
+    };
+    crate::studies::catalogue_text::group_by_key(pairs).into_iter().map(omit).collect()
 }
 
 impl Finding {

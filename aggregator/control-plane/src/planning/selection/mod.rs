@@ -11,12 +11,13 @@ mod tests;
 use std::fmt;
 
 use serde::Serialize;
+use tributary_daemon::process::ErrorCode;
 use tributary_job::period::Period;
 use tributary_settings::nearest::nearest;
 
 use crate::catalogue::Entry;
 pub use group::outside_largest_group;
-pub use shortage::{Available, MIN_AGENCIES, describe_shortage, has_shortage};
+pub use shortage::{Available, MIN_AGENCIES, describe_shortage, has_shortage, shortage_error};
 
 /// The reason for leaving out an agency whose node has no session.
 pub const NOT_CONNECTED: &str = "it is not connected";
@@ -42,6 +43,9 @@ pub struct OmittedAgency {
     /// Whether the omission depends on the other agencies.
     #[serde(skip)]
     pub cause: OmissionCause,
+    /// The code of the error if too many agencies are left out for this reason.
+    #[serde(skip)]
+    pub code: ErrorCode,
 }
 
 /// What would have to change for an agency to take part.
@@ -123,7 +127,18 @@ pub fn candidate_entries(
 impl OmittedAgency {
     /// Leaves out an agency for a reason of its own.
     pub fn new(agency: &str, reason: impl Into<String>) -> Self {
-        Self { agency: agency.to_owned(), reason: reason.into(), cause: OmissionCause::Own }
+        Self {
+            agency: agency.to_owned(),
+            reason: reason.into(),
+            cause: OmissionCause::Own,
+            code: ErrorCode::TooFewAgencies,
+        }
+    }
+
+    /// Gives the omission a more specific code.
+    #[must_use]
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        Self { code, ..self }
     }
 
     /// Leaves out an agency whose policy requires sums over more agencies than are available.

@@ -2,6 +2,8 @@
 //!
 //! An agency that refuses only because the others are too few counts as available, and is not named.
 
+use tributary_daemon::process::{CodedError, ErrorCode};
+
 use super::OmittedAgency;
 use crate::catalogue::Entry;
 
@@ -51,6 +53,28 @@ pub fn describe_shortage(
         if count == 1 { "is" } else { "are" },
         lines.join("\n  ")
     )
+}
+
+/// Returns [`describe_shortage`] as an error. Its code is that of an obstacle without which enough agencies would be
+/// available, such as their budgets.
+pub fn shortage_error(
+    dataset: &str,
+    available: &[Available<'_>],
+    unavailable: &[OmittedAgency],
+) -> CodedError {
+    let is_decisive = |code: &ErrorCode| {
+        let affected = unavailable.iter().filter(|one| one.code == *code);
+        let affected =
+            affected.map(|one| Available { agency: &one.agency, min_agencies: MIN_AGENCIES });
+        *code != ErrorCode::TooFewAgencies
+            && !has_shortage(&Vec::from_iter(affected.chain(available.iter().copied())))
+    };
+    let code = unavailable.iter().map(|one| one.code).find(is_decisive);
+    code.unwrap_or(ErrorCode::TooFewAgencies).error(describe_shortage(
+        dataset,
+        available,
+        unavailable,
+    ))
 }
 
 /// Removes the agencies whose minimum the others cannot meet until the rest are satisfied. If too few remain, returns

@@ -104,3 +104,26 @@ fn a_shortage_names_only_the_agencies_that_cannot_take_part() {
     assert!(!has_shortage(&available(&[3, 3, 3, 20])) && !has_shortage(&available(&[5; 5])));
     assert!(has_shortage(&available(&[3, 3])) && has_shortage(&available(&[4, 4, 4, 20])));
 }
+
+#[test]
+fn a_shortage_has_the_code_of_the_obstacle_that_decides() {
+    use ErrorCode::{AwaitingApproval, BudgetExceeded, TooFewAgencies};
+    let code = |codes: &[ErrorCode]| {
+        let omitted = codes.iter().map(|code| OmittedAgency::new("b", "why").with_code(*code));
+        shortage_error(
+            "visits",
+            &[Available { agency: "a", min_agencies: 3 }],
+            &Vec::from_iter(omitted),
+        )
+        .code
+    };
+    assert_eq!(
+        code(&[TooFewAgencies, AwaitingApproval, BudgetExceeded, BudgetExceeded]),
+        BudgetExceeded
+    );
+    assert_eq!(
+        code(&[AwaitingApproval, BudgetExceeded]),
+        TooFewAgencies,
+        "neither remedy is enough"
+    );
+}

@@ -113,7 +113,7 @@ pub async fn submit(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect
             match cancel_request.await {
                 // Only an operator may cancel another user's job. If the cancellation is refused, the earlier job is
                 // left unchanged.
-                Ok(()) | Err(OperationError::Refused(_)) => {}
+                Ok(()) | Err(OperationError::Refused(_) | OperationError::Denied(..)) => {}
                 Err(error) => return Err(error.into()),
             }
         }

@@ -1,4 +1,6 @@
-//! The asynchronous runtime of a daemon, and the signals that it handles.
+//! The asynchronous runtime of a daemon, the error with which it ends, and the signals that it handles.
+
+mod error_code;
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -7,11 +9,13 @@ use tokio::runtime::Builder;
 use tributary_messages::error;
 use tributary_process::format_error_chain;
 
+pub use self::error_code::{Classifier, CodedError, ErrorCode};
 use crate::waiting::{EXIT_TIMED_OUT, TimedOut};
 
-/// Runs the future `command` on a new Tokio runtime, and prints any error with its chain of causes.
+/// Runs the future `command` on a new Tokio runtime, and prints any error with its code and its chain of causes.
 pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     runtime: &mut Builder,
+    classify: Classifier,
     command: impl Future<Output = Result<(), E>>,
 ) -> ExitCode {
     if let Err(error) = crate::fips::check_build() {
@@ -28,13 +32,13 @@ pub fn run<E: AsRef<dyn Error + Send + Sync>>(
     match runtime.block_on(command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let (code, exit) = if TimedOut::is_cause_of(error.as_ref()) {
-                ("timed_out", ExitCode::from(EXIT_TIMED_OUT))
+            let code = ErrorCode::from_chain(error.as_ref(), classify);
+            error!(code.name(), "{}", format_error_chain(error.as_ref())).emit();
+            if TimedOut::is_cause_of(error.as_ref()) {
+                ExitCode::from(EXIT_TIMED_OUT)
             } else {
-                ("failed", ExitCode::FAILURE)
-            };
-            error!(code, "{}", format_error_chain(error.as_ref())).emit();
-            exit
+                ExitCode::FAILURE
+            }
         }
     }
 }
