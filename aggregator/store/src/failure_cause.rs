@@ -1,5 +1,7 @@
 //! Classifies database failures, to determine whether a retry can help and what to advise the operator.
 
+use tributary_daemon::database::space;
+
 /// The cause of a store failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailureCause {
@@ -24,16 +26,21 @@ pub enum FailureCause {
 impl FailureCause {
     /// Classifies an SQLite error.
     pub(crate) fn from_sqlite(error: &sqlx::Error) -> Self {
+        if space::is_disk_full(error) {
+            return Self::Full;
+        }
         let error = match error {
             sqlx::Error::Database(error) => error,
             sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => return Self::Busy,
+            sqlx::Error::Io(io) if io.kind() == std::io::ErrorKind::ResourceBusy => {
+                return Self::Busy;
+            }
             sqlx::Error::Io(_) => return Self::Io,
             _ => return Self::Operation,
         };
-        // The low byte is the primary result code (https://www.sqlite.org/rescode.html): 13 is FULL; 3, 8 and 14 are
-        // PERM, READONLY and CANTOPEN; 10 is IOERR; 11 and 26 are CORRUPT and NOTADB.
+        // The low byte is the primary result code (https://www.sqlite.org/rescode.html): 3, 8 and 14 are PERM,
+        // READONLY and CANTOPEN; 10 is IOERR; 11 and 26 are CORRUPT and NOTADB.
         match error.code().and_then(|code| code.parse::<u32>().ok()).map(|code| code & 0xff) {
-            Some(13) => Self::Full,
             Some(3 | 8 | 14) => Self::ReadOnly,
             Some(10) => Self::Io,
             // BUSY, LOCKED, NOMEM, INTERRUPT and PROTOCOL (a locking race): the operation itself is not at fault.

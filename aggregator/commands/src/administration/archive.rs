@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
 use tributary_arguments::SharedOption as _;
 use tributary_control_plane::audit::Actor;
 use tributary_control_plane::data_dir::DataDir;
@@ -13,11 +13,13 @@ use tributary_control_plane::models::archive;
 use tributary_control_plane::models::prune::PrunableSums;
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
-use tributary_messages::{say, warning};
+use tributary_daemon::process::ErrorCode;
+use tributary_messages::{note, say};
 use tributary_store::Store;
 use tributary_value::calendar::SECONDS_PER_DAY;
 
 use super::format_count;
+use crate::error_codes::code_of;
 use crate::target::TargetArgs;
 
 #[derive(Debug, clap::Args)]
@@ -95,7 +97,7 @@ impl Selection {
 impl Prune {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         let (store, actor) = open_store(target).await?;
-        let (mut pruned, mut failed) = (0, 0);
+        let (mut pruned, mut failures) = (0, Vec::new());
         for id in self.selection.select(&store).await? {
             let job = job_names::find_by_id(&View::unrestricted(&store), &id).await?;
             if self.selection.older_than.is_some() && archive::check_archivable(&job).is_err() {
@@ -109,19 +111,16 @@ impl Prune {
                 }
                 Err(error) => {
                     say!("cannot prune job {id}: {error:#}");
-                    failed += 1;
+                    failures.push(code_of(&error));
                 }
             }
         }
         if self.plan {
             println!("{} would be pruned; nothing was changed", format_count(pruned, "job"));
         } else {
-            compact(&store).await;
             println!("{} pruned; the models stay available", format_count(pruned, "job"));
         }
-        store.close().await;
-        ensure!(failed == 0, "{} could not be pruned", format_count(failed, "job"));
-        Ok(())
+        finish(&store, self.plan, &failures, "pruned").await
     }
 
     /// Returns the size of the job's prunable sums in bytes.
@@ -139,21 +138,37 @@ impl Prune {
     }
 }
 
-/// Shrinks the database. A failure loses nothing, because new jobs reuse the space.
-async fn compact(store: &Store) {
-    if let Err(error) = store.compact().await {
-        warning!(
+/// Shrinks the database unless the command only plans, and closes it. `failures` has the code of each job that could
+/// not be `verb`.
+async fn finish(
+    store: &Store,
+    is_plan: bool,
+    failures: &[ErrorCode],
+    verb: &str,
+) -> anyhow::Result<()> {
+    let compacted = if is_plan { Ok(0) } else { store.compact().await };
+    store.close().await;
+    if let Some(code) = failures.first() {
+        bail!(code.error(format!("{} could not be {verb}", format_count(failures.len(), "job"))));
+    }
+    let unused =
+        compacted.context("the database file was not shrunk; `tributary job prune` tries again")?;
+    if unused > 0 {
+        note!(
             "database_size",
-            "the database file keeps its size until the next `tributary job prune`: {error}"
+            "{:.1} MB in the database file are free for new jobs. The file shrinks at the first `tributary job prune` \
+             for which the disk has room for two copies of the remaining data",
+            unused as f64 / 1e6
         )
         .emit();
     }
+    Ok(())
 }
 
 impl Archive {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         let (store, actor) = open_store(target).await?;
-        let (mut archived, mut failed) = (BTreeSet::new(), 0);
+        let (mut archived, mut failures) = (BTreeSet::new(), Vec::new());
         for id in self.selection.select(&store).await? {
             let job = job_names::find_by_id(&View::unrestricted(&store), &id).await?;
             if self.selection.older_than.is_some() && archive::check_archivable(&job).is_err() {
@@ -168,21 +183,17 @@ impl Archive {
                      first"
                 );
                 // Skipping the job counts as a failure only if the user named it explicitly.
-                failed += usize::from(self.selection.older_than.is_none());
+                failures.extend(self.selection.older_than.is_none().then_some(ErrorCode::Failed));
                 continue;
             }
             match self.archive_one(&store, &job, &actor).await {
                 Ok(()) => drop(archived.insert(id)),
                 Err(error) => {
                     say!("cannot archive job {id}: {error:#}");
-                    failed += 1;
+                    failures.push(code_of(&error));
                 }
             }
         }
-        if !self.plan && !archived.is_empty() {
-            compact(&store).await;
-        }
-        store.close().await;
         if self.plan {
             println!(
                 "{} would be archived; nothing was changed",
@@ -198,8 +209,7 @@ impl Archive {
                 );
             }
         }
-        ensure!(failed == 0, "{} could not be archived", format_count(failed, "job"));
-        Ok(())
+        finish(&store, self.plan, &failures, "archived").await
     }
 
     async fn archive_one(

@@ -93,12 +93,15 @@ pub async fn archive(
         .and_then(|()| sync_tree(&folder))
         .and_then(|()| tributary_files::sync_folder(out))
         .with_context(|| format!("writing {}", folder.display()))?;
+    // Uploads of the model must still be recognised when it has left the store.
+    Box::pin(super::tensors::load_fingerprint(store, job)).await?;
     let json = serde_json::to_string(&summary)?;
     let is_removed = store.archive_job(&job.id, job_log_length, &json, summary.at).await?;
     ensure!(is_removed, "the job changed while it was being archived: try again");
     let head = summary.head.map(|head| format!("{}:{}", head.length, head.hash));
     let event = AuditEvent::JobArchived { job: job.id.clone(), folder: summary.folder, head };
     actor.log_event(store, event).await?;
+    store.clear_archived(&job.id).await?;
     Ok(ArchivedJob { folder, defect })
 }
 
@@ -152,6 +155,8 @@ pub async fn unarchive(
         check_not_archived(&parent_job)
             .context("the job whose model this one continues must be restored first")?;
     }
+    let term =
+        store.clear_archived(id).await?.with_context(|| format!("job {id} is not archived"))?;
     if let Some(manifest) = &job.manifest {
         let head =
             summary.head.context("the job's evidence was incomplete when it was archived")?;
@@ -168,7 +173,6 @@ pub async fn unarchive(
             "{} is not the archived evidence of job {id}",
             folder.display()
         );
-        ensure!(store.begin_unarchive(id).await?, "job {id} is not archived");
         if replay.job.spec().model.tensor_file().is_some() {
             let tensors = evidence_dir.read_tensors()?;
             tensor_file::check(&replay.job.spec().model, &tensors)?;
@@ -185,7 +189,10 @@ pub async fn unarchive(
         let certified = final_state(&replay)?;
         store.commit(id, &Commit { log_entries: job_log, certified, ..Commit::default() }).await?;
     }
-    store.finish_unarchive(id).await?;
+    ensure!(
+        store.finish_unarchive(id, term).await?,
+        "another command has cleared job {id} meanwhile: try again"
+    );
     Ok(actor.log_event(store, AuditEvent::JobUnarchived { job: id.clone() }).await?)
 }
 

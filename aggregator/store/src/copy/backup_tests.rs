@@ -81,6 +81,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             let first = store.snapshot_since(&file("first"), Some(&base)).await.unwrap();
 
             assert!(store.archive_job("archived", 3, "{}", 5).await.unwrap());
+            store.clear_archived("archived").await.unwrap();
             train(&store, "running", 12..13).await;
             store.admit_person("researcher/ada", 1).await.unwrap();
             let second = store.snapshot_since(&file("second"), Some(&first)).await.unwrap();

@@ -1,5 +1,7 @@
 //! Prunes published sums. A pruned sum keeps its row without any bytes, so that its round still counts as certified.
 
+use tributary_daemon::database::space;
+
 use crate::Store;
 use crate::model::StoreError;
 use crate::sql::{Pool, query, query_scalar};
@@ -19,7 +21,8 @@ impl Store {
             let delete = query(format!("DELETE FROM {table} WHERE job = $1 AND what = $2"));
             delete.bind(job).bind(LargeValue::Sum(round).name()).execute(&mut tx).await?;
         }
-        tx.commit().await
+        tx.commit().await?;
+        self.recycle_log().await
     }
 
     /// Returns the rounds whose sums are pruned, in order.
@@ -30,13 +33,23 @@ impl Store {
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Returns the unused space of an SQLite file to the file system. Writers wait while the remaining data are
-    /// rewritten. PostgreSQL reclaims space by itself.
-    pub async fn compact(&self) -> Result<(), StoreError> {
-        if matches!(self.pool, Pool::Sqlite(_)) {
-            for statement in ["VACUUM", "PRAGMA wal_checkpoint(TRUNCATE)"] {
-                query(statement).execute(&self.pool).await?;
-            }
+    /// Completes any interrupted archiving, and returns the unused space of an SQLite file to the file system.
+    /// PostgreSQL reclaims space by itself.
+    ///
+    /// A file without incremental vacuuming is converted, if its disk has the room. Otherwise it keeps its unused bytes
+    /// for new jobs, and their number is returned.
+    pub async fn compact(&self) -> Result<u64, StoreError> {
+        self.clear_all_archived().await?;
+        let Pool::Sqlite(pool) = &self.pool else { return Ok(0) };
+        let unused = space::reclaim(pool).await?;
+        Ok(if unused > 0 && space::rewrite_if_room(pool, &self.folder).await? { 0 } else { unused })
+    }
+
+    /// Lets SQLite's next write start at the beginning of the write-ahead log, so that a series of deletions needs no
+    /// more space than one.
+    pub(super) async fn recycle_log(&self) -> Result<(), StoreError> {
+        if !self.is_shared() {
+            query("PRAGMA wal_checkpoint(PASSIVE)").execute(&self.pool).await?;
         }
         Ok(())
     }
@@ -55,7 +68,7 @@ mod tests {
         }
         assert!(store.pruned_rounds("a").await.unwrap().is_empty());
         store.prune_sum("a", 1).await.unwrap();
-        store.compact().await.unwrap();
+        assert_eq!(store.compact().await.unwrap(), 0);
     }
 
     #[tokio::test]

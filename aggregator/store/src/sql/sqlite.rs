@@ -11,6 +11,7 @@ use sqlx::sqlite::{
     SqliteRow, SqliteSynchronous,
 };
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as _};
+use tributary_daemon::database::space;
 
 use super::{Row, Statement, StatementResult, Value};
 
@@ -19,8 +20,7 @@ use super::{Row, Statement, StatementResult, Value};
 const BUSY_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) fn options(path: &Path) -> SqliteConnectOptions {
-    SqliteConnectOptions::new()
-        .filename(path)
+    space::vacuum_incrementally_if_new(SqliteConnectOptions::new().filename(path))
         .create_if_missing(true)
         .journal_mode(SqliteJournalMode::Wal)
         .synchronous(SqliteSynchronous::Full)

@@ -1,7 +1,8 @@
-//! SQLite helpers shared by the daemons: schema migrations, large values and consistent copies. The helpers require
-//! only one table in a daemon's schema: `piece`, which holds all but the first piece of each large value.
+//! SQLite helpers shared by the daemons: schema migrations, large values, free space and consistent copies. They
+//! require only one table in a daemon's schema: `piece`, which holds all but the first piece of each large value.
 
 pub mod pieces;
+pub mod space;
 
 use std::path::Path;
 

@@ -165,6 +165,7 @@ impl Storage {
             .journal_mode(SqliteJournalMode::Wal)
             .synchronous(SqliteSynchronous::Full)
             .busy_timeout(Duration::from_secs(20));
+        let options = database::space::vacuum_incrementally_if_new(options);
         // Keep one permanent connection, because SQLite's change counter, `PRAGMA data_version`, is only comparable
         // within a connection.
         let pool =
@@ -195,6 +196,15 @@ impl Storage {
     /// The data directory.
     pub fn dir(&self) -> &Path {
         self.ledger_head.path().parent().unwrap_or(Path::new("."))
+    }
+
+    /// Returns the space of deleted values to the file system, or keeps it for new values if the database was created
+    /// without incremental vacuuming.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn reclaim_space(&self) -> Result<(), StorageError> {
+        Ok(database::space::reclaim(&self.pool).await.map(drop)?)
     }
 
     /// Checkpoints the write-ahead log and closes the database.
