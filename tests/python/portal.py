@@ -30,9 +30,9 @@ SHORT_JOB = pathlib.Path(__file__).parents[2] / "simulations/scenarios/demo/port
 
 # The sections that each role has, and how pages answer that are not for all.
 SECTIONS = {
-    "researcher/joe": ["Catalogue", "Run query", "Train", "Projects", "Studies", "Jobs", "Notifications"],
-    "operator/bob": ["Catalogue", "Run query", "Train", "Projects", "Studies", "Jobs", "Notifications", "Operations"],
-    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs"],
+    "researcher/joe": ["Catalogue", "Run query", "Train", "Projects", "Studies", "Jobs", "Models", "Notifications"],
+    "operator/bob": ["Catalogue", "Run query", "Train", "Projects", "Studies", "Jobs", "Models", "Notifications", "Operations"],
+    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs", "Models"],
 }
 FOR_SOME = ["/ask", "/studies/new", "/models/{job}/model-card.json", "/models/{job}/release.tar"]
 EVERYWHERE = ["/catalogue", "/catalogue/b6/flights", "/studies", "/jobs", "/jobs/{job}", "/models/{job}"]

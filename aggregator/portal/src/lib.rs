@@ -38,7 +38,7 @@ use tributary_store::{Store, StoreError};
 use tributary_transport::{Fingerprint, RevocationList};
 
 use organisation::Organisation;
-use pages::training;
+use pages::{models, training};
 use request::sessions::{self, SessionUser, Sessions};
 
 /// Maximum number of concurrent downloads of signed releases. Each is held in memory until it is sent.
@@ -218,7 +218,9 @@ fn router(portal: Arc<Portal>) -> Router {
             get(pages::notifications::page).post(pages::notifications::change),
         )
         .route(pages::operations::PATH, get(pages::operations::page))
-        .route("/models", get(pages::jobs::model::list))
+        .route(models::PATH, get(models::page))
+        .route(models::promote::ROUTE, get(models::promote::page).post(models::promote::promote))
+        .route(models::recall::ROUTE, get(models::recall::page).post(models::recall::recall))
         .route("/models/{job}", get(pages::jobs::model::page))
         .route("/models/{job}/release.tar", get(pages::jobs::model::release).head(reject_head))
         .route("/models/{job}/{*file}", get(pages::jobs::model::file).head(reject_head))

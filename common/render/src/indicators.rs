@@ -26,6 +26,8 @@ pub enum Tone {
     Success,
     /// Waiting for an action.
     Waiting,
+    /// Ended before it was complete.
+    Incomplete,
     /// Failed.
     Failure,
 }
@@ -62,6 +64,7 @@ pub fn badge(tone: Tone, text: &str) -> Markup {
         Tone::Busy => "badge busy",
         Tone::Success => "badge good",
         Tone::Waiting => "badge waits",
+        Tone::Incomplete => "badge partial",
         Tone::Failure => "badge bad",
     };
     html! { span class=(class) { (text) } }

@@ -2,6 +2,7 @@
 
 mod browser;
 mod desk;
+mod models;
 mod portal;
 mod sign_in;
 mod walk;

@@ -15,6 +15,8 @@ pub struct Figure {
     pub value: f64,
     /// The ends of the 95 % interval, if there is one.
     pub interval: Option<(f64, f64)>,
+    /// Without an interval, the 95 % bound on the noise in the difference from the baseline.
+    pub margin: Option<f64>,
     /// What a trivial or untrained model achieves, if that is known.
     pub baseline: Option<Baseline>,
 }
@@ -83,7 +85,9 @@ impl Metric {
 /// Returns the figures of the released model if its card is given, and otherwise those of the latest evaluation.
 pub fn figures(evaluations: &[EvaluationPoint], card: Option<&ModelCard>) -> Vec<Figure> {
     let quality = card.and_then(|card| card.quality.as_ref());
-    if let Some(quality) = quality.filter(|quality| !quality.base.is_empty()) {
+    if let Some(quality) =
+        quality.filter(|quality| quality.counted.is_some() && !quality.base.is_empty())
+    {
         return against_base(quality);
     }
     // The released model need not be the last one, and an earlier evaluation says nothing about it.
@@ -95,7 +99,7 @@ pub fn figures(evaluations: &[EvaluationPoint], card: Option<&ModelCard>) -> Vec
         let Interval { value, low, high } =
             measured.find_map(|point| (metric.select)(point.measured.as_ref()?))?;
         let (name, baseline) = (metric.name.to_owned(), metric.baseline);
-        Some(Figure { name, value, interval: Some((low, high)), baseline })
+        Some(Figure { name, value, interval: Some((low, high)), margin: None, baseline })
     });
     main.into_iter().chain(card.and_then(against_constant)).collect()
 }
@@ -107,7 +111,7 @@ fn against_base(quality: &Quality) -> Vec<Figure> {
         let Interval { value, low, high } = figure.interval;
         let baseline = Some(Baseline { value: base.base.value, source: "before tuning" });
         let name = base.name.replace('_', " ");
-        Some(Figure { name, value, interval: Some((low, high)), baseline })
+        Some(Figure { name, value, interval: Some((low, high)), margin: None, baseline })
     });
     figures.collect()
 }
@@ -119,10 +123,19 @@ fn against_constant(card: &ModelCard) -> Option<Figure> {
         PredictionKind::TopClass => "for equal probabilities of all classes",
         _ => "for a constant prediction",
     };
+    // The card's figure of the same loss has an interval. Its name and its unit depend on the kind of model.
+    let mut intervals =
+        card.quality.iter().flat_map(|quality| &quality.figures).map(|figure| figure.interval);
+    let is_same = |interval: &Interval| {
+        (interval.value - measured.loss.model).abs() <= 1e-6 * interval.value.abs()
+    };
+    let margin = measured.loss.margin;
+    let interval = intervals.find(is_same).map(|interval| (interval.low, interval.high));
     Some(Figure {
         name: format!("{} (lower is better)", calibration::loss_name(measured.kind)),
         value: measured.loss.model,
-        interval: None,
+        interval,
+        margin: (interval.is_none() && margin > 0.0).then_some(margin),
         baseline: Some(Baseline { value: measured.loss.constant, source }),
     })
 }
@@ -150,6 +163,7 @@ mod tests {
             name: "AUC".to_owned(),
             value: 0.75,
             interval: Some((0.5, 1.0)),
+            margin: None,
             baseline: Some(Baseline { value: 0.5, source: "by chance" }),
         };
         let evaluations = [point(1, Some(0.6)), point(2, Some(0.75)), point(3, None)];

@@ -10,8 +10,10 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::identity::agencies;
 use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
+use tributary_control_plane::models::releases;
 use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::studies::{self, StudyStatus};
+use tributary_model_files::release_list::Release;
 use tributary_store::{JobState, Store, StoredWithdrawal};
 use tributary_transport::{Member, Role};
 use tributary_wire::control::AgencyReport;
@@ -33,8 +35,8 @@ pub struct Overview {
     pub waiting: JobMatches,
     /// The number of other users' waiting or running jobs that are not listed.
     pub other_open_jobs: usize,
-    /// The most recently submitted jobs that are done or have failed, each with a short title if it is a query.
-    pub finished: Vec<(JobStatus, Option<String>)>,
+    /// The most recently submitted jobs that are done or have failed.
+    pub finished: Vec<(JobStatus, Product)>,
     /// Studies, the newest first.
     pub studies: Vec<StudyStatus>,
     /// The projects that have not ended and of which the user is a member. Operators get all projects that have not
@@ -46,6 +48,17 @@ pub struct Overview {
     pub agencies: Option<Vec<(AgencyReport, bool)>>,
     /// Datasets that were withdrawn.
     pub withdrawals: Vec<StoredWithdrawal>,
+}
+
+/// What an ended job has produced, or would have.
+#[derive(Debug)]
+pub enum Product {
+    /// The answer to the query with this short title.
+    Answer(String),
+    /// The scores of an existing model.
+    Evaluation,
+    /// A model, with its release if it has one.
+    Model(Option<Box<Release>>),
 }
 
 impl Overview {
@@ -79,14 +92,28 @@ impl Overview {
             .map(|matching| JobMatches { jobs: Vec::new(), matching, total: all.len() });
         let others =
             jobs_matching("open", "").len().saturating_sub(running.matching + waiting.matching);
+        let releases = Box::pin(releases::list(view, None, "")).await?;
         let mut finished = Vec::new();
         for (status, job) in job_list::with_statuses(view, &shown).await? {
             match status.state {
                 JobState::Training => running.jobs.push(status),
                 JobState::Waiting => waiting.jobs.push(status),
                 JobState::Done | JobState::Failed => {
-                    let query = job.spec().ok().and_then(|spec| spec.query.as_ref());
-                    finished.push((status, query.map(charts::title)));
+                    let spec = job.spec().ok();
+                    let product = if let Some(query) = spec.and_then(|spec| spec.query.as_ref()) {
+                        Product::Answer(charts::title(query))
+                    } else if spec.is_some_and(|spec| spec.only_evaluates()) {
+                        Product::Evaluation
+                    } else {
+                        Product::Model(
+                            releases
+                                .iter()
+                                .find(|release| release.job == job.id)
+                                .cloned()
+                                .map(Box::new),
+                        )
+                    };
+                    finished.push((status, product));
                 }
             }
         }

@@ -37,7 +37,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
         (home_items::pending_studies(&overview), home_items::recent_changes(&overview, now));
     let Overview { running, waiting, finished, other_open_jobs: others, .. } = &overview;
     let finished: Vec<Item> =
-        finished.iter().map(|(job, query_title)| Item::job(job, query_title.as_deref())).collect();
+        finished.iter().map(|(job, product)| Item::job(job, Some(product))).collect();
     let owner_suffix = if overview.owner.is_some() { " of yours" } else { "" };
     let main = html! {
         (summary_tiles(&overview, undecided.len()))

@@ -7,11 +7,12 @@ use tributary_control_plane::jobs::status::JobStatus;
 use tributary_control_plane::projects::ProjectStatus;
 use tributary_control_plane::studies::{ApprovalState, StudyStatus};
 use tributary_control_plane::text::join_truncated;
+use tributary_model_files::release_list::page::badges;
 use tributary_render::{Tone, badge, message};
 use tributary_store::JobState;
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
-use crate::content::overview::Overview;
+use crate::content::overview::{Overview, Product};
 use crate::pages::jobs::progress;
 
 /// The window in days for recent changes and upcoming expiries.
@@ -31,8 +32,7 @@ pub(super) const UNDECIDED: [ApprovalState; 4] = [
 /// One entry of a list on the home page.
 #[derive(Debug, Clone)]
 pub struct Item {
-    /// The badge's tone and label.
-    kind: (Tone, &'static str),
+    badges: Markup,
     title: String,
     /// The link target; may be empty.
     address: String,
@@ -43,7 +43,7 @@ pub struct Item {
 impl Render for Item {
     fn render(&self) -> Markup {
         html! {
-            (badge(self.kind.0, self.kind.1)) " "
+            (self.badges) " "
             @if self.address.is_empty() { (self.title) } @else { a href=(self.address) { (self.title) } }
             @if !self.note.is_empty() { p.note { (message(&self.note)) } }
         }
@@ -51,12 +51,20 @@ impl Render for Item {
 }
 
 impl Item {
-    /// Creates the item for a job, titled by its query if that is given. A successfully completed job links to its
-    /// model or answer.
-    pub fn job(job: &JobStatus, query_title: Option<&str>) -> Self {
+    /// Creates the item for a job, with its product if it has ended. A successfully completed job links to that product,
+    /// and a released model has the badges of its state.
+    pub fn job(job: &JobStatus, product: Option<&Product>) -> Self {
+        let (query_title, release) = match product {
+            Some(Product::Answer(title)) => (Some(title.as_str()), None),
+            Some(Product::Model(release)) => (None, release.as_deref()),
+            Some(Product::Evaluation) | None => (None, None),
+        };
         let (badge_label, section) = match job.state {
             JobState::Done if query_title.is_some() => ("answer", "answers"),
-            JobState::Done => ("model", "models"),
+            JobState::Done if matches!(product, Some(Product::Evaluation)) => {
+                ("evaluation", "jobs")
+            }
+            JobState::Done => ("not released", "models"),
             JobState::Failed if job.is_cancelled() => ("cancelled", "jobs"),
             JobState::Failed => ("failed", "jobs"),
             JobState::Waiting if job.held => ("on hold", "jobs"),
@@ -77,23 +85,30 @@ impl Item {
         let purpose = if job.purpose.is_empty() { &job.name } else { &job.purpose };
         // Also show the job's name, because jobs that differ only in their settings often have the same purpose.
         let needs_no_name = query_title.is_some() || *purpose == job.name;
-        let name = if needs_no_name { String::new() } else { format!("{}: ", job.name) };
+        let name = match release {
+            Some(release) => format!("{}: ", release.address()),
+            None if needs_no_name => String::new(),
+            None => format!("{}: ", job.name),
+        };
         Self {
-            kind: (progress::tone(job), badge_label),
+            badges: html! {
+                @if release.is_none() || job.state != JobState::Done { (badge(progress::tone(job), badge_label)) }
+                @if let Some(release) = release { (badges(release)) }
+            },
             title: query_title.unwrap_or(purpose).to_owned(),
             address: format!("/{section}/{}", job.id),
             note: format!("{name}{}, by {}{why}", job.dataset, job.describe_submission()),
         }
     }
 
-    fn study(kind: (Tone, &'static str), status: &StudyStatus, note: String) -> Self {
+    fn study((tone, label): (Tone, &str), status: &StudyStatus, note: String) -> Self {
         let (title, address) = (status.study.title.clone(), format!("/studies/{}", status.hash));
-        Self { kind, title, address, note }
+        Self { badges: badge(tone, label), title, address, note }
     }
 
     /// Creates an item without a link.
-    fn plain(kind: (Tone, &'static str), title: String, note: &str) -> Self {
-        Self { kind, title, address: String::new(), note: note.to_owned() }
+    fn plain((tone, label): (Tone, &str), title: String, note: &str) -> Self {
+        Self { badges: badge(tone, label), title, address: String::new(), note: note.to_owned() }
     }
 }
 
@@ -150,7 +165,10 @@ pub fn attention(overview: &Overview, now: i64, owns: impl Fn(&str) -> bool) -> 
         let stalled =
             overview.running.jobs.iter().filter(|job| job.stalled || job.summary().stands_still);
         items.extend(
-            stalled.map(|job| Item { kind: (Tone::Failure, "stalled"), ..Item::job(job, None) }),
+            stalled.map(|job| Item {
+                badges: badge(Tone::Failure, "stalled"),
+                ..Item::job(job, None)
+            }),
         );
     }
     let soon = now + RECENT_DAYS * SECONDS_PER_DAY;
@@ -197,7 +215,7 @@ pub fn pending_projects(overview: &Overview) -> Vec<Item> {
         let note = format!("Waiting for {}; {}.", names(all.into_iter())?, status.summary());
         let (title, address) =
             (status.project.title.clone(), format!("/projects/{}", status.name()));
-        Some(Item { kind: (Tone::Waiting, "project"), title, address, note })
+        Some(Item { badges: badge(Tone::Waiting, "project"), title, address, note })
     };
     overview.projects.iter().filter_map(pending_item).collect()
 }

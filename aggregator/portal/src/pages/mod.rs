@@ -7,6 +7,7 @@ mod fields;
 pub mod home;
 mod home_items;
 pub mod jobs;
+pub mod models;
 pub mod notifications;
 pub mod operations;
 pub mod projects;

@@ -44,6 +44,8 @@ const EVIDENCE: &str = "/tributary.v1.Control/FetchEvidence";
 const MODEL: &str = "/tributary.v1.Control/FetchModel";
 const RELEASE: &str = "/tributary.v1.Control/FetchRelease";
 const RELEASES: &str = "/tributary.v1.Control/ListReleases";
+const PROMOTE: &str = "/tributary.v1.Control/PromoteModel";
+const RECALL: &str = "/tributary.v1.Control/RecallModel";
 const REQUEST: &str = "/tributary.v1.Control/RequestAccess";
 const CLOSE: &str = "/tributary.v1.Control/CloseStudy";
 const STUDIES: &str = "/tributary.v1.Control/ListStudies";
@@ -112,7 +114,14 @@ pub const PAGES: &[Rule] = &[
     unlisted("/jobs/{job}/hold", Audience::CallersOf(ARRANGE)),
     unlisted("/jobs/{job}/resume", Audience::CallersOf(ARRANGE)),
     unlisted("/jobs/{job}/accept-fewer-records", Audience::CallersOf(ARRANGE)),
-    unlisted("/models", Audience::CallersOf(RELEASES)),
+    section(
+        "/models",
+        Audience::CallersOf(RELEASES),
+        "Models",
+        "See each model's versions and their quality, and which version is current.",
+    ),
+    unlisted("/models/{job}/promote", Audience::CallersOf(PROMOTE)),
+    unlisted("/models/{job}/recall", Audience::CallersOf(RECALL)),
     // The model page shows the model card, whose content is available to any user who may see jobs. Downloading the
     // signed release or the model's files needs a separate permission.
     unlisted("/models/{job}", Audience::CallersOf(STATUS)),

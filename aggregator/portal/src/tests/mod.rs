@@ -3,6 +3,7 @@
 mod charts;
 mod fixture;
 mod groups;
+mod models;
 mod notifications;
 mod operations;
 mod overview;

@@ -92,10 +92,12 @@ async fn no_page_reveals_a_project_to_a_non_member() {
         let body = |answer: &str| answer.split_once("\r\n\r\n").unwrap().1.to_owned();
         let (page, absent_page) =
             (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
-        assert_eq!((status(&page), status(&absent_page)), (404, 404), "{hidden_url}: {page}");
+        // A page for operators is refused before anything is looked up.
+        let refusal = if rule.admits(Caller::Person(Role::Researcher), true) { 404 } else { 403 };
+        assert_eq!([status(&page), status(&absent_page)], [refusal; 2], "{hidden_url}: {page}");
         assert_eq!(body(&page).replace(hidden, absent), body(&absent_page), "{hidden_url}");
         assert!(
-            [404, 405].contains(&status(&site.post(&hidden_url, &eve, "").await)),
+            [refusal, 405].contains(&status(&site.post(&hidden_url, &eve, "").await)),
             "{hidden_url}"
         );
         for (member, cookie) in &insiders {

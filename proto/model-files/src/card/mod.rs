@@ -15,6 +15,7 @@ mod metrics;
 mod participation;
 mod per_record;
 mod regression;
+mod second_model;
 mod stages;
 mod tasks;
 mod text;
@@ -44,7 +45,7 @@ pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use metrics::{Figure, Quality};
 pub use participation::{describe_weight_share, mean_weight_share};
-pub use per_record::BaseFigure;
+pub use second_model::{BaseFigure, SecondModel};
 pub use stages::Stages;
 pub use tasks::{TaskFigures, Tasks};
 
@@ -271,6 +272,27 @@ impl ModelCard {
         )
     }
 
+    /// Says on which records the quality was measured, or returns `None` if it was not.
+    pub fn describe_measured_records(&self) -> Option<String> {
+        let quality = self.quality.as_ref()?;
+        let about = if quality.noise > 0.0 { "about " } else { "" };
+        let count = quality.records;
+        let (unit, Silos { agencies, periods, .. }) =
+            (self.name_counted_unit(quality), &self.silos);
+        let periods = if periods.is_empty() {
+            String::new()
+        } else {
+            format!(", periods {}", tributary_job::period::list(periods))
+        };
+        Some(format!("{about}{count:.0} held-out {unit} of {agencies} agencies{periods}"))
+    }
+
+    /// Returns what [`Quality::records`] counts.
+    fn name_counted_unit<'a>(&self, quality: &'a Quality) -> &'a str {
+        let unit = if self.model.tokens { "windows of text" } else { "records" };
+        quality.counted.as_deref().unwrap_or(unit)
+    }
+
     /// Builds the card from a job's state and its published sums, given as (round, packed lanes) in round order.
     ///
     /// # Errors
@@ -299,6 +321,7 @@ impl ModelCard {
         {
             row_warnings.extend(describe_unlisted_labels(quality, account));
         }
+        row_warnings.splice(..0, quality.as_ref().and_then(Quality::worse_than_start));
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {

@@ -8,7 +8,6 @@ use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording, period};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
 use super::metrics::{format_with_margin, nats_to_bits};
-use super::per_record;
 use super::{CardCalibration, Figure, JSON, ModelCard, Origin, Quality};
 use crate::legacy;
 
@@ -46,7 +45,7 @@ pub(super) fn describe_choice(plan: &Plan, choice: &ModelSelection, wording: Wor
 impl fmt::Display for ModelCard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Model card: {}\n\n{}", self.job, Text::from(&self.description).markdown())?;
-        if let Some(warning) = &self.warning {
+        for warning in self.worse_than_start().iter().chain(&self.warning) {
             writeln!(f, "\n{}", Text::strong(warning).markdown())?;
         }
         let sections = self.sections_in(self.wording());
@@ -89,8 +88,7 @@ impl ModelCard {
                 section.paragraph(Text::from(&format!("Note: {}.", means.finding)))
             }
         });
-        let base =
-            self.quality.iter().filter_map(|q| per_record::base_section(&q.figures, &q.base));
+        let base = self.quality.iter().filter_map(|quality| quality.second_model_section());
         let middle = base
             .chain(self.tasks.iter().map(super::Tasks::section))
             .chain(calibration)
@@ -150,8 +148,7 @@ impl ModelCard {
     }
 
     fn quality_section(&self, quality: &Quality, wording: Wording) -> Section {
-        let record_unit = if self.model.tokens { "windows of text" } else { "records" };
-        let record_unit = quality.counted.as_deref().unwrap_or(record_unit);
+        let record_unit = self.name_counted_unit(quality);
         let which = if self.training.rounds_planned == 0 {
             ", without training the model".to_owned()
         } else {

@@ -9,13 +9,14 @@ use tributary_control_plane::jobs::{job_names, queue};
 use tributary_control_plane::models::fairness;
 use tributary_job::JobSpec;
 use tributary_model_files::card::Fairness;
+use tributary_model_files::release_list::page::{badges, state_line};
 use tributary_render::{Section, folded, message, rounds};
 use tributary_store::JobState;
 
 use super::result::{ModelResult, card_warnings};
 use super::{hold, model, progress, waiting};
 use crate::content::job_metrics::JobMetrics;
-use crate::pages::training;
+use crate::pages::{models, training};
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
@@ -65,6 +66,12 @@ pub async fn page(
     let controls = hold::controls(&visitor, &job, &status);
     let is_trained = status.state == JobState::Done && !is_query;
     let card = if is_trained { model::exportable_card(&visitor, &status.id).await } else { None };
+    let is_evaluation = spec.as_ref().is_ok_and(|spec| spec.only_evaluates());
+    let release = if is_unfinished || is_query {
+        None
+    } else {
+        models::load_releases(&visitor, &status.id).await?.pop()
+    };
     let known = metrics.as_ref().ok();
     let mut warnings = card.as_ref().map(card_warnings).unwrap_or_default();
     for remark in known.iter().flat_map(|metrics| &metrics.remarks) {
@@ -84,8 +91,18 @@ pub async fn page(
     let facts = status.section().with_subject(&status.describe_state());
     let main = html! {
         @if !is_query && !status.purpose.is_empty() { p.lead { (status.purpose) } }
-        @if is_trained {
-            p { "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "." }
+        @if let Some(release) = release.as_ref().filter(|release| release.needs_attention()) {
+            (state_line(release, &Markup::default()))
+        }
+        @if is_trained && is_evaluation {
+            p { "The evaluation is finished. It has measured an existing model, and adds no version." }
+        } @else if is_trained {
+            p {
+                "Training is finished: " a href={ "/models/" (status.id) } { "see the model's card" } "."
+                @if let Some(release) = release.as_ref().filter(|release| !release.needs_attention()) {
+                    " " (release.address()) " " (badges(release))
+                }
+            }
         } @else {
             @if status.state == JobState::Failed { p.problem { "The job has ended: " (message(&status.reason)) } }
             @if let Some(recovery) = &recovery { (kept_work(&status.id, recovery)) }
@@ -115,7 +132,7 @@ pub async fn page(
             @if is_query {
                 a href={ "/answers/" (status.id) } { "View answer" }
             } @else {
-                a href={ "/models/" (status.id) } { "View model" }
+                a href={ "/models/" (status.id) } { @if is_evaluation { "View evaluation" } @else { "View model" } }
             }
         }
         @if !is_query {

@@ -16,11 +16,14 @@ use serde::Deserialize;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::job_list::{self, JobFilter, JobMatches};
 use tributary_control_plane::jobs::status::JobStatus;
+use tributary_model_files::release_list::Release;
+use tributary_model_files::release_list::page::badges;
 use tributary_render::forms::Field;
 use tributary_render::{Column, message, nowrap, table};
 use tributary_store::JobState;
 use tributary_value::number::format_thousands;
 
+use crate::pages::models;
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
 use crate::request::visitor::Visitor;
@@ -73,7 +76,9 @@ pub async fn page(
         Ok::<_, OperationError>((found, datasets, has_retired && !wanted.retired))
     });
     let (found, datasets, has_retired) = loaded.await??;
-    let rows: Vec<Vec<Markup>> = found.jobs.iter().map(row).collect();
+    let releases = models::load_states(&visitor).await?;
+    let rows: Vec<Vec<Markup>> =
+        found.jobs.iter().map(|job| row(job, models::find_by_job(&releases, &job.id))).collect();
     let columns = [
         Column::Text("job"),
         Column::Name("dataset"),
@@ -90,13 +95,12 @@ pub async fn page(
             (table("Jobs, newest first", &columns, &rows))
             (pagination(&filter, &found, after))
         }
-        p { a href="/models" { "Released models and their versions" } }
         @if has_retired { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
     };
     Ok(PageContent::new("Jobs", main))
 }
 
-fn row(job: &JobStatus) -> Vec<Markup> {
+fn row(job: &JobStatus, release: Option<&Release>) -> Vec<Markup> {
     let name = if job.purpose.is_empty() { &job.name } else { &job.purpose };
     // The reason for a job's state is not shown if the job succeeded.
     let why = if job.state == JobState::Done { "" } else { job.reason.as_str() };
@@ -105,7 +109,13 @@ fn row(job: &JobStatus) -> Vec<Markup> {
     vec![
         html! { div { a href={ "/jobs/" (job.id) } { (name) } div.note { (nowrap(&job.id)) } } },
         nowrap(&job.dataset),
-        html! { div { (progress::compact_status(job)) @if !why.is_empty() { div.note { (message(why)) } } } },
+        html! {
+            div {
+                (progress::compact_status(job))
+                @if let Some(release) = release { " " (badges(release)) div.note { (nowrap(&release.address())) } }
+                @if !why.is_empty() { div.note { (message(why)) } }
+            }
+        },
         nowrap(&job.submitter),
         nowrap(&minute),
     ]

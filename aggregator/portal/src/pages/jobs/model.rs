@@ -1,5 +1,5 @@
 //! The `/models/JOB` page: a model's quality and download, followed by its card and lineage, or the reason why it cannot
-//! be exported. `/models` lists the releases.
+//! be exported.
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -13,54 +13,26 @@ use tributary_control_plane::error::OperationError;
 use tributary_control_plane::jobs::{StoredJob, job_names};
 use tributary_control_plane::models::transfer::file_archive;
 use tributary_control_plane::models::transfer::file_receiver::MODEL;
-use tributary_control_plane::models::{export, fairness, releases};
+use tributary_control_plane::models::{export, fairness};
 use tributary_control_plane::text::join_truncated;
 use tributary_control_plane::{studies, unix_now};
 use tributary_model_files::ModelCard;
 use tributary_model_files::card::{Fairness, JSON, MARKDOWN};
 use tributary_model_files::provenance::Lineage;
-use tributary_model_files::release_list::Release;
+use tributary_model_files::release_list::page::state_line;
 use tributary_render::operators::operator_note;
-use tributary_render::{Column, Section, facts, folded, message, nowrap, table};
+use tributary_render::{Section, facts, folded, message};
 use tributary_store::StoreError;
 use tributary_wire::control::FileChunk;
 
 use super::result::{ModelResult, card_warnings};
+use crate::pages::models::{self, load_releases};
 use crate::request::page_content::{self, ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
 use crate::request::visitor::{Visitor, sign_in_required};
 
 /// Maximum number of input columns that the summary names. The card lists all of them.
 const MAX_NAMED_INPUTS: usize = 30;
-
-/// Renders the list of releases, newest first.
-///
-/// # Errors
-/// On a store error.
-pub async fn list(visitor: Visitor) -> Result<PageContent, ErrorPage> {
-    let row = |release: &Release| {
-        vec![
-            html! { a href={ "/models/" (release.job) } { (release.address()) } },
-            nowrap(&release.date),
-            html! { (release.quality) },
-            html! { (release.describe_state()) },
-        ]
-    };
-    let rows: Vec<Vec<Markup>> = load_releases(&visitor, "").await?.iter().rev().map(row).collect();
-    let main = html! {
-        @if rows.is_empty() {
-            p { "No model has been released yet." }
-        } @else {
-            (table("Releases, newest first", &["model", "date", "quality", "state"].map(Column::Text), &rows))
-        }
-    };
-    Ok(PageContent::new("Models", main))
-}
-
-async fn load_releases(visitor: &Visitor, model: &str) -> Result<Vec<Release>, ErrorPage> {
-    let (view, member, model) = (visitor.view(), visitor.member().cloned(), model.to_owned());
-    Ok(run_throttled(async move { releases::list(&view, member.as_ref(), &model).await }).await??)
-}
 
 /// Renders the model's page.
 ///
@@ -85,11 +57,13 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     let model_card =
         split_export_error(model_card)?.map(|card| with_origin(card, model_lineage.as_ref()));
     let lineage: Vec<Section> = model_lineage.iter().flat_map(Lineage::sections).collect();
-    let release = load_releases(&visitor, &id).await?.pop();
-    let is_recalled = release.as_ref().is_some_and(|release| release.recall.is_some());
+    let releases = models::load_states(&visitor).await?;
+    let release = models::find_by_job(&releases, &id);
+    let is_recalled = release.is_some_and(|release| release.recall.is_some());
     let main = html! {
-        @if let Some(release) = &release {
-            p.problem[release.needs_attention()] { "State: " (release.to_string()) ". " a href="/models" { "All releases" } }
+        @if let Some(release) = release {
+            @let decisions = models::decision_links(&visitor, release, &releases);
+            (state_line(release, &html! { span.decisions { a href=(models::PATH) { "All versions" } (decisions) } }))
         }
         @match &model_card {
             Ok(_) if is_recalled => {},

@@ -18,7 +18,8 @@ pub fn tone(job: &JobStatus) -> Tone {
         JobState::Training if job.stalled || job.summary().stands_still => Tone::Failure,
         JobState::Training if job.is_held() || !job.deferrals.is_empty() => Tone::Waiting,
         JobState::Training => Tone::Busy,
-        JobState::Done => Tone::Success,
+        // Green is reserved for a current model, and a finished job's model may be recalled.
+        JobState::Done => Tone::Plain,
         JobState::Failed if job.is_cancelled() => Tone::Plain,
         JobState::Failed => Tone::Failure,
     }

@@ -43,7 +43,8 @@ impl ModelResult<'_> {
                     div {
                         div.metrics { @for figure in &figures { (render_figure(figure)) } }
                         @if !figures.is_empty() {
-                            p.note { "Measured on the agencies' held-out records." }
+                            @let records = self.card.and_then(ModelCard::describe_measured_records);
+                            p.note { "Measured on " (records.as_deref().unwrap_or("the agencies' held-out records")) "." }
                         } @else if self.awaits_evaluation {
                             p { "The model's quality appears here once it has been evaluated." }
                         } @else if has_result {
@@ -124,7 +125,7 @@ pub fn card_warnings(card: &ModelCard) -> Vec<String> {
     warnings
 }
 
-fn render_figure(Figure { name, value, interval, baseline }: &Figure) -> Markup {
+fn render_figure(Figure { name, value, interval, margin, baseline }: &Figure) -> Markup {
     html! {
         p.metric {
             span { (name) } " "
@@ -133,6 +134,7 @@ fn render_figure(Figure { name, value, interval, baseline }: &Figure) -> Markup 
                 span { "against " (format!("{:.3}", baseline.value)) " " (baseline.source) } " "
             }
             @if let Some((low, high)) = interval { span { (format!("95 % interval {low:.3} to {high:.3}")) } }
+            @if let Some(margin) = margin { span { (format!("95 % margin of the difference {margin:.3}")) } }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The `/models` pages, which show the models of the agency's training jobs and offer their signed releases.
+//! The `/models` pages, which show the agency's models with their state and its own gain, and offer their signed releases.
 
 use axum::Extension;
 use axum::extract::Path;
@@ -6,30 +6,63 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
-use tributary_render::{Column, facts, message, table};
+use tributary_model_files::release_list::page::{VersionRow, sections, state_line};
+use tributary_render::operators::operator_note;
+use tributary_render::{Column, facts, message, nowrap, table};
+use tributary_training::scoring::gain::Verdict;
 
 use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
 use crate::commands::model::held::{self, HeldJob};
 use crate::commands::model::list::{describe_holding, describe_privacy};
-use crate::commands::support::context;
-use crate::data_dir::DataDir;
+use crate::commands::support::context::{self, CommandContext};
 use crate::state::audit::{self, Event};
 use crate::state::releases::Files;
+use crate::state::releases::comparisons::Kept;
 
-/// Renders the list of models, newest first.
+/// The headings of the desk's own columns in the list of versions.
+const HEADINGS: [&str; 2] = ["gain at this agency", "this agency holds"];
+
+/// Tells operators how a gain is measured.
+const HOW_TO_COMPARE: &str = "`tributary node model compare MODEL` measures this agency's gain over training alone, and \
+    `tributary node model compare EARLIER LATER` that of a later version. Neither costs privacy budget.";
+
+/// Renders the versions of each model, and then the training jobs that have no version.
 pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
     let dir = &desk_request.desk.dir;
     let jobs = held::all(dir, &desk_request.storage().await?).await.map_err(failure_page)?;
-    let columns =
-        ["job", "state", "dataset", "quality", "privacy", "this agency holds"].map(Column::Text);
-    let rows: Vec<Vec<Markup>> = jobs.iter().rev().map(|held| row(dir, held)).collect();
+    let context = desk_request.context().await.ok();
+    let (mut versions, mut unlisted) = (Vec::new(), Vec::new());
+    for held in jobs.iter().rev() {
+        let (card, link) = (held.card(dir), format!("/models/{}", held.hash));
+        let privacy = card.as_ref().map(describe_privacy).unwrap_or_default();
+        let cells = vec![
+            gain(&desk_request, context.as_ref(), held),
+            html! { div { (message(&describe_holding(held))) div.note { (held.dataset) " " (privacy) } } },
+        ];
+        if let Some(mut release) = held.listed.clone() {
+            // An older aggregator's list does not name the records.
+            if let Some(records) = card.and_then(|card| card.describe_measured_records()) {
+                release.measured_on = records;
+            }
+            versions.push(VersionRow { release, link, cells });
+        } else {
+            let quality = card.map(|card| card.describe_quality()).unwrap_or_default();
+            let first = vec![html! { a href=(link) { (held.identifier) } }, html! { (quality) }];
+            unlisted.push([first, cells].concat());
+        }
+    }
     let main = html! {
-        @if rows.is_empty() {
+        @if jobs.is_empty() {
             p { "This agency holds no model yet. It receives the model of every training job in which it takes part." }
         } @else {
-            (table("Models", &columns, &rows))
+            (sections(&versions, &HEADINGS))
+            (operator_note(HOW_TO_COMPARE))
+        }
+        @if !unlisted.is_empty() {
+            @let columns = ["job", "quality", HEADINGS[0], HEADINGS[1]].map(Column::Text);
+            section { h2 { "Training jobs without a version" } (table("Jobs, newest first", &columns, &unlisted)) }
         }
     };
     Ok(PageContent::new("Models", main))
@@ -38,6 +71,7 @@ pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
 /// Renders a model's quality, privacy cost, download and card.
 pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<String>) -> PageResult {
     let held = find(&desk_request, &job).await?;
+    let context = desk_request.context().await.ok();
     let main = match held.card(&desk_request.desk.dir) {
         None => {
             html! { p { (message(&format!("This agency holds {}.", describe_holding(&held)))) } }
@@ -48,10 +82,16 @@ pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<Strin
                 ("this agency holds", held.status()),
                 ("predicts", card.model.label.clone()),
                 ("quality", card.describe_quality()),
+                ("measured on", card.describe_measured_records().unwrap_or_default()),
                 ("privacy", describe_privacy(&card)),
             ]))
             @if held.listed.as_ref().is_none_or(|release| release.recall.is_none()) {
                 p { a.button href={ "/models/" (held.hash) "/release" } { "Download the signed release" } }
+            }
+            section {
+                h2 { "Gain at this agency" }
+                (gain(&desk_request, context.as_ref(), &held))
+                (operator_note(HOW_TO_COMPARE))
             }
             section {
                 h2 { "Model card" }
@@ -61,7 +101,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<Strin
     };
     let main = html! {
         @if let Some(release) = &held.listed {
-            p.problem[release.needs_attention()] { "State: " (release.to_string()) "." }
+            (state_line(release, &html! { a href="/models" { "All versions" } }))
         }
         (main)
     };
@@ -107,17 +147,27 @@ async fn find(desk_request: &DeskRequest, job: &str) -> Result<HeldJob, PageCont
     })
 }
 
-fn row(dir: &DataDir, held: &HeldJob) -> Vec<Markup> {
-    let card = held.card(dir);
-    let [address, date, state] = held.describe_listing();
-    vec![
-        html! { div { a href={ "/models/" (held.hash) } { (held.identifier) } div.note { (address) " " (date) } } },
-        html! { (state) },
-        html! { (held.dataset) },
-        html! { (card.as_ref().map(|card| card.describe_quality()).unwrap_or_default()) },
-        html! { (card.as_ref().map(describe_privacy).unwrap_or_default()) },
-        message(&describe_holding(held)),
-    ]
+/// Renders the latest local comparisons of a model. They have no noise, so only the dataset's stewards see them.
+fn gain(desk_request: &DeskRequest, context: Option<&CommandContext>, held: &HeldJob) -> Markup {
+    if context.is_none_or(|context| desk_request.check_dataset(context, &held.dataset).is_err()) {
+        return html! { span.note { "shown only to the dataset's stewards" } };
+    }
+    let comparisons = desk_request.desk.dir.releases().comparisons(&held.hash);
+    let kept: Vec<_> = comparisons.with_alone.iter().chain(&comparisons.with_version).collect();
+    html! {
+        div {
+            @for Kept { date, outcome } in &kept {
+                @let verdict = match outcome.gain.verdict {
+                    Verdict::Better => "Better than",
+                    Verdict::Worse => "Worse than",
+                    Verdict::Undecided => "No clear difference from",
+                };
+                div { b { (verdict) " " (outcome.against) } }
+                div.note { (outcome.to_string()) ", compared on " (nowrap(date)) }
+            }
+            @if kept.is_empty() { span.note { "not compared yet" } }
+        }
+    }
 }
 
 /// Packs the files into a tar archive, in the directory `folder`.
