@@ -5,17 +5,23 @@
 The folder is that of Debian's package dataset-fashion-mnist. Their CNN gets Tributary's defaults, and their linear model on
 ScatterNet features gets their settings. The script scores the trained modules itself, and prints a line of JSON for each run
 and then a table. Needs kymatio.
+
+With ``--resnet``, it instead fine-tunes timm's pretrained ResNet-18 on few pictures, with and without the smaller steps for
+pretrained layers.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import copy
 import gzip
+import itertools
 import json
 import math
 import statistics
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +43,9 @@ LINEAR_SETTINGS = {
     "privacy": {"clip_norm": 0.1, "sampling_rate": 8192 / 60000},
 }
 PASSES_ALONE = 10
+RESNET = "timm/resnet18.a1_in1k"
+#: The pictures for the ResNet: public ones that train its head beforehand, the agencies' own, and test pictures.
+PUBLIC_PICTURES, PRIVATE_PICTURES, TEST_PICTURES = 4000, 500, 2000
 
 Records = tuple[Tensor, Tensor]
 
@@ -46,6 +55,24 @@ class Intensities(nn.Module):  # type: ignore[misc]
 
     def forward(self, x: Tensor) -> Tensor:
         return x / 255
+
+
+class Pretrained(nn.Module):  # type: ignore[misc]
+    """The ResNet with a new head. Its last two stages, which hold 94 % of the weights, are frozen to keep rounds short."""
+
+    def __init__(self) -> None:
+        import timm
+
+        super().__init__()
+        self.body, self.head = timm.create_model(f"hf_hub:{RESNET}", pretrained=True, num_classes=0), nn.Linear(512, CLASSES)
+        self.body.layer3.requires_grad_(False)
+        self.body.layer4.requires_grad_(False)
+
+    def features(self, x: Tensor) -> Tensor:
+        return functional.layer_norm(self.body(((x / 255 - 0.45) / 0.225).repeat(1, 3, 1, 1)), [512])
+
+    def forward(self, x: Tensor) -> Tensor:
+        return self.head(self.features(x))
 
 
 def read_pictures(folder: Path, part: str) -> Records:
@@ -96,18 +123,20 @@ def score(module: Any, test: Records) -> dict[str, float]:
     }
 
 
-def train_together(name: str, training: Records, test: Records, seed: int, rounds: int | None) -> dict[str, float]:
-    """Trains in a federation. The bounds of the inputs are public, and the last round's model is scored."""
-    torch.manual_seed(seed)
+def fit(module: nn.Module, training: Records, test: Records, **options: Any) -> Any:
+    """Trains in a federation, to whose agencies the records are dealt in turn."""
     data, held_out = (
         {"x": x, "y": y, "site": [f"agency-{row % AGENCIES + 1}" for row in range(len(y))]} for x, y in (training, test)
     )
-    bounds, settings = ((-FEATURE_BOUND, FEATURE_BOUND), LINEAR_SETTINGS) if name == "linear" else ((0, 255), {})
     with contextlib.redirect_stdout(sys.stderr):
-        model = tributary.fit(
-            data, "y", model=network(name), site="site", test=held_out, bounds={"x": bounds}, epsilon=3, delta=1e-5,
-            settings=settings, rounds=rounds, seed=seed, progress=False,
-        )
+        return tributary.fit(data, "y", model=module, site="site", test=held_out, epsilon=3, delta=1e-5, progress=False, **options)
+
+
+def train_together(name: str, training: Records, test: Records, seed: int, rounds: int | None) -> dict[str, float]:
+    """The bounds of the inputs are public, and the last round's model is scored."""
+    torch.manual_seed(seed)
+    bounds, settings = ((-FEATURE_BOUND, FEATURE_BOUND), LINEAR_SETTINGS) if name == "linear" else ((0, 255), {})
+    model = fit(network(name), training, test, bounds={"x": bounds}, settings=settings, rounds=rounds, seed=seed)
     summary, job = model.run.summary, tomllib.loads(model.job.read_text(encoding="utf-8"))
     # The accounted multiplier counts only the noise of agencies that do not collude. All add theirs, and none drops out.
     added = summary["noise_multiplier"] * math.sqrt(AGENCIES / (AGENCIES - summary["colluders"]))
@@ -129,6 +158,35 @@ def train_alone(name: str, training: Records, test: Records, agency: int) -> dic
     return score(module, test)
 
 
+def with_trained_head(module: Pretrained, public: Records) -> Pretrained:
+    """Returns a copy whose head is a logistic regression on the features of public pictures."""
+    module = copy.deepcopy(module)
+    with torch.no_grad():
+        features = torch.cat([module.features(batch) for batch in public[0].split(500)])
+    optimiser = torch.optim.AdamW(module.head.parameters(), 0.01, weight_decay=0.1)
+    for _ in range(300):
+        optimiser.zero_grad()
+        torch.autograd.backward(functional.cross_entropy(module.head(features), public[1]))
+        optimiser.step()
+    return module
+
+
+def fine_tune(pictures: Records, test: Records, seed: int, rounds: int | None) -> Iterator[tuple[str, dict[str, float]]]:
+    """Yields the scores of the ResNet before and after training. Edition 2 of the defaults has one rate for all layers."""
+    torch.manual_seed(seed)
+    (x, y), new = pictures, Pretrained().eval()
+    private, test = (x[:PRIVATE_PICTURES], y[:PRIVATE_PICTURES]), (test[0][:TEST_PICTURES], test[1][:TEST_PICTURES])
+    trained = with_trained_head(new, (x[-PUBLIC_PICTURES:], y[-PUBLIC_PICTURES:]))
+    yield "trained head, before", score(trained, test)
+    for (name, module), edition in itertools.product((("trained head", trained), ("new head", new)), (2, 3)):
+        options = {"bounds": {"x": (0, 255)}, "settings": {"defaults": edition}, "rounds": rounds, "seed": seed}
+        # The simulation's own scoring is not needed, so it gets few pictures.
+        model = fit(module, private, (test[0][:50], test[1][:50]), base=RESNET, origin="public", **options)
+        training = tomllib.loads(model.job.read_text(encoding="utf-8"))["training"]
+        rates = {"learning rate": training["learning_rate"], "rate of the body": training.get("pretrained_learning_rate", training["learning_rate"])}
+        yield f"{name}, defaults = {edition}", {**score(model.module, test), **rates}
+
+
 def summarise(values: list[float]) -> str:
     """Returns the mean and the range."""
     spread = f" ({min(values):.4g} to {max(values):.4g})" if len(set(values)) > 1 else ""
@@ -139,6 +197,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--model", action="append", choices=["cnn", "linear"], help="default: both")
+    parser.add_argument("--resnet", action="store_true", help="fine-tune a pretrained ResNet instead")
     parser.add_argument("--seeds", type=int, nargs="*", default=[1, 2, 3])
     parser.add_argument("--rounds", type=int, help="for a quick trial")
     parser.add_argument("--alone", action="store_true", help="also train at each agency alone, without privacy")
@@ -147,7 +206,11 @@ def main() -> None:
     pictures = {part: read_pictures(options.folder, part) for part in ("train", "t10k")}
     frequencies = pictures["train"][1].bincount(minlength=CLASSES).log()
     runs = {"class frequencies": [score(lambda batch: frequencies.expand(len(batch), -1), pictures["t10k"])]}
-    for name in options.model or ["cnn", "linear"]:
+    for seed in options.seeds if options.resnet else ():
+        for name, figures in fine_tune(pictures["train"], pictures["t10k"], seed, options.rounds):
+            runs.setdefault(name, []).append(figures)
+            print(json.dumps({"model": name, "seed": seed, **figures}), flush=True)
+    for name in options.model or ([] if options.resnet else ["cnn", "linear"]):
         training, test = (
             (scatter(x, options.cache and options.cache / f"{part}.npy") if name == "linear" else x, y) for part, (x, y) in pictures.items()
         )

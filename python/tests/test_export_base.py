@@ -82,6 +82,19 @@ class Bases(unittest.TestCase):
         self.assertLess(difference(found.body.norm.running_var, self.body.norm.running_var), 1e-6)
         self.assertLess(difference(found.head.bias, change["head.bias"]), 1e-6)
 
+    def test_a_base_may_have_any_name(self):
+        file = (self.folder / "model.safetensors").rename(self.folder / "checkpoint.safetensors")
+        # Another model in the same folder has the usual name.
+        save_file(Body().state_dict(), self.folder / "model.safetensors")
+        network = tributary.export(Tuned(self.body), torch.rand(1, 3, 6, 6), picture=(6, 6, 3), base=file)
+        released(self.folder / "released.safetensors", network, {each["name"]: torch.zeros(each["shape"]) for each in network.tensors})
+        for base in (None, self.folder, file):
+            found = tributary.load(Tuned(Body()), self.folder / "released.safetensors", base=base)
+            self.assertLess(difference(found.body.conv.weight, self.body.conv.weight), 1e-6)
+        torch.save(self.body.state_dict(), self.folder / "m.pt")
+        with self.assertRaisesRegex(tributary.ExportError, "m.pt is not a .safetensors file.*save_model.*origin"):
+            tributary.export(Tuned(self.body), torch.rand(1, 3, 6, 6), base=self.folder / "m.pt")
+
     def test_what_cannot_be_is_named(self):
         module = Tuned(self.body)
         self.body.requires_grad_(False)

@@ -152,7 +152,8 @@ class Refusals(unittest.TestCase):
         self.assertEqual(
             told.splitlines()[0],
             "norm is a BatchNorm2d: it mixes the records of a batch, so per-record gradients do not exist. "
-            "tributary.group_norm(model) puts GroupNorm in its place",
+            "tributary.group_norm(model) puts GroupNorm in its place. For pretrained layers, pass "
+            'origin="public" or `base` instead, which keeps their running statistics',
         )
         self.assertRegex(told.splitlines()[1], r"^  at test_export_refusals.py:\d+: return self.head\(self.norm\(x\)")
         # PyTorch itself refuses these for a single record.

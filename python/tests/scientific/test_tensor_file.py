@@ -86,6 +86,22 @@ class TensorFile(unittest.TestCase):
         model = tributary.fit(self.x, self.y, model=net, origin="public", epsilon=None, **STILL)
         torch.testing.assert_close(tributary.load(other, model.run)(self.x), net.eval()(self.x))
 
+    def test_a_trained_body_takes_small_steps_and_a_new_head_learns(self) -> None:
+        centres, y = 0.6 * torch.randn(4, 32), torch.randint(4, (3000,))
+        x, net = centres[y] + torch.randn(3000, 32), nn.Sequential(nn.Linear(32, 16), nn.ReLU(), nn.Linear(16, 4))
+        adam = torch.optim.Adam(net.parameters(), 0.01)
+        for _ in range(60):
+            adam.zero_grad()
+            torch.autograd.backward(nn.functional.cross_entropy(net(x[:1000]), y[:1000]))
+            adam.step()
+        for start, is_head_new in ((net, False), (nn.Sequential(*net[:2], nn.Linear(16, 4)), True)):
+            tuned = tributary.fit(x[1000:2000], y[1000:2000], model=start, origin="public", epsilon=2, progress=False).module
+            body, head = ((tuned[at].weight - start[at].weight).norm() / start[at].weight.norm() for at in (0, 2))
+            self.assertLess(body, 0.5)
+            self.assertEqual(bool(head > 0.5), is_head_new)
+            before, after = ((each(x[2000:]).argmax(1) == y[2000:]).float().mean() for each in (net, tuned))
+            self.assertGreater(after, before - 0.02)
+
     def test_no_parameter_reaches_the_text_of_a_job(self) -> None:
         net = Ordinal()
         net.body.weight.data[0, 0] = net.cuts.data[0] = 0.123456

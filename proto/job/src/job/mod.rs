@@ -216,7 +216,7 @@ impl Job {
         let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
         let unrotated = training::unrotate(&round, integers.clone());
         if recount::admit(&round, unrotated.as_deref(), &mut next) {
-            training::step(&round, integers, unrotated.as_deref(), &mut next);
+            training::step(&round, 0, integers, unrotated.as_deref(), &mut next);
             training::adapt_clip(&round, &mut next);
         }
         Ok(next)

@@ -32,6 +32,7 @@ impl Job {
         // An interrupted calibration starts again, and must follow a round that trains.
         training.rounds = (old.training.rounds - trained).max(training.calibration_rounds + 1);
         training.learning_rate = old.training.learning_rate_at(trained);
+        training.pretrained_learning_rate = old.training.pretrained_rate_at(trained);
         if let Some(local) = &mut training.local {
             local.learning_rate = local.learning_rate_at(trained);
         }

@@ -72,7 +72,7 @@ impl OperationKind for Training {
         if let Some(centring) = &operation.centring {
             return apply_centred_gradient(&Round { sum, ..*round }, centring, next);
         }
-        step(round, sum.iter().copied(), unrotated.as_deref(), next);
+        step(round, 0, sum.iter().copied(), unrotated.as_deref(), next);
         adapt_clip(round, next);
     }
 }
@@ -84,7 +84,7 @@ fn apply_centred_gradient(round: &Round<'_>, centring: &Centring, next: &mut Mod
     if let Some(centre) = centring.centre(state) {
         centre.uncentre_step(&mut values);
     }
-    step(round, sum.iter().copied(), Some(&values), next);
+    step(round, 0, sum.iter().copied(), Some(&values), next);
 }
 
 /// Plans training with `privacy.noise_multiplier` or, if that is unset, with a multiplier calibrated to the target
@@ -183,10 +183,11 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
 }
 
 /// Updates the vectors of `next` and increments its number of completed rounds. The vectors may be just a chunk of the
-/// model, provided that `sum` and `mapped` start at that chunk's offset. `mapped` is the sum in the model's own
+/// model, provided that `sum` and `mapped` start at its offset `first`. `mapped` is the sum in the model's own
 /// coordinates, if the agencies rotated or centred theirs. The sum in `round` is not read.
 pub(crate) fn step(
     round: &Round<'_>,
+    first: usize,
     sum: impl Iterator<Item = i64> + Clone,
     mapped: Option<&[f64]>,
     next: &mut ModelState,
@@ -199,16 +200,18 @@ pub(crate) fn step(
     }
     let scale = operation.scale_at(state);
     let sum_values = || sum.clone().map(|v| v as f64);
+    let (training, divisors) = (&spec.training, (scale, plan.batch));
+    let pretrained = training.pretrained_ranges(&plan.layout, first);
     if let Some(mapped) = mapped {
         next.apply_training(
-            &spec.training,
+            training,
             training_round,
             mapped.iter().copied(),
-            scale,
-            plan.batch,
+            divisors,
+            &pretrained,
         );
     } else {
-        next.apply_training(&spec.training, training_round, sum_values(), scale, plan.batch);
+        next.apply_training(training, training_round, sum_values(), divisors, &pretrained);
     }
     let total_step_size = operation.total_local_step_size(training_round);
     if let (Some(total_step_size), Some(control)) = (total_step_size, &mut next.control) {

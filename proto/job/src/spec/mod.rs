@@ -4,6 +4,7 @@
 //! families and operations that are compiled in: there is no code in a job.
 
 pub mod card;
+mod compared;
 mod derived_defaults;
 pub(crate) mod evaluation;
 pub(crate) mod fairness;
@@ -58,6 +59,7 @@ pub use crate::family::{
 };
 pub use crate::validation::SpecError;
 pub(crate) use crate::validation::{ErrorCollector, check_line, check_name, require};
+pub use compared::ComparedSpec;
 pub(crate) use derived_defaults::concentrated_mu;
 pub use derived_defaults::epsilon_per_evaluation;
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
@@ -181,6 +183,10 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(skip)]
     pub base_stages: Vec<stage::Stage>,
+    /// A second job whose model this job evaluates. `tributary evaluate` sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub compared_with: Option<ComparedSpec>,
 }
 
 impl JobSpec {
@@ -354,9 +360,12 @@ impl JobSpec {
             None => self.validate_learning(),
         });
         errors.check(self.secure_aggregation.validate());
-        for (field, owner, text) in
-            [("study", "study", &self.study), ("from_job", "job", &self.from_job)]
-        {
+        errors.check(self.validate_comparison());
+        for (field, owner, text) in [
+            ("study", "study", self.study.as_ref()),
+            ("from_job", "job", self.from_job.as_ref()),
+            ("compared_with.job", "job", self.compared_with.as_ref().map(|other| &other.job)),
+        ] {
             let Some(text) = text else { continue };
             // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(text).is_ok_and(|hash| hash.to_string() == *text);
@@ -431,6 +440,7 @@ impl JobSpec {
             training && is_privacy_valid && errors.check(self.validate_local());
         if is_model_valid_for_data && is_local_training_valid {
             errors.check(training::personal::check(self));
+            errors.check(training::pretrained::check(self));
         }
         if model && training && is_privacy_valid {
             errors.check(passes::check_schedule(self));

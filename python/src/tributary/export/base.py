@@ -23,6 +23,8 @@ from .refusals import ExportError
 
 #: A model in one file, as Hugging Face's software writes it.
 WEIGHTS = "model.safetensors"
+#: The endings of names that are files, and not models on the hub.
+CHECKPOINTS = (".safetensors", ".pt", ".pth", ".ckpt")
 #: For checkpoints in parts or in another format.
 ONE_FILE = 'To save a module as one file, use safetensors.torch.save_model(module, "model.safetensors")'
 #: A model and its commit in a path of the usual cache.
@@ -163,7 +165,7 @@ def complete(
         job = base["name"].removeprefix(STAGE_PREFIX)
         raise ValueError(f"this model builds on that of job {job}: export that one too, and call load(module, file, base=FOLDER)")
     try:
-        path = _path(place or base["name"], None if place else base.get("revision"))
+        path = _path(place or base["name"], None if place else base.get("revision"), base["file"]["name"])
     except ExportError as problem:
         raise ValueError(f"{problem}. Pass the base model's location: load(module, file, base=FOLDER)") from problem
     if _sha256(path) != base["file"]["sha256"]:
@@ -176,14 +178,18 @@ def complete(
     return whole
 
 
-def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None) -> Path:
+def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None, file: str = WEIGHTS) -> Path:
+    """Returns the file ``base``, or the one named ``file`` in that folder or model on the hub."""
     path = Path(base).expanduser()
     if path.is_dir():
-        path = path / WEIGHTS
-    # `tributary node model export` writes a model under any name.
-    if path.is_file() and (path.suffix == ".safetensors" or b'"tributary.job_hash"' in _header(path)):
-        return path
-    if path.exists() or path.suffix == ".safetensors" or path.parent.is_dir() and path.parent != Path("."):
+        # A copy may have the usual name.
+        path = path / (WEIGHTS if not (path / file).is_file() and (path / WEIGHTS).is_file() else file)
+    if path.is_file():
+        # `tributary node model export` writes a model under any name.
+        if path.suffix == ".safetensors" or b'"tributary.job_hash"' in _header(path):
+            return path
+        raise ExportError(f'{path} is not a .safetensors file, which a base must be. {ONE_FILE}, or pass origin="public" instead of `base`')
+    if path.exists() or path.suffix in CHECKPOINTS or path.parent.is_dir() and path.parent != Path("."):
         raise ExportError(f"there is no {path}. {ONE_FILE}")
     try:
         from huggingface_hub import hf_hub_download
@@ -196,11 +202,11 @@ def _path(base: Union[str, os.PathLike[str]], revision: Optional[str] = None) ->
     except Exception:  # noqa: BLE001, S110
         pass
     try:
-        return Path(hf_hub_download(name, WEIGHTS, revision=revision))
+        return Path(hf_hub_download(name, file, revision=revision))
     except Exception as problem:
         text = [*str(problem).splitlines(), ""][0]
         raise ExportError(
-            f"{name} is not a local folder, and its {WEIGHTS} cannot be downloaded from the hub: {text} {ONE_FILE}"
+            f"{name} is not a local folder, and its {file} cannot be downloaded from the hub: {text} {ONE_FILE}"
         ) from problem
 
 

@@ -54,7 +54,8 @@ PACKED = (
 )
 BATCH_NORM = (
     "{what}: it mixes the records of a batch, so per-record gradients do not exist. tributary.group_norm(model) puts "
-    "GroupNorm in its place"
+    'GroupNorm in its place. For pretrained layers, pass origin="public" or `base` instead, which keeps their running '
+    "statistics"
 )
 
 

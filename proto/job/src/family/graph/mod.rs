@@ -9,6 +9,7 @@ mod limits;
 mod lookups;
 mod loss;
 mod parts;
+mod pretrained;
 mod shapes;
 mod step;
 mod target;

@@ -32,6 +32,8 @@ pub struct SpooledState {
     vectors: Vec<Blob>,
     /// The encoded parameters of the model that has scored best in an evaluation so far; empty if there is none.
     best: Blob,
+    /// The bytes of [`ModelState::compared`].
+    compared: Blob,
     hash: Digest,
 }
 
@@ -67,6 +69,7 @@ impl SpooledState {
         self.vectors.iter().for_each(|vector| blob.append(vector));
         blob.push_bytes(self.outline.short_values());
         blob.append(&self.best);
+        blob.append(&self.compared);
         blob
     }
 
@@ -80,6 +83,7 @@ impl SpooledState {
         if let Some(best) = state.evaluations.as_mut().and_then(|e| e.best.as_mut()) {
             best.parameters = read_floats(&self.best, 0..self.best.size() / 4)?;
         }
+        state.compared = read_floats(&self.compared, 0..self.compared.size() / 4)?.into();
         Ok(state)
     }
 
@@ -109,7 +113,11 @@ impl Job {
         let vectors = state.vectors_mut().map(spooled).collect();
         let best = state.evaluations.as_mut().and_then(|e| e.best.as_mut());
         let best = best.map(|best| spooled(&mut best.parameters)).unwrap_or_default();
-        SpooledState { completed: state.completed, outline: state, parameters, vectors, best, hash }
+        let compared =
+            Some(std::mem::take(&mut state.compared)).filter(|values| !values.is_empty());
+        let compared = compared.map(|values| spooled(&mut values.to_vec())).unwrap_or_default();
+        let completed = state.completed;
+        SpooledState { completed, outline: state, parameters, vectors, best, compared, hash }
     }
 
     /// Computes the same state as [`Job::apply`], holding only a few chunks of a large model in memory. `state` is
@@ -185,13 +193,13 @@ impl Job {
             let sum = sums.next().unwrap_or_default();
             let unrotated =
                 unrotated.as_ref().map(|unrotated| unrotated.get(first..).unwrap_or_default());
-            training::step(&round, sum.iter().copied(), unrotated, &mut chunk);
+            training::step(&round, first, sum.iter().copied(), unrotated, &mut chunk);
             for (values, spool) in chunk.vectors_mut().zip(&mut spools) {
                 write_floats(values, &mut |bytes| spool.push(bytes));
             }
         }
         // The outline's vectors are empty, so this step updates only the rest of the state.
-        training::step(&round, std::iter::empty(), None, &mut outline);
+        training::step(&round, 0, std::iter::empty(), None, &mut outline);
         training::adapt_clip(&round, &mut outline);
         let vectors = spools.into_iter().map(Blob::from).collect();
         Ok(SpooledState { outline, vectors, ..state.clone() })

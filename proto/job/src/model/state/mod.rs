@@ -8,6 +8,10 @@ pub(crate) mod encoding;
 pub(crate) mod group_sums;
 pub(crate) mod sections;
 
+use std::sync::Arc;
+
+use std::ops::Range;
+
 use self::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
 use crate::arithmetic::power;
 use crate::family::layout::ParameterLayout;
@@ -45,6 +49,9 @@ pub struct ModelState {
     pub centring_sums: Option<Vec<i64>>,
     /// What the training rounds have counted so far; absent before the first, and in jobs without `training.recount`.
     pub recounts: Option<Vec<i64>>,
+    /// The second model that evaluations score, which no round changes; empty without one.
+    /// [`Plan::compared_model`](crate::Plan::compared_model) reads it.
+    pub compared: Arc<[f32]>,
 }
 
 /// Standardisation of numeric features. `u` is a feature value scaled to `[-1, 1]` by its public bounds.
@@ -167,6 +174,7 @@ impl ModelState {
             row_counts: None,
             centring_sums: None,
             recounts: None,
+            compared: Arc::default(),
         }
     }
 
@@ -234,23 +242,49 @@ impl ModelState {
     ///
     /// `batch` is the public expected batch size: the sampling rate times the agencies' total declared records, reduced
     /// for any holdout and repair. With local training, it is the number of agencies. `training_round` counts from 0.
+    /// The parameters in the ascending ranges `pretrained` have the job's rate for pretrained tensors.
     pub fn apply_training(
         &mut self,
         training: &TrainingSpec,
         training_round: u32,
         sums: impl Iterator<Item = f64>,
-        scale: f64,
-        batch: f64,
+        (scale, batch): (f64, f64),
+        pretrained: &[Range<usize>],
     ) {
         let rate = training.learning_rate_at(training_round);
+        let pretrained_rate = training.pretrained_rate_at(training_round).unwrap_or(rate);
+        let (divisor, count) = (scale * batch, self.parameters.len());
+        let mut gradients = sums.map(|v| (v / divisor) as f32);
+        let ends =
+            pretrained.iter().flat_map(|own| [(own.start, rate), (own.end, pretrained_rate)]);
+        let mut first = 0;
+        for (end, rate) in ends.chain([(count, rate)]) {
+            let end = end.clamp(first, count);
+            self.step_range(training, training_round, rate, first..end, &mut gradients);
+            first = end;
+        }
+        self.completed += 1;
+    }
+
+    /// Moves a range of the parameters at one rate, and takes a gradient for each.
+    fn step_range(
+        &mut self,
+        training: &TrainingSpec,
+        training_round: u32,
+        rate: f32,
+        range: Range<usize>,
+        gradients: impl Iterator<Item = f32>,
+    ) {
+        let parameters = &mut self.parameters[range.clone()];
         if training.weight_decay != 0.0 {
             let kept = 1.0 - rate * training.weight_decay;
-            self.parameters.iter_mut().for_each(|parameter| *parameter *= kept);
+            parameters.iter_mut().for_each(|parameter| *parameter *= kept);
         }
-        let (divisor, threshold) = (scale * batch, training.shrinkage.unwrap_or(0.0));
-        let gradients = sums.map(|v| (v / divisor) as f32);
-        let parameters_and_momentum = self.parameters.iter_mut().zip(&mut self.momentum);
-        match (&mut self.second_moment, &training.server) {
+        let threshold = training.shrinkage.unwrap_or(0.0);
+        let momentum = self.momentum.get_mut(range.clone()).unwrap_or_default();
+        let parameters_and_momentum = parameters.iter_mut().zip(momentum);
+        let third = self.second_moment.as_mut().map(|all| all.get_mut(range).unwrap_or_default());
+        match (third, &training.server) {
             (Some(second_moments), Some(rule)) => {
                 for (((p, m), v), g) in parameters_and_momentum.zip(second_moments).zip(gradients) {
                     rule.step(rate, g, p, m, v);
@@ -285,7 +319,6 @@ impl ModelState {
                 }
             }
         }
-        self.completed += 1;
     }
 
     /// Decodes a state's canonical bytes, given the numbers of parameters and numeric features, the length of an
@@ -360,6 +393,7 @@ impl ModelState {
             row_counts,
             centring_sums,
             recounts,
+            compared: Arc::default(),
         })
     }
 }
@@ -410,9 +444,9 @@ mod tests {
             second_moment: Some(zeros),
             ..state()
         };
-        s.apply_training(&training, 0, [0.75, 0.75, -3.0].into_iter(), 1.0, 1.0);
+        s.apply_training(&training, 0, [0.75, 0.75, -3.0].into_iter(), (1.0, 1.0), &[]);
         assert_eq!(s.parameters, [5.0, 5.0, 7.0]);
-        s.apply_training(&training, 1, [0.75, -1.0, 2.5].into_iter(), 1.0, 1.0);
+        s.apply_training(&training, 1, [0.75, -1.0, 2.5].into_iter(), (1.0, 1.0), &[]);
         assert_eq!(s.parameters, [4.5, 5.0, 5.0]);
     }
 
@@ -482,6 +516,8 @@ mod tests {
             max_agency_weight: None,
             min_weight_share: None,
             shrinkage: None,
+            pretrained_learning_rate: None,
+            new_layers: None,
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
@@ -494,10 +530,10 @@ mod tests {
         // Each gradient is 200 / (10 * 10) = 2, so the momentum buffer is 2 and then 3. The count 99 only needs to
         // cover all parameters.
         let sums = || std::iter::repeat_n(200.0, 99);
-        s.apply_training(&training, 0, sums(), 10.0, 10.0);
+        s.apply_training(&training, 0, sums(), (10.0, 10.0), &[]);
         assert_eq!(s.parameters[0], before - 0.5 * 2.0);
         let after_one = s.parameters[0];
-        s.apply_training(&training, 1, sums(), 10.0, 10.0);
+        s.apply_training(&training, 1, sums(), (10.0, 10.0), &[]);
         assert_eq!(s.parameters[0], after_one - 0.5 * 3.0);
         assert_eq!(s.completed, 2);
     }
@@ -520,6 +556,8 @@ mod tests {
             max_agency_weight: None,
             min_weight_share: None,
             shrinkage: None,
+            pretrained_learning_rate: None,
+            new_layers: None,
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
@@ -532,7 +570,7 @@ mod tests {
         s.second_moment = Some(rule.initial(d));
         let before = s.parameters[0];
         let plain = state().encode().len();
-        s.apply_training(&training, 0, std::iter::repeat_n(200.0, d), 10.0, 10.0);
+        s.apply_training(&training, 0, std::iter::repeat_n(200.0, d), (10.0, 10.0), &[]);
         // The second moment is 0.25 + 0.5 * 4, and the step is 0.5 * 2 / (1.5 + 0.5).
         assert_eq!((s.second_moment.as_ref().unwrap()[0], s.parameters[0]), (2.25, before - 0.5));
         let bytes = s.encode();
@@ -559,6 +597,8 @@ mod tests {
             max_agency_weight: None,
             min_weight_share: None,
             shrinkage: None,
+            pretrained_learning_rate: None,
+            new_layers: None,
             personal: Vec::new(),
             calibration_rounds: 0,
             tail_rounds: None,
@@ -571,7 +611,13 @@ mod tests {
         let mut expected = f64::from(s.parameters[0]);
         let (mut m, mut v) = (0.0f64, 0.0f64);
         for (round, sum) in [(0u32, 50i64), (1, -20), (2, 5)] {
-            s.apply_training(&training, round, std::iter::repeat_n(sum as f64, d), 10.0, 10.0);
+            s.apply_training(
+                &training,
+                round,
+                std::iter::repeat_n(sum as f64, d),
+                (10.0, 10.0),
+                &[],
+            );
             let g = sum as f64 / 100.0;
             m = 0.9 * m + 0.1 * g;
             v = 0.99 * v + 0.01 * g * g;

@@ -12,6 +12,7 @@ pub(super) mod heads;
 mod measurements;
 mod networks;
 pub(super) mod passes;
+mod pretrained;
 mod seventeen;
 pub(super) mod sixteen;
 mod tree_sizes;
@@ -82,6 +83,9 @@ impl WrittenJob {
             fourteen::fill_dependent(&mut job, self);
             sixteen::fill_dependent(&mut job, self);
         }
+        if !self.version_limit().predates_release_0_8() {
+            pretrained::fill(&mut job, self, total_records(declared));
+        }
         job.training.shrinkage =
             job.training.shrinkage.or(heads::default_shrinkage(&job, declared));
         JobSpec { passes: None, defaults: None, ..job }
@@ -121,7 +125,8 @@ fn fill_required(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
     }
     if written.recipe().is_none() {
         let widened = networks::widen_clip_norm(job, written, defaults);
-        let followed = networks::follow_stated_settings(job, written, widened);
+        let chosen = pretrained::choose_rate(job, written, records, widened);
+        let followed = networks::follow_stated_settings(job, written, chosen);
         fill_steps(job, written, &followed);
     }
     measurements::fill(job, written);

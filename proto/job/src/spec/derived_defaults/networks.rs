@@ -13,6 +13,7 @@ use super::measurements::concentrated_mu;
 use super::{
     CLIP_NORM, DefaultSettings, JobSpec, SAMPLING_RATE, WrittenJob, heads, round_to_two_digits,
 };
+use crate::family::graph::GraphTensor;
 use crate::family::{Graph, ModelSpec};
 use crate::spec::{AdaptiveClip, LabelValues, OptimiserKind, PrivacyMode, PrivacySpec};
 
@@ -365,20 +366,22 @@ fn table_defaults(job: &JobSpec, written: &WrittenJob, records: f64) -> DefaultS
     }
 }
 
-/// Returns the defaults for a custom network.
-fn graph_defaults(model: &Graph) -> DefaultSettings {
+/// Returns Adam's rate for tensors of a custom network that start from random values.
+pub(super) fn graph_rate<'a>(tensors: impl IntoIterator<Item = &'a GraphTensor>) -> f64 {
     // The fan-in of a typical weight is the geometric mean over the elements of all matrices and kernels.
     let (mut weights, mut logarithms) = (0.0, 0.0);
-    for tensor in &model.tensors {
-        if let [rows, columns @ ..] = &tensor.shape[..]
-            && !columns.is_empty()
-        {
-            let fan_in: f64 = columns.iter().copied().map(f64::from).product();
+    for tensor in tensors {
+        if let Some((rows, fan_in)) = tensor.shape.first().zip(tensor.fan_in()) {
             weights += f64::from(*rows) * fan_in;
             logarithms += f64::from(*rows) * fan_in * fan_in.ln();
         }
     }
-    let rate = adam_rate(GRAPH_RATE, (logarithms / f64::max(weights, 1.0)).exp());
+    adam_rate(GRAPH_RATE, (logarithms / f64::max(weights, 1.0)).exp())
+}
+
+/// Returns the defaults for a custom network.
+fn graph_defaults(model: &Graph) -> DefaultSettings {
+    let rate = graph_rate(&model.tensors);
     let defaults = family_defaults("graph");
     DefaultSettings {
         learning_rate: rate as f32,
@@ -403,10 +406,15 @@ pub(super) fn clip_search(
     if !(job.model.has_own_loss() && clips_gradients && is_wanted) {
         return None;
     }
-    let parameters = job.model.parameters(0, 0)? as f64;
-    let noise = (f64::from(job.training.rounds) * parameters).sqrt() / (mu(job) * records as f64);
+    let noise = gradient_noise(job, records);
     let multiple = round_to_two_digits((BALANCED_NOISE / noise).powi(2).clamp(0.5, 4.0));
     Some(AdaptiveClip { fixed_multiple: Some(multiple), ..AdaptiveClip::default() })
+}
+
+/// Returns the norm of the noise on a round's mean gradient, in clip norms, for a private custom network.
+pub(super) fn gradient_noise(job: &JobSpec, records: u64) -> f64 {
+    let parameters = job.model.parameters(0, 0).unwrap_or(u64::MAX) as f64;
+    (f64::from(job.training.rounds) * parameters).sqrt() / (mu(job) * records.max(1) as f64)
 }
 
 /// Returns Adam's rate for layers with `fan_in` inputs, whose initial weights are about `1 / sqrt(fan_in)`.

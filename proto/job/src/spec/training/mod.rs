@@ -6,6 +6,7 @@ pub(super) mod agency_weight;
 pub(crate) mod calibration;
 pub(crate) mod centring_rounds;
 pub(super) mod personal;
+pub(super) mod pretrained;
 mod recount;
 pub(crate) mod scaffold;
 pub mod server_rule;
@@ -66,6 +67,15 @@ pub struct TrainingSpec {
     /// Learning rate of the last training round before any calibration rounds. The rate changes linearly from
     /// `learning_rate` to this value. Without a derived default, it equals `learning_rate`.
     pub final_learning_rate: Option<f32>,
+    /// For a custom network: the first learning rate of all tensors outside `new_layers`. It falls in proportion to
+    /// `learning_rate`. With `defaults = 3` and Adam, a network with both pretrained and new layers gets at most 0.3 times
+    /// the default rate for random weights, and less if it is deep or has much noise. Needs manifest version 17.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pretrained_learning_rate: Option<f32>,
+    /// The tensors that keep `learning_rate` beside a `pretrained_learning_rate`, selected as in `personal`. With
+    /// `defaults = 3` and Adam, the default is those that do not start from trained values. Needs manifest version 17.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_layers: Option<Vec<String>>,
     /// Heavy-ball momentum in `[0, 1)`. With Adam, this is the decay rate of the first moment (beta1).
     pub momentum: f32,
     /// Decoupled weight decay (Loshchilov and Hutter 2019): each training round first multiplies all parameters by

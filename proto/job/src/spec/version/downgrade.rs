@@ -94,8 +94,8 @@ pub(super) static GENERATIONS: [Generation; 6] = [
     Generation {
         version: Version::SEVENTEEN,
         features: seventeen::ALL,
-        fall_back: |_, _| Vec::new(),
-        is_warning: false,
+        fall_back: |before, _| use_one_learning_rate(before),
+        is_warning: true,
         cause: "is older than release 0.8.0",
         is_assumed: true,
     },
@@ -169,6 +169,12 @@ fn assume_unchanged_tables(before: &WrittenJob, job: &mut WrittenJob) -> Vec<Str
     } else {
         Vec::new()
     }
+}
+
+fn use_one_learning_rate(before: &WrittenJob) -> Vec<String> {
+    let loss = "pretrained layers take steps as large as new ones, which may damage them: freeze them, or lower training.learning_rate";
+    let rate = before.resolve(&[PLACEHOLDER_RECORDS]).training.pretrained_learning_rate;
+    Vec::from_iter(rate.map(|_| loss.to_owned()))
 }
 
 fn omit_text_features(before: &WrittenJob) -> Vec<String> {

@@ -31,6 +31,26 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot read training.shrinkage",
     },
     Feature {
+        is_used_by: |spec| spec.evaluation.is_some_and(|section| section.score_start.is_some()),
+        field: "evaluation.score_start",
+        name: "the evaluation of the starting model",
+        outdated_message: "the installed version cannot read evaluation.score_start",
+    },
+    Feature {
+        is_used_by: |spec| spec.compared_with.is_some(),
+        field: "compared_with",
+        name: "the evaluation of two models",
+        outdated_message: "the installed version cannot evaluate two models in one job",
+    },
+    Feature {
+        is_used_by: |spec| {
+            spec.training.pretrained_learning_rate.is_some() || spec.training.new_layers.is_some()
+        },
+        field: "training.pretrained_learning_rate",
+        name: "smaller steps for pretrained layers",
+        outdated_message: "the installed version cannot give pretrained layers their own learning rate",
+    },
+    Feature {
         is_used_by: |spec| spec.data.has_words(),
         field: "data.features",
         name: "texts as hashed words",

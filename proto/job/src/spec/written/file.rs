@@ -127,6 +127,9 @@ impl WrittenJob {
         };
         let mut values: Vec<String> =
             self.derived_steps().into_iter().filter(is_listed).filter_map(value).collect();
+        let pretrained = training.pretrained_learning_rate;
+        let pretrained = pretrained.filter(|_| self.training.pretrained_learning_rate.is_none());
+        values.extend(pretrained.map(|rate| format!("pretrained_learning_rate = {rate:?}")));
         // The learning rate and the clip norm suit only this norm.
         let norm = job.model.embedding_norm().filter(|_| self.has_usual_steps());
         values.extend(norm.map(|norm| format!("embedding_norm = {norm:?}")));

@@ -9,6 +9,13 @@ impl WrittenJob {
         self.predecessor.has_split.unwrap_or(self.from_job.is_some())
     }
 
+    /// Whether the job's first parameters are those of a trained model.
+    pub(in crate::spec) fn starts_from_model(&self) -> bool {
+        self.predecessor.has_split.is_some()
+            || self.from_job.is_some()
+            || self.model.starts_trained()
+    }
+
     /// Splits the records in the same way as the job whose model this job continues or evaluates. Another split would
     /// hold out records that the model was trained on. `earlier` is `None` if that job held out nothing.
     pub fn inherit_split_from(&mut self, earlier: Option<&DataSpec>) {
@@ -54,6 +61,10 @@ impl WrittenJob {
         data.max_windows_per_text = data.max_windows_per_text.or(run.data.max_windows_per_text);
         training.weighting = training.weighting.or(run.training.weighting);
         training.max_agency_weight = training.max_agency_weight.or(run.training.max_agency_weight);
+        training.pretrained_learning_rate =
+            training.pretrained_learning_rate.or(run.training.pretrained_learning_rate);
+        training.new_layers =
+            training.new_layers.take().or_else(|| run.training.new_layers.clone());
         training.recount = training.recount.or(run.training.recount);
         training.count_unusable_files =
             training.count_unusable_files.or(run.training.count_unusable_files);
@@ -66,6 +77,7 @@ impl WrittenJob {
             if let Some((evaluation, chosen)) = job.evaluation.as_mut().zip(run.evaluation) {
                 evaluation.single_attempt = evaluation.single_attempt.or(chosen.single_attempt);
                 evaluation.per_record = evaluation.per_record.or(chosen.per_record);
+                evaluation.score_start = evaluation.score_start.or(chosen.score_start);
             }
         }
         copy_tree_shape(&mut job.model, &run.model);

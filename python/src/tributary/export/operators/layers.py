@@ -106,8 +106,8 @@ def fixed_norm(
     if training or running_mean is None or running_var is None:
         raise Refused(
             "forward() calls batch_norm: it mixes the records of a batch, so per-record gradients do not exist. "
-            "tributary.group_norm(model) puts GroupNorm in its place; with `base`, batch norm is allowed and keeps "
-            "its running statistics"
+            "tributary.group_norm(model) puts GroupNorm in its place; with `origin` or `base`, batch norm is allowed "
+            "and keeps its running statistics"
         )
     x = to.value(x)
     scale = to.map("rsqrt", to.combine("add", running_var, eps))
