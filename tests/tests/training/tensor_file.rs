@@ -18,13 +18,17 @@ const HEAD: [f32; 2] = [0.75, -0.125];
 
 /// Writes `job.toml` and its tensor file, for a linear head on a body that is frozen or trained.
 fn write_job(federation: &Federation, head: &[f32], is_frozen: bool) {
+    write_job_with_body(federation, &BODY, head, is_frozen);
+}
+
+fn write_job_with_body(federation: &Federation, body: &[f32], head: &[f32], is_frozen: bool) {
     let header = json!({
         "body": { "dtype": "F32", "shape": [2, 5], "data_offsets": [0, 40] },
         "head": { "dtype": "F32", "shape": [1, 2], "data_offsets": [40, 48] },
     })
     .to_string();
     let mut bytes = [&(header.len() as u64).to_le_bytes()[..], header.as_bytes()].concat();
-    bytes.extend(BODY.iter().chain(head).flat_map(|value| value.to_le_bytes()));
+    bytes.extend(body.iter().chain(head).flat_map(|value| value.to_le_bytes()));
     let file =
         format!("{{ name = '{FILE}', bytes = {}, sha256 = '{}' }}", bytes.len(), sha256(&bytes));
     let (body, rule) = ("name = 'body', shape = [2, 5]", "initial = { uniform = 0.5 }");
@@ -107,6 +111,41 @@ fn tensors_reach_the_nodes_the_release_and_later_stages() {
         assert!(later.first.parameters.ends_with(evidence.state.released_parameters()));
         assert_eq!(later.job.earlier_stages()[0].job_hash, evidence.job.hash().to_string());
     }
+}
+
+#[test]
+fn a_checkpoint_of_an_archived_model_is_a_stage_under_any_origin() {
+    if !trainer_is_built() {
+        return;
+    }
+    let mut federation = enrolled();
+    write_job(&federation, &HEAD, false);
+    let first = run(&federation, "job submit job.toml --origin public").last_line();
+    federation.serve_nodes();
+    federation.aggregator.wait_until_done(&first);
+    let evidence = federation.evidence(&first);
+    federation.wait_for_delivery(&first);
+    run(&federation, &format!("job archive {first} --out archive")).ok();
+    let unrelated = run(&federation, "job submit job.toml --origin public");
+    assert!(!unrelated.stderr.contains("trained tensors"), "{}", unrelated.stderr);
+    let unrelated = unrelated.last_line();
+
+    let body = &evidence.state.released_parameters()[..BODY.len()];
+    write_job_with_body(&federation, body, &HEAD, true);
+    let second = run(&federation, "job submit job.toml --origin untrained");
+    expect_words("the warning", &second.stderr, &["holds trained tensors of", "earlier stage"]);
+    let second = second.last_line();
+    for job in [&unrelated, &second] {
+        federation.aggregator.wait_until_done(job);
+    }
+    let later = federation.evidence(&second).job;
+    assert_eq!(later.earlier_stages()[0].job_hash, evidence.job.hash().to_string());
+    assert!(later.spec().model.tensor_file().unwrap().describe().contains("origin is public"));
+
+    let recalled = run(&federation, &format!("model recall {first} --reason withdrawn")).ok();
+    assert_eq!(recalled.matches(" is recalled").count(), 2, "{recalled}");
+    run(&federation, "job submit job.toml --origin public")
+        .refused(&["trained tensors", "recalled"]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod archive;
 pub(crate) mod commit;
 pub(crate) mod excerpts;
+mod fingerprints;
 pub mod origins;
 pub(crate) mod outages;
 pub(crate) mod owners;

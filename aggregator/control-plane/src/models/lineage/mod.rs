@@ -107,9 +107,16 @@ async fn load_parent(view: &View, job: &Job) -> Result<Option<StoredJob>, Operat
     if !job.manifest.as_ref().is_some_and(|manifest| manifest.contains("base_stages")) {
         return Ok(None);
     }
-    let planned = planned_job(job)?;
-    let Some(stage) = planned.spec().base_stages.last() else { return Ok(None) };
-    find_by_hash(view, &stage.job_hash).await
+    find_base_job(view.store(), &planned_job(job)?).await
+}
+
+/// Finds the job that trained the base of `job`, if it ran at this aggregator.
+pub(super) async fn find_base_job(
+    store: &Store,
+    job: &tributary_job::Job,
+) -> Result<Option<StoredJob>, OperationError> {
+    let Some(stage) = job.spec().base_stages.last() else { return Ok(None) };
+    find_by_hash(&View::unrestricted(store), &stage.job_hash).await
 }
 
 /// Builds one job's lineage on top of `parent_lineage`, that of the job from [`load_parent`].

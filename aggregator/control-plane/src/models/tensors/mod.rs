@@ -1,14 +1,23 @@
-//! Receives the tensor file of a submitted job, and checks it against the job and its stated origin.
+//! Receives the tensor file of a submitted job, and checks it against the job, its stated origin and all releases.
 //!
 //! Nothing is stored before these checks have passed.
 
+mod fingerprint;
+mod released;
+mod stage;
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
+use bytes::Bytes;
 use tonic::{Status, Streaming};
 use tributary_job::JobSpec;
 use tributary_model_files::tensor_file;
 use tributary_wire::v1::JobPiece;
 
+pub(super) use self::released::load_fingerprint;
+pub(crate) use self::stage::list_stages;
 use crate::error::{OperationError, invalid};
 use crate::jobs::job_names::resolve_job;
 use crate::models::export;
@@ -29,7 +38,7 @@ pub(crate) async fn next_piece(
 pub(crate) async fn receive(
     spec: &JobSpec,
     mut pieces: Streaming<JobPiece>,
-) -> Result<Vec<u8>, Status> {
+) -> Result<Bytes, Status> {
     let limit = spec.model.tensor_file().map_or(0, |carried| carried.file.bytes);
     let mut bytes = Vec::new();
     while let Some(piece) = next_piece(&mut pieces).await? {
@@ -40,7 +49,7 @@ pub(crate) async fn receive(
             return Err(Status::invalid_argument(problem));
         }
     }
-    Ok(bytes)
+    Ok(bytes.into())
 }
 
 /// Returns the tensor file to store with a job: that of `from_job`, or else the uploaded one.
@@ -48,11 +57,11 @@ pub(crate) async fn admit(
     view: &View,
     spec: &JobSpec,
     from_job: Option<&str>,
-    uploaded: Option<Vec<u8>>,
-) -> Result<Option<Vec<u8>>, OperationError> {
+    uploaded: Option<Bytes>,
+) -> Result<Option<Bytes>, OperationError> {
     let Some(carried) = spec.model.tensor_file() else { return Ok(None) };
     if let Some(id) = from_job {
-        return Ok(view.store().tensors(id).await?);
+        return Ok(view.store().tensors(id).await?.map(Bytes::from));
     }
     let bytes = uploaded.filter(|_| carried.origin.is_some() && carried.folder.is_none());
     let bytes = bytes.ok_or_else(|| {
