@@ -134,7 +134,9 @@ impl<'a> Reader<'a> {
         account.merge(&self.table.unscored_account());
         let mut observed = self.table.into_observations();
         let mut found = Vec::from_iter(dates);
-        found.extend(warnings::reading_warnings(&notes));
+        if self.source.as_records().is_some() {
+            found.extend(warnings::reading_warnings(&notes));
+        }
         found.extend(warnings::unscored_warnings(self.source, &observed, spec));
         if observed.records == 0 {
             if let Some(error) = observed.wrong_shape.take() {
