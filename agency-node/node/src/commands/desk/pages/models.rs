@@ -39,7 +39,7 @@ pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
         let privacy = card.as_ref().map(describe_privacy).unwrap_or_default();
         let cells = vec![
             gain(&desk_request, context.as_ref(), held),
-            html! { div { (message(&describe_holding(held))) div.note { (held.dataset) " " (privacy) } } },
+            html! { div { (message(&describe_holding(held))) div.note { "dataset " (held.dataset) } div.note { (privacy) } } },
         ];
         if let Some(mut release) = held.listed.clone() {
             // An older aggregator's list does not name the records.
