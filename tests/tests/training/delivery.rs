@@ -15,7 +15,7 @@ use tributary_model_files::provenance::sha256;
 use tributary_node::state::releases::{read_files, verify};
 use tributary_secagg::Identity;
 use tributary_store::{Commit, Store};
-use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
+use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually, table};
 use tributary_transport::{ClientOptions, NodeCredentials, connect, membership_client};
 use tributary_wire::v1::CollectReleaseRequest;
 
@@ -356,7 +356,12 @@ fn a_member_that_sat_out_receives_a_model_and_every_holder_hears_of_a_withdrawal
     federation.serve_nodes();
     let mut later = Node::new("later", federation.root());
     later.enrol(&federation.aggregator);
-    let job = train(&federation);
+    // The setting gives the job the manifest version of a new draft.
+    let file =
+        federation.job(2).to_toml().replace("[training]", "[training]\nmin_weight_share = 0.5");
+    let job = federation.aggregator.try_submit(&file).last_line();
+    federation.aggregator.wait_until_done(&job);
+    federation.wait_for_delivery(&job);
     later.write_policy(&["toy"], 3);
     later.edit("policy.toml", |policy| {
         policy.replace("roster = \"aggregator\"", "roster = \"pinned\"")
@@ -384,6 +389,13 @@ fn a_member_that_sat_out_receives_a_model_and_every_holder_hears_of_a_withdrawal
     later.call(&["model", "trust", "toy@1", &sha256(&model)]).ok();
     await_delivery(&later, "received");
     assert!(fs::read(export_release(&later, "toy@current").join(MODEL)).unwrap() == model);
+
+    // The model has seen none of its records, so it sets some aside for "alone", and compares versions on all.
+    later.add_dataset("toy", &table(9, 200), &[]);
+    let compared = later.call(&["model", "compare", "toy@1"]).ok();
+    assert!(compared.contains("records set aside here"), "{compared}");
+    let compared = later.call(&["model", "compare", "toy@1", "toy@current"]).ok();
+    assert!(compared.contains(" 200 records that no version's jobs have read"), "{compared}");
 
     federation.nodes[0]
         .call(&["dataset", "withdraw", "toy", "--reason", "consent ended", "--yes"])
