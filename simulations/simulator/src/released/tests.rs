@@ -197,7 +197,7 @@ fn footnote_rows_cause_a_warning() {
     let table = "who;age;town;p0;p1\nada;31;Rome;0;4\n;;;;\nSource: registry;;;;\n";
     let (_, notes) =
         predict_table(&example_model(), ("a.csv", table), ("inputs.csv", true)).unwrap();
-    let [note] = &notes[..] else { panic!("{notes:?}") };
+    let [note, _filled_block] = &notes[..] else { panic!("{notes:?}") };
     assert!(note.contains("empty in 2 of the rows, the first at line 3"), "{note}");
 }
 
