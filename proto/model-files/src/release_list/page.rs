@@ -34,7 +34,7 @@ pub fn sections(rows: &[VersionRow], headings: &[&str]) -> Markup {
     for versions in by_name.values_mut() {
         versions.sort_by_key(|row| Reverse(row.release.version));
     }
-    let shared = ["version", "state", "quality, with its 95 % interval"];
+    let shared = ["version", "state", "quality, with its 95\u{a0}% interval"];
     let columns: Vec<Column<'_>> =
         shared.iter().chain(headings).copied().map(Column::Text).collect();
     html! { @for (name, versions) in &by_name { (section(name, versions, &columns)) } }
