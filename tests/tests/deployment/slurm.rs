@@ -114,6 +114,10 @@ impl Slurm {
     fn start_now(&self, job: &str) {
         call(&mut self.command("scontrol", &["update", &format!("jobid={job}"), "starttime=now"]))
             .ok();
+        eventually("the Slurm job has started", SHORT_TIMEOUT, || {
+            let queue = self.queue();
+            if queue.contains(&format!("{job} PENDING")) { Err(queue) } else { Ok(()) }
+        });
     }
 }
 
