@@ -37,9 +37,12 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         let torch_folders =
             std::env::split_paths(&library_path).filter(|folder| folder.is_absolute());
         let torch_folders = torch_folders.flat_map(|folder| [folder.join("../../nvidia"), folder]);
-        // The parent of the base model directory is the data directory, which holds the node's keys.
+        // The parent of the base model directory is the data directory, which holds the node's keys. An older node
+        // names no secrets.
         let data_dir = assets.and_then(Path::parent).filter(|_| !gpu.is_simulation);
-        let private = PrivatePaths::new(data_dir.map(Path::to_owned).as_slice());
+        let mut secrets = gpu.secrets.clone();
+        secrets.extend(data_dir.map(Path::to_owned));
+        let private = PrivatePaths::new(&secrets, &gpu.records);
         files.extend(gpu.clone().opening(torch_folders, &private).readable);
         devices.clone_from(&gpu.devices);
     }
@@ -185,6 +188,11 @@ mod tests {
         let mut gpu = Confinement::new(true);
         gpu.devices.push(device.clone());
         gpu.readable.push(dir.path().to_owned());
+        let site = tempfile::tempdir().unwrap();
+        let site_key = site.path().join("node.key");
+        std::fs::write(&site_key, "x").unwrap();
+        gpu.readable.push(site.path().to_owned());
+        gpu.secrets.push(site_key.clone());
         let sandboxed_thread = std::thread::spawn(move || {
             let lock = lock_files(Some(&assets), Some(&gpu)).unwrap();
             std::fs::write(&device, "y").unwrap();
@@ -196,10 +204,10 @@ mod tests {
                 open_paths.any(|path| path.ends_with("task")),
                 "the rule for threads must last"
             );
-            (lock.is_enforced, std::fs::read(&key).map_err(|e| e.kind()))
+            (lock.is_enforced, [key, site_key].map(|key| std::fs::read(key).map_err(|e| e.kind())))
         });
         match sandboxed_thread.join().unwrap() {
-            (true, key) => assert_eq!(key, Err(PermissionDenied)),
+            (true, keys) => assert_eq!(keys, [Err(PermissionDenied), Err(PermissionDenied)]),
             (false, _) => println!("skipped: this kernel has no Landlock"),
         }
     }

@@ -177,6 +177,10 @@ async fn restore_engine(
 ) -> anyhow::Result<Engine> {
     let now = &operator.clock().now();
     let (mut datasets, withdrawn) = (storage.datasets().await?, storage.withdrawn().await?);
+    // A withdrawn dataset is not opened, but its files may still exist.
+    for row in &datasets {
+        tributary_training::remote::protect_records(std::path::Path::new(&row.path));
+    }
     datasets.retain(|row| !withdrawn.contains_key(&row.name));
     if datasets.is_empty() {
         tracing::warn!("no dataset is registered; see `tributary node dataset add --help`");

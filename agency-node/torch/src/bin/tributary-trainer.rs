@@ -32,8 +32,8 @@ impl Backend for Torch {
         // Only a cluster's worker receives `auto`. Its library for GPUs is loaded only if it has a GPU.
         let uses_gpu = compute.device != Device::Cpu && tch::utils::has_cudart();
         let gpu = uses_gpu.then(|| {
-            let mut own =
-                Confinement { is_simulation: confinement.is_simulation, ..Confinement::new(true) };
+            let Confinement { readable, devices, .. } = Confinement::new(true);
+            let mut own = Confinement { readable, devices, ..confinement.clone() };
             own.readable.extend_from_slice(&confinement.readable);
             own
         });

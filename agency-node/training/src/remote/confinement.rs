@@ -162,6 +162,12 @@ pub struct Confinement {
     /// Whether a simulation starts the program. No node's keys then lie beside the folder of base models.
     #[serde(default)]
     pub is_simulation: bool,
+    /// The node's data directory and keys. A program that adds paths of its own must not expose them.
+    #[serde(default)]
+    pub secrets: Vec<PathBuf>,
+    /// The node's datasets, which such paths must not expose either.
+    #[serde(default)]
+    pub records: Vec<PathBuf>,
 }
 
 impl Confinement {
@@ -183,14 +189,19 @@ impl Confinement {
             withheld: Vec::new(),
             devices,
             is_simulation: false,
+            secrets: Vec::new(),
+            records: Vec::new(),
         }
     }
 
-    /// Makes `paths` readable too, and then withholds every path that would expose a private one.
+    /// Makes `paths` readable too, and then withholds every path that would expose a private one. Code that lies
+    /// beside records stays readable.
     #[must_use]
     pub fn opening(self, paths: impl IntoIterator<Item = PathBuf>, private: &PrivatePaths) -> Self {
         let paths = self.readable.into_iter().chain(paths);
-        let (withheld, readable) = paths.partition(|path| private.is_exposed_by(path));
+        let (withheld, mut readable): (Vec<_>, Vec<_>) =
+            paths.partition(|path| private.is_exposed_by(path));
+        readable.extend(withheld.iter().flat_map(|path| private.code_beside_records(path)));
         Self { readable, withheld, ..self }
     }
 }

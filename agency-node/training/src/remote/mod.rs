@@ -34,7 +34,7 @@ pub use client::RemoteTrainer;
 pub use confinement::Confinement;
 pub use environment::inherit_environment;
 pub use find::{PROGRAM, TRANSFORMERS_PROGRAM, own_libtorch_folder, transformers_program};
-pub use private_paths::PrivatePaths;
+pub use private_paths::{PrivatePaths, protect_records};
 pub use program::{Library, ProcessPool, Program, TrainerStatus, exec_trainer};
 pub use progress::report_progress;
 pub use runtime::Runtime;

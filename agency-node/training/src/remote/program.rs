@@ -21,7 +21,7 @@ use super::confinement::Confinement;
 use super::environment::{self, command};
 use super::find::{self, Libtorch};
 use super::frame;
-use super::private_paths::PrivatePaths;
+use super::private_paths::{PrivatePaths, protected_records};
 use super::queue::Queue;
 use super::runtime::{self, Runtime};
 
@@ -167,11 +167,11 @@ impl Program {
             Library::Libtorch if !uses_gpu => Ok(Runtime::default()),
             Library::Libtorch | Library::Proxy => self.runtime(),
         };
-        Confinement { is_simulation: environment::is_inherited(), ..Confinement::new(uses_gpu) }
-            .opening(
-                runtime.unwrap_or_default().readable_paths(),
-                &PrivatePaths::new(&self.secrets),
-            )
+        let (secrets, records) = (self.secrets.clone(), protected_records());
+        let private = PrivatePaths::new(&secrets, &records);
+        let is_simulation = environment::is_inherited();
+        Confinement { is_simulation, secrets, records, ..Confinement::new(uses_gpu) }
+            .opening(runtime.unwrap_or_default().readable_paths(), &private)
     }
 
     fn start_timeout(&self) -> Duration {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tributary_data::Assets;
+use tributary_training::remote::protect_records;
 
 use self::reader::Reader;
 pub(crate) use self::reads::{ReadCounts, Reads, database_turn};
@@ -68,6 +69,7 @@ impl Sources {
     }
 
     fn open_one(&self, row: &DatasetRow, salt: &[u8]) -> DatasetSource {
+        protect_records(Path::new(&row.path));
         let reader = Arc::new(Reader::new(self.clone(), row, salt));
         if let Some(store) = &self.store {
             start_sweeping(Sweep::new(store.clone(), &row.name), &reader);
