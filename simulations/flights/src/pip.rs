@@ -84,15 +84,16 @@ pub fn download(
     find_verified_file(package, &dest)
 }
 
-/// Installs a wheel with all its dependencies into the folder `target`, and shows pip's output. Only the wheel's version is
-/// pinned, because it chooses its own dependencies. pip's temporary files go into `work_dir`.
+/// Installs a wheel with all its dependencies into the folder `target`, and shows pip's output. Only the wheel's own digest is
+/// verified, because it chooses its dependencies. pip's temporary files go into `work_dir`.
 ///
 /// # Errors
-/// If pip is missing or fails.
+/// If pip is missing or fails, or the wheel has another digest.
 pub fn install(package: &Package, target: &Path, work_dir: &Path) -> Result<()> {
     let python = python::find_with_pip().map_err(|problem| {
         anyhow!("installing {} needs pip, but {problem}", package.requirement())
     })?;
+    let wheel = download(package, &work_dir.join(package.name), || Ok(()))?;
     let options = "-m pip install --no-cache-dir --disable-pip-version-check --no-input --no-compile --no-warn-conflicts";
     let platforms = (5..=28).map(|minor| format!("manylinux_2_{minor}_x86_64"));
     let platforms = platforms.chain(["manylinux2014_x86_64".to_owned()]);
@@ -101,7 +102,7 @@ pub fn install(package: &Package, target: &Path, work_dir: &Path) -> Result<()> 
         .args(platforms.map(|platform| format!("--platform={platform}")))
         .arg("--target")
         .arg(target)
-        .arg(package.requirement())
+        .arg(wheel)
         .env("TMPDIR", work_dir)
         .status()
         .with_context(|| format!("cannot start {}", python.display()))?;

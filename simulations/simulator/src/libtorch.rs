@@ -9,7 +9,7 @@ use tributary_training::Compute;
 use tributary_training::compute::Device;
 use tributary_training::remote::{self, Library, Program};
 
-/// Installs libtorch beside the trainer, in place of an earlier copy, and checks that the trainer loads it.
+/// Installs libtorch beside the trainer. An earlier copy is deleted only once the trainer has loaded the new one.
 pub(crate) fn install(for_gpu: bool) -> Result<()> {
     ensure!(
         cfg!(all(target_os = "linux", target_arch = "x86_64")),
@@ -22,17 +22,17 @@ pub(crate) fn install(for_gpu: bool) -> Result<()> {
     let work = Workspace::create(&home.with_extension("partial"))
         .context("run this command as the owner of the installation, for example with sudo")?;
     let out = work.path().join("libtorch");
-    if for_gpu {
+    let finished = if for_gpu {
         pip::install(&TORCH, &out, work.path())?;
-        work.finish(&out, &home)?;
+        out
     } else {
         libtorch::fetch(&work, &out, false, || Ok(()))?;
         let libraries = out.join("lib");
         // The trainer may name libtorch.so, but takes no symbol from it.
         std::os::unix::fs::symlink("libtorch_cpu.so", libraries.join("libtorch.so"))?;
         files::rename(&out.join("licenses"), &libraries.join("licenses"))?;
-        work.finish(&libraries, &home)?;
-    }
+        libraries
+    };
 
     let program = Program {
         library: Library::Libtorch,
@@ -45,9 +45,11 @@ pub(crate) fn install(for_gpu: bool) -> Result<()> {
     let installed = format!("libtorch {} is installed in {}", TORCH.version, home.display());
     let is_overridden = std::env::var_os("LIBTORCH").is_some_and(|value| !value.is_empty());
     let remedy = if is_overridden { "; unset LIBTORCH, which takes precedence" } else { "" };
-    let runtime = program.runtime().map_err(Error::msg);
-    let runtime =
-        runtime.with_context(|| format!("{installed}, but the trainer does not start{remedy}"))?;
+    let runtime = work.finish_checked(&finished, &home, || {
+        program.runtime().map_err(Error::msg).with_context(|| {
+            format!("the trainer does not start, so the new libtorch is not installed{remedy}")
+        })
+    })?;
     println!(
         "{installed}{remedy}. GPUs that the trainer finds here: {}. Restart a running node.",
         runtime.gpus

@@ -93,11 +93,39 @@ impl Workspace {
     /// # Errors
     /// If either cannot be moved.
     pub fn finish(self, finished: &Path, home: &Path) -> Result<()> {
-        if home.exists() {
-            fs::rename(home, self.0.join("replaced"))
+        self.finish_checked(finished, home, || Ok(()))
+    }
+
+    /// As [`Self::finish`], but runs `check` on the new `home`, and puts back what was there unless that succeeds.
+    ///
+    /// # Errors
+    /// If a folder cannot be moved, or the check fails.
+    pub fn finish_checked<T>(
+        self,
+        finished: &Path,
+        home: &Path,
+        check: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let (replaced, had_copy) = (self.0.join("replaced"), home.exists());
+        if had_copy {
+            fs::rename(home, &replaced)
                 .with_context(|| format!("cannot move {} away", home.display()))?;
         }
-        files::rename(finished, home)
+        let problem = match files::rename(finished, home).and_then(|()| check()) {
+            Ok(value) => return Ok(value),
+            Err(problem) => problem,
+        };
+        let mut undone = if home.exists() { files::rename(home, finished) } else { Ok(()) };
+        if had_copy {
+            undone = undone.and_then(|()| files::rename(&replaced, home));
+            if undone.is_err() {
+                // Dropping the workspace would delete the earlier copy.
+                std::mem::forget(self);
+                let remedy = format!("move {} back to {}", replaced.display(), home.display());
+                return Err(problem.context(remedy));
+            }
+        }
+        undone.and(Err(problem))
     }
 }
 
@@ -123,6 +151,24 @@ mod tests {
         assert!(!path.join("stale").exists());
         drop(work);
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn the_earlier_copy_is_replaced_only_by_one_that_passes_its_check() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = dir.path().join("home");
+        for (version, passes, kept) in [("1", true, "1"), ("2", false, "1"), ("3", true, "3")] {
+            let work = Workspace::create(&dir.path().join("partial")).unwrap();
+            let new = work.path().join("new");
+            fs::write(&new, version).unwrap();
+            let outcome = work.finish_checked(&new, &home, || {
+                assert_eq!(fs::read_to_string(&home).unwrap(), version);
+                anyhow::ensure!(passes, "it does not load");
+                Ok(())
+            });
+            assert_eq!(outcome.is_ok(), passes);
+            assert_eq!(fs::read_to_string(&home).unwrap(), kept);
+        }
     }
 
     #[test]
