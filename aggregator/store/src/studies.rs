@@ -43,7 +43,7 @@ pub struct StoredAnswer {
 impl Store {
     /// Stores a study and returns whether it is new. A revoked member's study is not stored.
     pub async fn put_study(&self, study: &StoredStudy) -> Result<bool, StoreError> {
-        let insert = "INSERT INTO study (hash, text, submitter, at) SELECT $1, $2, $3, $4
+        let insert = "INSERT INTO study (hash, text, submitter, at, names_recipients) SELECT $1, $2, $3, $4, 1
              WHERE NOT EXISTS (SELECT 1 FROM person WHERE member = $3 AND revoked_at IS NOT NULL)
              ON CONFLICT DO NOTHING";
         let result = query(insert)
@@ -54,6 +54,14 @@ impl Store {
             .execute(&self.pool)
             .await?;
         Ok(result.rows_affected() > 0)
+    }
+
+    /// Whether a study was proposed since requests say that members outside a job may receive its model. Returns false if
+    /// the study does not exist.
+    pub async fn study_names_recipients(&self, study: &[u8; 32]) -> Result<bool, StoreError> {
+        let select = "SELECT count(*) FROM study WHERE hash = $1 AND names_recipients = 1";
+        let (count,): (u64,) = query_as(select).bind(study).fetch_one(&self.pool).await?;
+        Ok(count > 0)
     }
 
     /// Returns two change counters that are cheap to poll: the largest row identifier, and the number of stored studies

@@ -130,6 +130,8 @@ mod tests {
         let studies = studies.iter().map(|study| (study.submitter.as_str(), study.ended_at));
         let expected = [("researcher/ada", None), (revoked_name, Some(90_000))];
         assert_eq!(studies.collect::<Vec<_>>(), expected);
+        // The requests of such old studies did not say who receives the models.
+        assert!(!store.study_names_recipients(&[0; 32]).await.unwrap());
 
         // Copying the database to PostgreSQL and back preserves its jobs, studies and persons.
         let Some(postgres) = tributary_launcher::Postgres::shared().unwrap() else { return };

@@ -50,6 +50,7 @@ pub(crate) const MIGRATIONS: &[(i64, &str, &str)] = &[
     (280, "release list", include_str!("../../migrations/0280_release_list.sql")),
     (290, "required weight", include_str!("../../migrations/0290_required_weight.sql")),
     (295, "model fingerprint", include_str!("../../migrations/0295_model_fingerprint.sql")),
+    (296, "study recipients", include_str!("../../migrations/0296_study_recipients.sql")),
 ];
 
 pub(crate) fn sqlite_migrator() -> Migrator {

@@ -36,6 +36,8 @@ pub struct Comparisons {
 pub struct Kept {
     /// Its date, as `YYYY-MM-DD`.
     pub date: String,
+    /// The dataset whose records were scored, which need not be the model's. Only its stewards may see the result.
+    pub dataset: String,
     /// The scores.
     pub outcome: Outcome,
 }
@@ -94,6 +96,7 @@ mod tests {
         store.record("ab", &Delivery::Awaited).unwrap();
         let kept = |score| Kept {
             date: "2026-01-02".into(),
+            dataset: "stays".into(),
             outcome: Outcome {
                 against: "training alone".into(),
                 metric: "AUC".into(),

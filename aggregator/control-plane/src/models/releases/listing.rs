@@ -111,16 +111,22 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
             stages.len() > lineage.earlier.len() && stages.iter().all(|stage| stage.guarantee.is_some())
         });
     let (version, mut agencies) = (planned.version(), BTreeMap::new());
-    let (open_after, needs_version) = if version.delivers_by_terms() {
+    let mut needs_version = 0;
+    if version.delivers_by_terms() {
         agencies.extend(Registry::load(store).await?.find_left_out(&release.builds_on));
-        (i64::MIN, version.number())
+        needs_version = version.number();
+    }
+    let is_by_terms =
+        version.delivers_by_terms() && were_recipients_named(store, spec.study.as_deref()).await?;
+    let open_after = if is_by_terms {
+        i64::MIN
     } else {
         // Enrolling again resets an agency's time, and must not turn one that the job left out into a later member.
         let members = store.agencies().await?.into_iter();
         let members = members.filter(|agency| agency.enrolled_at <= job.submitted_at);
         let names = members.map(|agency| agency.name).chain(spec.agencies.iter().cloned());
         agencies.extend(names.map(|name| (name, false)));
-        (job.submitted_at, 0)
+        job.submitted_at
     };
     for agency in &spec.agencies {
         if lineage::took_part(store, id, agency).await? {
@@ -129,6 +135,20 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
     }
     let open_after = is_open.then_some(open_after);
     Ok(Some(Entry { release, agencies, open_after, needs_version, ..Entry::default() }))
+}
+
+/// Whether the request that stewards approved said that the terms decide who receives the model. That of a job without a
+/// study does, unlike that of a study which earlier software has stored.
+pub(super) async fn were_recipients_named(
+    store: &Store,
+    study: Option<&str>,
+) -> Result<bool, StoreError> {
+    let Some(study) = study else { return Ok(true) };
+    let mut hash = [0; 32];
+    if hex::decode_to_slice(study, &mut hash).is_err() {
+        return Ok(false);
+    }
+    store.study_names_recipients(&hash).await
 }
 
 /// Whether every dataset in a model has a card, no marking, and terms that any agency can meet.

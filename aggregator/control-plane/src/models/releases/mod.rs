@@ -28,6 +28,7 @@ pub(crate) use self::registry::Registry;
 pub use self::target::forecast;
 use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
+use crate::jobs::archived::check_not_archived;
 use crate::jobs::{StoredJob, cancellation, job_names};
 use crate::models::lineage;
 use crate::view::View;
@@ -83,7 +84,7 @@ pub async fn resolve_job(view: &View, name: &str) -> Result<StoredJob, Operation
 /// Repeating a promotion records it again, so that it also outranks any that a restore has lost.
 ///
 /// # Errors
-/// If `model` does not name one version, or that is recalled or unfinished.
+/// If `model` does not name one version, or that is recalled, unfinished or archived.
 pub async fn promote(
     view: &View,
     model: &str,
@@ -93,6 +94,10 @@ pub async fn promote(
         return Err(invalid("name the version to promote, as in NAME@2"));
     }
     let (store, earlier) = (view.store(), find(view, model).await?);
+    // The model of an archived job cannot be delivered.
+    if let Some(job) = store.job(&earlier.job).await?.filter(|_| earlier.can_be_current()) {
+        check_not_archived(&job)?;
+    }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let (order, date) = (now.as_millis() as u64, format_utc_date(unix_now()));
     Registry::update(store, &|registry| registry.promote(&earlier.hash, order, &date)).await?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tributary_model_files::provenance::sha256;
 use tributary_model_files::release_list::{
-    Candidacy, Promotion, Release, ReleaseList, mark_superseded,
+    Candidacy, Promotion, Release, ReleaseList, find_current, mark_superseded,
 };
 use tributary_store::{Store, StoreError};
 
@@ -62,7 +62,9 @@ impl Registry {
         let Some((revision, text)) = store.release_list().await? else {
             return Ok(Self::default());
         };
-        Ok(Self { revision, ..serde_json::from_str(&text).map_err(|_| CORRUPT)? })
+        let mut registry = Self { revision, ..serde_json::from_str(&text).map_err(|_| CORRUPT)? };
+        registry.resolve_ambiguous_names();
+        Ok(registry)
     }
 
     /// Applies a change to the stored list. The change is repeated if another task or process was faster.
@@ -130,16 +132,24 @@ impl Registry {
         self.entries.push(entry);
     }
 
-    /// Gives a release that earlier software has listed its target. It is a candidate if that of the version before it
-    /// differs, unless that one is recalled: its users have then moved on already.
+    /// Gives a release that earlier software has listed its target, without changing the current version.
     pub fn add_target(&mut self, hash: &str, target: &str) {
-        let earlier = self.releases().take_while(|release| release.hash != hash);
-        let earlier: Vec<Release> =
-            earlier.filter(|release| release.recall.is_none()).cloned().collect();
         let Some(Entry { release, .. }) = self.entry_mut(hash) else { return };
-        release.target = Some(target.to_owned());
-        let differs = matches!(Candidacy::find(release, &earlier), Some(Candidacy::OtherTarget(_)));
-        release.candidate |= differs && release.finished && release.promotion.is_none();
+        let name = release.name.clone();
+        let current = find_current(self.releases(), &name).map(|current| current.hash.clone());
+        if let Some(entry) = self.entry_mut(hash) {
+            entry.release.target = Some(target.to_owned());
+        }
+        let current = self.releases().find(|release| Some(&release.hash) == current.as_ref());
+        let Some(current) = current.filter(|current| current.promotion.is_none()).cloned() else {
+            return;
+        };
+        // A later, recalled version with another target would otherwise leave the name without a current one.
+        for release in self.finished_mut(&name).filter(|release| release.promotion.is_none()) {
+            if release.version > current.version && release.has_other_target(&current) {
+                release.candidate = true;
+            }
+        }
     }
 
     /// Makes a release current, unless it is recalled or unfinished. `now` is the clock's order of promotions.
@@ -189,6 +199,35 @@ impl Registry {
             }
         }
         mark_superseded(self.entries.iter_mut().map(|entry| &mut entry.release));
+    }
+
+    /// Earlier software has stored a current version for each target column of a name. That of the oldest target stays
+    /// current, and the versions of the others become candidates.
+    fn resolve_ambiguous_names(&mut self) {
+        let mut current: BTreeMap<String, Vec<u32>> = BTreeMap::new();
+        for release in self.releases().filter(|release| release.is_current()) {
+            current.entry(release.name.clone()).or_default().push(release.version);
+        }
+        current.retain(|_, versions| versions.len() > 1);
+        if current.is_empty() {
+            return;
+        }
+        let latest_of_target = |release: &Release| release.superseded_by.unwrap_or(release.version);
+        for (name, versions) in current {
+            let oldest = self.releases().find(|one| one.name == name && one.can_be_current());
+            let earliest = oldest.map_or(0, latest_of_target);
+            let kept = versions.into_iter().find(|version| *version >= earliest);
+            for release in self.finished_mut(&name) {
+                let has_other_target = Some(latest_of_target(release)) != kept;
+                release.candidate |= has_other_target;
+            }
+        }
+        mark_superseded(self.entries.iter_mut().map(|entry| &mut entry.release));
+    }
+
+    fn finished_mut<'a>(&'a mut self, name: &'a str) -> impl Iterator<Item = &'a mut Release> {
+        let releases = self.entries.iter_mut().map(|entry| &mut entry.release);
+        releases.filter(move |release| release.name == name && release.finished)
     }
 
     fn entry_mut(&mut self, hash: &str) -> Option<&mut Entry> {

@@ -7,7 +7,7 @@ use tributary_job::JobSpec;
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_model_files::release_list::ReleaseList;
 use tributary_secagg::Identity;
-use tributary_store::Store;
+use tributary_store::{Store, StoredStudy};
 use tributary_wire::v1::FollowRequest;
 
 use super::*;
@@ -189,18 +189,73 @@ async fn a_restore_undoes_neither_a_promotion_nor_a_rollback() {
 }
 
 #[tokio::test]
-async fn a_stored_model_with_another_target_becomes_a_candidate() {
+async fn an_upgrade_keeps_the_current_version() {
+    // Each version has a target, its successor in the stored list, and whether it is recalled.
+    for (stored, expected) in [
+        (
+            [("yes", Some(3), false), ("no", Some(3), false), ("no", None, false)],
+            ["job1 1 superseded", "job2 2 superseded", "job3 3 current"],
+        ),
+        (
+            [("yes", None, false), ("no", None, true), ("no", None, true)],
+            ["job1 1 current", "job2 2 recalled", "job3 3 recalled"],
+        ),
+        // These names were ambiguous.
+        (
+            [("back", Some(3), false), ("died", None, false), ("back", None, false)],
+            ["job1 1 superseded", "job2 2 candidate", "job3 3 current"],
+        ),
+        (
+            [("back", None, false), ("died", Some(3), false), ("died", None, false)],
+            ["job1 1 current", "job2 2 candidate", "job3 3 candidate"],
+        ),
+    ] {
+        let (_dir, store) = store().await;
+        for number in 1..=3 {
+            add(&store, number).await;
+        }
+        let mut old = Registry::load(&store).await.unwrap();
+        for (entry, (_, successor, is_recalled)) in old.entries.iter_mut().zip(stored) {
+            let text = String::new;
+            entry.release.superseded_by = successor;
+            entry.release.recall =
+                is_recalled.then(|| Recall { job: text(), date: text(), reason: text() });
+        }
+        let text = serde_json::to_string(&old).unwrap();
+        assert!(store.replace_release_list(&old.revision, "old", &text).await.unwrap());
+        for (release, (target, ..)) in old.releases().zip(stored) {
+            Registry::update(&store, &|registry| registry.add_target(&release.hash, target))
+                .await
+                .unwrap();
+        }
+        assert_eq!(states(&store).await, expected, "{stored:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_archived_model_cannot_be_promoted() {
     let (_dir, store) = store().await;
-    let first = add_job_with_rounds(&store, "first", None, &[&["north"]]).await;
-    add_job_with_rounds(&store, "second", Some(("first", &first)), &[&["north"]]).await;
-    assert_eq!(states(&store).await, ["first 1 superseded", "second 2 current"]);
-    Registry::update(&store, &|registry| {
-        registry.entries[0].release.target = Some("another".into());
-        registry.entries[1].release.target = None;
-    })
-    .await
-    .unwrap();
-    assert_eq!(states(&store).await, ["first 1 current", "second 2 candidate"]);
+    add_job_with_rounds(&store, "first", None, &[&["north"]]).await;
+    assert_eq!(states(&store).await, ["first 1 current"]);
+    let length = store.job_log_length("first").await.unwrap();
+    let summary = r#"{"at":5,"folder":"archive","head":null,"rounds":1,"attendance":{}}"#;
+    assert!(store.archive_job("first", length, summary, 5).await.unwrap());
+    let error = promote_model(&store, "first").await.unwrap_err().to_string();
+    assert!(error.contains("tributary job unarchive first"), "{error}");
+    assert!(refresh(&store).await.unwrap().releases().all(|one| one.promotion.is_none()));
+}
+
+#[tokio::test]
+async fn a_study_widens_delivery_only_if_its_request_said_so() {
+    let (_dir, store) = store().await;
+    let (text, submitter) = ("{}".to_owned(), "local".to_owned());
+    let study = StoredStudy { hash: [1; 32], text, submitter, at: 1, ended_at: None };
+    store.put_study(&study).await.unwrap();
+    let (new, unknown) = (hex::encode([1u8; 32]), hex::encode([2u8; 32]));
+    for (study, expected) in [(None, true), (Some(new), true), (Some(unknown), false)] {
+        let were_named = listing::were_recipients_named(&store, study.as_deref()).await.unwrap();
+        assert_eq!(were_named, expected, "{study:?}");
+    }
 }
 
 #[tokio::test]

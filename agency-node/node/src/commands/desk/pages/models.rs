@@ -19,7 +19,7 @@ use crate::commands::model::list::{describe_holding, describe_privacy};
 use crate::commands::support::context::{self, CommandContext};
 use crate::state::audit::{self, Event};
 use crate::state::releases::Files;
-use crate::state::releases::comparisons::Kept;
+use crate::state::releases::comparisons::{Comparisons, Kept};
 
 /// The headings of the desk's own columns in the list of versions.
 const HEADINGS: [&str; 2] = ["gain at this agency", "this agency holds"];
@@ -147,25 +147,34 @@ async fn find(desk_request: &DeskRequest, job: &str) -> Result<HeldJob, PageCont
     })
 }
 
-/// Renders the latest local comparisons of a model. They have no noise, so only the dataset's stewards see them.
+/// Renders the latest local comparisons of a model. They have no noise, so only the scored dataset's stewards see them.
 fn gain(desk_request: &DeskRequest, context: Option<&CommandContext>, held: &HeldJob) -> Markup {
-    if context.is_none_or(|context| desk_request.check_dataset(context, &held.dataset).is_err()) {
-        return html! { span.note { "shown only to the dataset's stewards" } };
-    }
     let comparisons = desk_request.desk.dir.releases().comparisons(&held.hash);
-    let kept: Vec<_> = comparisons.with_alone.iter().chain(&comparisons.with_version).collect();
+    render_comparisons(&comparisons, &|dataset| {
+        context.is_some_and(|context| desk_request.check_dataset(context, dataset).is_ok())
+    })
+}
+
+fn render_comparisons(comparisons: &Comparisons, is_steward_of: &dyn Fn(&str) -> bool) -> Markup {
+    let kept = comparisons.with_alone.iter().chain(&comparisons.with_version);
+    let (shown, hidden): (Vec<&Kept>, Vec<&Kept>) =
+        kept.partition(|kept| is_steward_of(&kept.dataset));
     html! {
         div {
-            @for Kept { date, outcome } in &kept {
+            @for Kept { date, dataset, outcome } in &shown {
                 @let verdict = match outcome.gain.verdict {
                     Verdict::Better => "Better than",
                     Verdict::Worse => "Worse than",
                     Verdict::Undecided => "No clear difference from",
                 };
                 div { b { (verdict) " " (outcome.against) } }
-                div.note { (outcome.to_string()) ", compared on " (nowrap(date)) }
+                div.note { (outcome.to_string()) ", compared on " (nowrap(date)) " (dataset " (dataset) ")" }
             }
-            @if kept.is_empty() { span.note { "not compared yet" } }
+            @if !hidden.is_empty() {
+                span.note { "a result is shown only to the scored dataset's stewards" }
+            } @else if shown.is_empty() {
+                span.note { "not compared yet" }
+            }
         }
     }
 }
@@ -184,4 +193,39 @@ fn pack(folder: &str, files: Files) -> std::io::Result<Vec<u8>> {
         archive.append_data(&mut header, format!("{folder}/{name}"), content.as_slice())?;
     }
     archive.into_inner()
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_inference::compare::Outcome;
+    use tributary_training::scoring::gain::Gain;
+
+    use super::*;
+
+    #[test]
+    fn a_result_is_shown_only_to_the_stewards_of_the_scored_dataset() {
+        let kept = |dataset: &str, against: &str| Kept {
+            date: "2026-01-02".into(),
+            dataset: dataset.into(),
+            outcome: Outcome {
+                against: against.into(),
+                metric: "AUC".into(),
+                score: 0.75,
+                other_score: 0.5,
+                gain: Gain::new(0.25, None),
+                records: 9,
+                origin: "of a separate table".into(),
+            },
+        };
+        let comparisons = Comparisons {
+            with_alone: Some(kept("stays", "training alone")),
+            with_version: Some(kept("psychiatry", "stays@1")),
+        };
+        for (own, shown, hidden) in
+            [("stays", "training alone", "stays@1"), ("psychiatry", "stays@1", "training alone")]
+        {
+            let page = render_comparisons(&comparisons, &|dataset| dataset == own).into_string();
+            assert!(page.contains(shown) && !page.contains(hidden), "{page}");
+        }
+    }
 }

@@ -184,7 +184,8 @@ impl Case<'_> {
     ) -> anyhow::Result<()> {
         let Some((job, outcome)) = model.job().zip(outcome) else { return Ok(()) };
         let (now, _) = context::read_clock(&self.context.storage).await?;
-        let kept = Kept { date: now.0.chars().take("YYYY-MM-DD".len()).collect(), outcome };
+        let date = now.0.chars().take("YYYY-MM-DD".len()).collect();
+        let kept = Kept { date, dataset: self.dataset.name.clone(), outcome };
         let stored = self.dir.releases().keep_comparison(&job.hash().to_string(), against, &kept);
         if let Err(error) = stored {
             warning!("model_use", "the desk will not show this result: {error:#}").emit();
