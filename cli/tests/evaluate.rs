@@ -12,7 +12,7 @@ use tributary_federation::trainers::trainer_is_built;
 use crate::tuning::write_base_model;
 
 /// Runs a command line, which must succeed or fail as stated, and returns its output and its messages.
-fn tributary(folder: &Path, line: &str, succeeds: bool) -> [String; 2] {
+pub(crate) fn tributary(folder: &Path, line: &str, succeeds: bool) -> [String; 2] {
     let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
     let output =
         command.arg("tributary").args(line.split(' ')).current_dir(folder).output().unwrap();
@@ -21,20 +21,20 @@ fn tributary(folder: &Path, line: &str, succeeds: bool) -> [String; 2] {
     texts
 }
 
-fn evaluate(folder: &Path, options: &str) -> Value {
+pub(crate) fn evaluate(folder: &Path, options: &str) -> Value {
     let line = format!("evaluate --data tables t --json {options}");
     serde_json::from_str(&tributary(folder, &line, true)[0]).unwrap()
 }
 
 /// Returns a model's `interval` or `difference` for a metric as its estimate, lower end and upper end.
-fn figure(result: &Value, model: usize, metric: &str, part: &str) -> [f64; 3] {
+pub(crate) fn figure(result: &Value, model: usize, metric: &str, part: &str) -> [f64; 3] {
     let metrics = result["models"][model]["metrics"].as_array().unwrap();
     let metric = metrics.iter().find(|found| found["name"] == metric).unwrap();
     ["value", "low", "high"].map(|key| metric[part][key].as_f64().unwrap())
 }
 
 /// Writes the rows as the table `t` of three agencies, and all of them into `t.csv`.
-fn write_tables(folder: &Path, header: &str, rows: &[String]) {
+pub(crate) fn write_tables(folder: &Path, header: &str, rows: &[String]) {
     for (agency, own) in ["a", "b", "c"].into_iter().zip(rows.chunks(rows.len().div_ceil(3))) {
         fs::create_dir_all(folder.join("tables").join(agency)).unwrap();
         let text = format!("{header}\n{}", own.concat());
@@ -43,7 +43,7 @@ fn write_tables(folder: &Path, header: &str, rows: &[String]) {
     fs::write(folder.join("t.csv"), format!("{header}\n{}", rows.concat())).unwrap();
 }
 
-fn read_json(path: &Path) -> Value {
+pub(crate) fn read_json(path: &Path) -> Value {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
 }
 

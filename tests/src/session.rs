@@ -24,6 +24,7 @@ pub struct RawSession {
 
 /// The result of waiting for a frame from the aggregator.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "tests match on the frame, and hold one at a time")]
 pub enum Received {
     /// A frame.
     Frame(ToNode),

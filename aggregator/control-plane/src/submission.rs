@@ -173,6 +173,7 @@ pub async fn preview(
         written.data.unoffered_targets.clone_from(&parent.spec().data.unoffered_targets);
         notes.extend(features::keep_earlier(&mut written.data, &parent.spec().data));
     }
+    predecessor::pin_compared(view, &mut written).await?;
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut written).await?;
     releases::check_not_recalled(store, parent.as_ref(), Some(&written.outline())).await?;

@@ -32,9 +32,9 @@ pub struct Bridge {
     job: [u8; 32],
     offer: JobOffer,
     identity: Arc<Identity>,
-    /// The certified model state of the predecessor (the job whose model this job continues), kept until this job's
-    /// first round is certified.
-    start: Option<StateTransfer>,
+    /// The certified model states of the compared job and of the predecessor (the job whose model this job continues), kept
+    /// until this job's first round is certified.
+    start: Vec<StateTransfer>,
 }
 
 /// A certified state to be sent in chunks.
@@ -53,8 +53,9 @@ impl Bridge {
     pub fn new(job: &Job, identity: &Arc<Identity>) -> Self {
         let manifest = job.text().as_bytes().to_vec();
         let signature = identity.sign(&offer_digest(&manifest).0);
-        let offer = JobOffer { manifest, signature, start: None, rank: None, requester: None };
-        Self { job: job.hash().0, offer, identity: identity.clone(), start: None }
+        let (start, compared, rank, requester) = (None, None, None, None);
+        let offer = JobOffer { manifest, signature, start, compared, rank, requester };
+        Self { job: job.hash().0, offer, identity: identity.clone(), start: Vec::new() }
     }
 
     /// Adds the predecessor, whose model the job continues, to the offer. `state` is the predecessor's newest certified
@@ -69,10 +70,39 @@ impl Bridge {
         state: Bytes,
         certificate: Vec<u8>,
     ) -> Result<Self, OfferError> {
-        let job = predecessor.hash().0;
-        self.start = Some(StateTransfer { job, round, state, certificate: certificate.clone() });
-        let manifest = predecessor.text().as_bytes().to_vec();
-        self.offer.start = Some(JobStart { manifest, certificate });
+        self.offer.start = Some(self.send_first(predecessor, round, state, certificate));
+        self.check_size()
+    }
+
+    /// Adds the job in `[compared_with]` to the offer, after [`Self::with_predecessor`] and with the same arguments.
+    ///
+    /// # Errors
+    /// Fails if the three manifests together exceed the size limit of an offer.
+    pub fn with_compared(
+        mut self,
+        compared: &Job,
+        round: u32,
+        state: Bytes,
+        certificate: Vec<u8>,
+    ) -> Result<Self, OfferError> {
+        self.offer.compared = Some(self.send_first(compared, round, state, certificate));
+        self.check_size()
+    }
+
+    /// Puts an earlier job's state ahead of the others that nodes receive, and returns that job's part of the offer.
+    fn send_first(
+        &mut self,
+        earlier: &Job,
+        round: u32,
+        state: Bytes,
+        certificate: Vec<u8>,
+    ) -> JobStart {
+        let job = earlier.hash().0;
+        self.start.insert(0, StateTransfer { job, round, state, certificate: certificate.clone() });
+        JobStart { manifest: earlier.text().as_bytes().to_vec(), certificate }
+    }
+
+    fn check_size(self) -> Result<Self, OfferError> {
         let size = self.offer.size();
         if size > MAX_OFFER_BYTES {
             return Err(OfferError(format!(
@@ -86,7 +116,7 @@ impl Bridge {
     /// Drops the predecessor's state once a round is certified. A node that lacks a state then gets this job's newest
     /// certified state.
     pub fn drop_start_state(&mut self) {
-        self.start = None;
+        self.start.clear();
     }
 
     /// Sets the rank (the job's priority at nodes; lower goes first) that is sent in all subsequent job offers: see
@@ -197,7 +227,7 @@ impl Bridge {
                 Some((*node, newest.frames()))
             }
             Effect::Start(node) => {
-                Some((*node, self.start.as_ref().map(StateTransfer::frames).unwrap_or_default()))
+                Some((*node, self.start.iter().flat_map(StateTransfer::frames).collect()))
             }
             Effect::RequestState(node) => {
                 Some((*node, vec![ToNode::StateRequest { job: self.job }]))
@@ -271,11 +301,12 @@ mod tests {
             manifest: Vec::new(),
             signature: [0; 64],
             start: None,
+            compared: None,
             rank: None,
             requester: None,
         };
         let identity = Arc::new(Identity::generate().unwrap());
-        Bridge { job: [1; 32], offer, identity, start: None }
+        Bridge { job: [1; 32], offer, identity, start: Vec::new() }
     }
 
     #[test]

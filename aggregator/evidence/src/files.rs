@@ -26,6 +26,9 @@ pub const START: &str = "start";
 /// Name of the file in [`START`] with the released model that a simulation starts from.
 pub const START_PARAMETERS: &str = "parameters.bin";
 
+/// Name of the file in [`START`] with a state of the job itself, which holds the model in its `[compared_with]`.
+pub const COMPARED_STATE: &str = "compared.bin";
+
 /// Name of the folder with each agency's model, including its personalised tensors. Only simulations write this folder.
 pub const MODELS: &str = "models";
 
@@ -123,6 +126,14 @@ impl RunDir {
     /// Reads the released model that a simulation starts from.
     pub(crate) fn read_start_parameters(&self) -> Result<Vec<u8>, EvidenceError> {
         read(&self.0.join(START).join(START_PARAMETERS))
+    }
+
+    /// Reads the file [`COMPARED_STATE`].
+    ///
+    /// # Errors
+    /// If it is missing.
+    pub fn read_compared_state(&self) -> Result<Vec<u8>, EvidenceError> {
+        read(&self.0.join(START).join(COMPARED_STATE))
     }
 
     /// Reads the predecessor's files.

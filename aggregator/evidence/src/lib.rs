@@ -19,7 +19,8 @@ mod withdrawals;
 
 pub use error::EvidenceError;
 pub use files::{
-    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, START_PARAMETERS, SUMS, StartFiles,
+    COMPARED_STATE, JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, START_PARAMETERS, SUMS,
+    StartFiles,
 };
 pub use sources::{SOURCES, agencies_without_statement, sources};
 pub use withdrawals::{WITHDRAWALS, withdrawals};

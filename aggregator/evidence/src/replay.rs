@@ -122,7 +122,7 @@ pub fn replay_with<E: From<EvidenceError>>(
         let problem = "says that nothing was masked or certified, but the job is not a simulation";
         return Err(EvidenceError::refused("job log", problem).into());
     }
-    let mut state = first_state(run, &job)?;
+    let mut state = first_state(run, &job, !job_log.rounds.is_empty())?;
     let is_evaluation =
         |round: u32| plan.operation(round).is_some_and(|planned| planned.operation.is_evaluation());
     let (mut previous, mut evaluations) =
@@ -206,7 +206,7 @@ fn with_tensors(run: &RunDir, job: Job) -> Result<Job, EvidenceError> {
 
 /// Returns the state before the first round. If the job continues an earlier job, the state contains the earlier job's
 /// verified model.
-fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
+fn first_state(run: &RunDir, job: &Job, has_rounds: bool) -> Result<ModelState, EvidenceError> {
     let refuse = |error: StartError| EvidenceError::refused(START, error);
     let start = match &job.manifest().start {
         None => None,
@@ -219,7 +219,19 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
             let predecessor =
                 Predecessor::verify(job.manifest(), predecessor_manifest, &files.certificate)
                     .map_err(refuse)?;
-            Some(predecessor.model(&files.state).map_err(refuse)?)
+            let mut model = predecessor.model(&files.state).map_err(refuse)?;
+            if job.spec().compared_with.is_some() {
+                // The agencies have verified that model, and the certificate of each round covers it.
+                let state = if has_rounds {
+                    run.read_compared_state()?
+                } else {
+                    vec![0; job.state_bytes().0]
+                };
+                let parts = job.plan().split_compared(&state);
+                (_, model.compared) =
+                    parts.map_err(|error| EvidenceError::refused(START, error))?;
+            }
+            Some(model)
         }
     };
     job.first_state(start).map_err(refuse)

@@ -39,6 +39,11 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
     out
 }
 
+/// Returns the L2 norm of two values.
+pub(crate) fn hypotenuse(first: f64, second: f64) -> f64 {
+    (first * first + second * second).sqrt()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

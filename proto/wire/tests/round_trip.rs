@@ -205,6 +205,7 @@ fn to_node() -> impl Strategy<Value = ToNode> {
                     .first()
                     .filter(|byte| **byte > 99)
                     .map(|byte| u64::from(*byte) << 56),
+                compared: start.clone().filter(|start| start.manifest.len() % 2 == 0),
                 manifest,
                 signature: signature.try_into().unwrap(),
                 start,

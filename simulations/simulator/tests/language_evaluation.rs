@@ -35,6 +35,7 @@ fn scenario(name: &str) -> Scenario {
         noise_multiplier: 10.0,
         single_attempt: None,
         per_record: None,
+        score_start: None,
         every: Some(2),
         keep: Some(Keep::Best),
         stopping: None,

@@ -204,6 +204,27 @@ fn no_unit_moves_a_time_to_event_evaluation_beyond_its_sensitivity() {
     }
 }
 
+#[test]
+fn no_unit_moves_an_evaluation_of_two_models_beyond_its_sensitivity() {
+    let durations = COLUMNS.replace("negative = \"0\"", "negative = \"0\", duration = \"days\"");
+    let cox = "model = { family = 'cox', intervals = [0.5, 2.0] }\ntraining.rounds = 8\n";
+    let plain = job("record", [NETWORK, COLUMNS]);
+    let subject = Subject::new(&plain, &DECLARED, TrainerKind::Reference).unwrap();
+    for (mode, settings) in [
+        ("person", [NETWORK, COLUMNS]),
+        ("record", [TREES, COLUMNS]),
+        ("record", [cox, &durations]),
+        ("silo", [LOCAL, COLUMNS]),
+    ] {
+        let mut spec = job(mode, settings);
+        spec.evaluation.as_mut().unwrap().score_start = Some(true);
+        let plan = Plan::expected(&spec, &DECLARED, false).unwrap();
+        assert!(plan.for_operation(Operation::Evaluation).unwrap().pairing.is_some());
+        let shifts = measure_rounds(spec, &subject, 1).unwrap();
+        assert!((0.1..=1.0).contains(&shifts["evaluation"]), "{mode} {settings:?}: {shifts:?}");
+    }
+}
+
 /// The model is wrong about every negative label with certainty, and the persons have from 0 to 52 positive labels in each row.
 #[test]
 fn one_bound_covers_the_evaluation_of_all_tasks() {

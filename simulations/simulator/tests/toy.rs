@@ -521,6 +521,7 @@ fn evaluation_round_agrees_with_the_test_table() {
                 noise_multiplier: 6.0,
                 single_attempt: None,
                 per_record: None,
+                score_start: None,
                 every: None,
                 keep: None,
                 stopping: None,

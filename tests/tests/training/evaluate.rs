@@ -174,7 +174,7 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
 fn results_warn_of_a_reused_job_without_revealing_a_change() {
     let federation = federation(false, "So.");
     let root = federation.root();
-    let [first, second, third] = [2, 3, 4].map(|rounds| {
+    let [first, second, third, fourth] = [2, 3, 4, 5].map(|rounds| {
         let options =
             "--target y --ignore question --ignore answer --family mlp --evaluate --epsilon 1";
         let job = submit(root, &format!("{options} --set training.rounds={rounds}")).last_line();
@@ -182,19 +182,22 @@ fn results_warn_of_a_reused_job_without_revealing_a_change() {
         job
     });
     let compare = |other: &str| {
-        let line = format!("evaluate notes --model {first} --model {other} --epsilon 1 --json");
-        let result: Value = serde_json::from_str(&tributary(root, &line).ok()).unwrap();
+        let models = format!("--model {first} --model {second} --model {other}");
+        let result = tributary(root, &format!("evaluate notes {models} --epsilon 1 --json"));
+        // Each of the two jobs also scores the first model.
+        assert!(result.stderr.contains("2 jobs of epsilon"), "{}", result.stderr);
+        let result: Value = serde_json::from_str(&result.ok()).unwrap();
         result["warnings"].to_string()
     };
-    let warnings = compare(&second);
+    let warnings = compare(&third);
     assert!(!warnings.contains("versions"), "{warnings}");
 
     // One agency corrects a value.
     let table = federation.nodes[0].dir().join("notes.csv");
     let rows = fs::read_to_string(&table).unwrap();
     fs::write(&table, rows.replacen(",So.,10,", ",So.,11.5,", 1)).unwrap();
-    // The result of the first model is reused.
-    let warnings = compare(&third);
+    // The comparison of the first two models is reused.
+    let warnings = compare(&fourth);
     assert!(warnings.contains("possibly on different versions"), "{warnings}");
 }
 

@@ -109,6 +109,8 @@ pub fn review_reasons(
         from_job: _,
         from_round: _,
         base_stages: _,
+        // Nor does a second model that is only scored. The policy limits its family and size too.
+        compared_with: _,
         // Its noise is part of the plan, whose cost the policy and the budget bound.
         continuation: _,
         // These only guide the choice of omitted settings. They are not part of a signed manifest.

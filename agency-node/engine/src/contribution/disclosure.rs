@@ -71,11 +71,20 @@ fn describe_evaluation(plan: &Plan, operation: &OperationPlan) -> String {
         ""
     };
     let records = if operation.holdout < 1.0 { "held-out records" } else { "all records" };
-    let contents = match operation.per_record {
-        None => "",
-        Some(ScoredModels::Model) => ", with sums of the model's losses and exact matches",
-        Some(ScoredModels::ModelAndBase) => {
+    let contents = match (operation.per_record, operation.pairing) {
+        (None, None) => "",
+        (None, Some(pairing)) if pairing.measures_both => {
+            ", with the counts and losses of both models, and sums of the differences between their losses"
+        }
+        (None, Some(_)) => {
+            ", with sums of the differences between the losses of the model and of the one that it starts from"
+        }
+        (Some(ScoredModels::Model), _) => ", with sums of the model's losses and exact matches",
+        (Some(ScoredModels::ModelAndBase), _) if !plan.holds_compared_model() => {
             ", with sums of the losses and exact matches of the model and of its pretrained base"
+        }
+        (Some(ScoredModels::ModelAndBase), _) => {
+            ", with sums of the losses and exact matches of the model and of the earlier one that it is compared with"
         }
     };
     format!(

@@ -33,6 +33,9 @@ pub enum ContributionError {
     /// A fairness, direction or attribution round was requested, but the caller did not pass the job.
     #[error("a fairness round was computed without its job")]
     MissingJob,
+    /// The second model of an evaluation cannot be applied.
+    #[error("the compared model cannot be scored: {0}")]
+    ComparedModel(String),
     /// The model state has no fairness gap between groups to attribute.
     #[error("the round needs a fairness gap between groups, but the model state has none")]
     MissingGap,

@@ -1,5 +1,5 @@
 //! An evaluation round, which sums prediction histograms and losses over the privacy units that are held out of
-//! training.
+//! training, and for a second model the differences in loss.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -7,16 +7,16 @@ use std::collections::HashSet;
 use tributary_data::{Dataset, Persons};
 use tributary_dp::Unit;
 use tributary_dp::sum::BoundedSum;
-use tributary_job::OperationPlan;
-use tributary_job::evaluation::{
-    Bins, ScoredModels, TaskCounts, measures_person_rows, person_rows_value,
-};
+use tributary_job::evaluation::{Bins, TaskCounts, measures_person_rows, person_rows_value};
+use tributary_job::{Job, OperationPlan};
 use tributary_training::scoring::event_times::EventCounts;
+use tributary_training::scoring::model_pair::Model;
 use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
+use tributary_training::trainer::{Trainer, TrainerError};
 
 use super::padding::ComputedRows;
-use super::{Contribution, ContributionError, LocalSum, RoundInput};
+use super::{Contribution, ContributionError, LocalSum, RoundInput, base_parameters, with_pair};
 
 pub(super) struct Evaluation;
 
@@ -38,58 +38,70 @@ impl Contribution for Evaluation {
             None => held_out.chunks(1).collect(),
             Some(units) => units.iter().map(|rows| &rows[..]).collect(),
         };
-        if let Some(models) = operation.per_record {
-            return sum_per_record(input, units, models);
+        if operation.per_record.is_some() {
+            return sum_per_record(input, units);
         }
-        let normalisation = &state.normalisation;
-        if let Some(scoring) = input.job.and_then(|(job, _)| job.network_scoring()) {
-            let (trainer, parameters) = (&mut *input.trainer, full_parameters);
-            let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
-            return Ok(finish(network.contribution(&scoring, &units)?, operation, &units));
-        }
-        let bin_count = match data.tasks() {
-            // The vector holds two histograms of equal size, followed by the loss and at most one more value.
-            [] => (operation.vector_len as usize).saturating_sub(1) / 2,
-            tasks => TaskCounts::bins_in(tasks, operation.vector_len as usize),
-        };
-        let bins = match input.trainer.outputs() {
-            1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
-            1 => Bins::Probability,
-            _ => Bins::Confidence,
-        };
+        let job = input.job.map(|(job, _)| job);
         let min_divisor = scale.map(|scale| scale.rows).or(operation.counts_once.then_some(1.0));
-        let trainer = &mut *input.trainer;
-        let mut sum = if let Some((job, _)) = input.job
-            && let Bins::Times { periods } = operation.bins(job.spec())
-        {
-            let ends = job.spec().model.family().intervals();
-            let counts = EventCounts { ends, periods, risks: bin_count / periods as usize };
-            counts.contribution(
-                trainer,
-                full_parameters,
-                (data, normalisation),
-                &units,
-                min_divisor,
-            )?
-        } else {
-            let bins = (bins, bin_count);
-            quality::contribution(
-                trainer,
-                full_parameters,
-                data,
-                &units,
-                normalisation,
-                bins,
-                min_divisor,
-            )?
+        let person_rows = job
+            .filter(|job| measures_person_rows(job.spec(), operation.version))
+            .map(|_| data.persons().ok_or(ContributionError::MissingPersonColumn))
+            .transpose()?
+            .map(|persons| BoundedSum::unbounded(vec![sum_person_rows(persons, &held_out)]));
+        let metrics = |trainer: &mut dyn Trainer, model: Model<'_>| {
+            let sum = sum_metrics((operation, job), trainer, model, data, &units, min_divisor)?;
+            Ok::<_, ContributionError>(person_rows.iter().fold(sum, BoundedSum::followed_by))
         };
-        if input.job.is_some_and(|(job, _)| measures_person_rows(job.spec(), operation.version)) {
-            let persons = data.persons().ok_or(ContributionError::MissingPersonColumn)?;
-            sum =
-                sum.followed_by(&BoundedSum::unbounded(vec![sum_person_rows(persons, &held_out)]));
+        let model = (full_parameters, &state.normalisation);
+        let mut sum = metrics(&mut *input.trainer, model)?;
+        if let Some(pairing) = operation.pairing {
+            let job = job.ok_or(ContributionError::MissingJob)?;
+            sum = with_pair((job, state), &mut *input.trainer, model, |pair| {
+                if pairing.measures_both {
+                    let other = pair.other;
+                    sum = sum.followed_by(&metrics(pair.trainer_of_other(), other)?);
+                }
+                let differences =
+                    pair.contribution(data, &units, job.network_scoring().as_ref())?;
+                Ok(sum.followed_by(&differences.scaled(pairing.weight)))
+            })?;
         }
         Ok(finish(sum, operation, &units))
     }
+}
+
+/// Sums one model's counts and losses.
+fn sum_metrics(
+    (operation, job): (&OperationPlan, Option<&Job>),
+    trainer: &mut dyn Trainer,
+    (parameters, normalisation): Model<'_>,
+    data: &Dataset,
+    units: &[&[u32]],
+    min_divisor: Option<f64>,
+) -> Result<BoundedSum, TrainerError> {
+    if let Some(scoring) = job.and_then(Job::network_scoring) {
+        let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
+        return network.contribution(&scoring, units);
+    }
+    let bin_count = match data.tasks() {
+        // The vector holds two histograms of equal size, followed by the loss and at most one more value.
+        [] => operation.metrics_len().saturating_sub(1) / 2,
+        tasks => TaskCounts::bins_in(tasks, operation.metrics_len()),
+    };
+    if let Some(job) = job
+        && let Bins::Times { periods } = operation.bins(job.spec())
+    {
+        let ends = job.spec().model.family().intervals();
+        let counts = EventCounts { ends, periods, risks: bin_count / periods as usize };
+        return counts.contribution(trainer, parameters, (data, normalisation), units, min_divisor);
+    }
+    let bins = match trainer.outputs() {
+        1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
+        1 => Bins::Probability,
+        _ => Bins::Confidence,
+    };
+    let bins = (bins, bin_count);
+    quality::contribution(trainer, parameters, data, units, normalisation, bins, min_divisor)
 }
 
 /// Returns as many rows of a text or person as a training round uses, from anywhere among them.
@@ -117,9 +129,8 @@ fn sum_person_rows(persons: &Persons, held_out: &[u32]) -> f64 {
 fn sum_per_record(
     input: &mut RoundInput<'_>,
     held_out: Vec<&[u32]>,
-    models: ScoredModels,
 ) -> Result<LocalSum, ContributionError> {
-    let RoundInput { operation, data, persons, full_parameters, .. } = *input;
+    let RoundInput { operation, data, persons, full_parameters, state, .. } = *input;
     let units: Vec<&[u32]> = match (persons, data.persons().or(data.texts())) {
         // Without noise, or if the privacy unit is the agency, `held_out` lists rows. All rows of a text or person are on
         // the same side of the split.
@@ -130,7 +141,9 @@ fn sum_per_record(
         }
         _ => held_out,
     };
-    let sum = per_record::contribution(input.trainer, full_parameters, data, &units, models)?;
+    let base = base_parameters(operation, state, full_parameters.len());
+    let sum =
+        per_record::contribution(input.trainer, full_parameters, data, &units, base.as_deref())?;
     Ok(finish(sum, operation, &units))
 }
 

@@ -20,24 +20,25 @@ mod personal;
 mod query;
 mod repair;
 mod scaffold;
+mod second_model;
 mod statistics;
 mod training;
+mod vectors;
 
 use tributary_data::{Dataset, Persons};
-use tributary_dp::sum::BoundedSum;
 use tributary_dp::{Part, PreparedNoise, SecretRng, Unit};
 use tributary_job::{Job, JobSpec, ModelState, Operation, OperationPlan};
-use tributary_secagg::Lanes;
 use tributary_training::{ExplainableModel, Trainer};
 
 pub(crate) use self::analysis::analysis_vector;
 pub use self::attribution::{RecordInfluence, score_records};
 pub(crate) use self::disclosure::describe_disclosure;
 pub use self::error::ContributionError;
-use self::padding::ComputedRows;
 pub(crate) use self::padding::{clipped_gradients, clipped_gradients_of_units};
 pub(crate) use self::personal::merge_parameters;
 pub(crate) use self::query::query_vector;
+pub(crate) use self::second_model::{base_parameters, with_pair};
+pub(crate) use self::vectors::{AttemptContext, LocalSum, MaskableVector, NoisyVector};
 
 /// The computation for one kind of release.
 pub(crate) trait Contribution {
@@ -58,35 +59,6 @@ fn for_operation(kind: Operation) -> &'static dyn Contribution {
         Operation::Fairness => &fairness::Fairness,
         Operation::Direction => &direction::Direction,
         Operation::Attribution => &attribution::Attribution,
-    }
-}
-
-/// The attempt for which a vector is computed.
-#[derive(Clone, Copy)]
-pub(crate) struct AttemptContext<'a> {
-    /// The plan for this kind of round.
-    pub(crate) operation: &'a OperationPlan,
-    /// Number of training rounds that precede this round.
-    pub(crate) training_rounds_before: u32,
-    /// The job and this agency's roster index. Fairness rounds, which compare groups, need both.
-    pub(crate) job: Option<(&'a Job, usize)>,
-    /// Number of leading table rows that the trainer has cached. If the trainer needs the same time for every row, all
-    /// rows count as cached, and this number is at least the number of rows in the table.
-    pub(crate) cached_rows: usize,
-    /// Whether the round is [padded](padding) to hide the sample's size.
-    pub(crate) is_padded: bool,
-}
-
-impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
-    /// Creates a context whose `job` field is `None`, for rounds that do not compare groups.
-    fn from((operation, training_rounds_before): (&'a OperationPlan, u32)) -> Self {
-        Self {
-            operation,
-            training_rounds_before,
-            job: None,
-            cached_rows: usize::MAX,
-            is_padded: false,
-        }
     }
 }
 
@@ -111,57 +83,6 @@ pub(crate) struct RoundInput<'a> {
     /// Number of training rounds that precede this round.
     round: u32,
     rng: &'a mut SecretRng,
-}
-
-/// The sum over a node's privacy units, before quantisation.
-pub(crate) struct LocalSum {
-    /// The sum of the clipped contributions.
-    sum: BoundedSum,
-    /// Number of privacy units whose contribution is not finite and is replaced by zero.
-    non_finite: usize,
-    /// Row counts of the gradient computation; see [`NoisyVector::rows`].
-    rows: ComputedRows,
-    /// The personalised tensors after local training.
-    client_state: Option<Vec<f32>>,
-}
-
-impl From<BoundedSum> for LocalSum {
-    fn from(sum: BoundedSum) -> Self {
-        Self { sum, non_finite: 0, rows: ComputedRows::default(), client_state: None }
-    }
-}
-
-/// A vector ready to be masked.
-pub(crate) struct MaskableVector {
-    /// The vector's elements as two's complement integers of the plan's bit width.
-    pub(crate) lanes: Lanes,
-    /// Number of privacy units without a finite gradient; see [`NoisyVector::non_finite`].
-    pub(crate) non_finite: usize,
-    /// Row counts of the gradient computation; see [`NoisyVector::rows`].
-    pub(crate) rows: ComputedRows,
-    /// The agency's next client state, which stays at the node; see [`NoisyVector::client_state`].
-    pub(crate) client_state: Option<Vec<f32>>,
-}
-
-impl From<Lanes> for MaskableVector {
-    /// Wraps a vector that was computed without a trainer, such as that of a query.
-    fn from(lanes: Lanes) -> Self {
-        Self { lanes, non_finite: 0, rows: ComputedRows::default(), client_state: None }
-    }
-}
-
-/// An agency's contribution to a round, including noise.
-pub(crate) struct NoisyVector {
-    /// The quantised values, as fixed-point integers at the release's scale.
-    pub(crate) values: Vec<i64>,
-    /// Number of records (or persons) without a finite gradient. It is never sent.
-    pub(crate) non_finite: usize,
-    /// The numbers of cached and uncached rows for which per-example gradients were computed. These counts are never
-    /// sent.
-    pub(crate) rows: ComputedRows,
-    /// The client state that takes effect if this vector is in a certified sum: the SCAFFOLD control variate or the
-    /// personalised tensors. It is never sent, and is absent if the round does not change it.
-    pub(crate) client_state: Option<Vec<f32>>,
 }
 
 /// Calls [`compute_vector`] and encodes the result as lanes.

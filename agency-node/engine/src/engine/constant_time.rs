@@ -8,21 +8,25 @@
 //!
 //! A round on held-out units is padded with scores, so that its duration does not show who is held out.
 
+use std::hint::black_box;
 use std::ops::Range;
 
 use rand_core::RngCore as _;
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
-use tributary_job::evaluation::{Bins, NetworkScoring};
-use tributary_job::{ModelState, OperationPlan};
+use tributary_job::evaluation::Bins;
+use tributary_job::{Job, ModelState, OperationPlan};
 use tributary_training::Trainer;
 use tributary_training::scoring::event_times::EventCounts;
+use tributary_training::scoring::model_pair::Model;
 use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::scoring::{per_record, quality};
 
 use crate::contribution::ContributionError;
 use crate::contribution::padding::draw_padding;
-use crate::contribution::{clipped_gradients_of_units, merge_parameters, unit_grouping};
+use crate::contribution::{
+    base_parameters, clipped_gradients_of_units, merge_parameters, unit_grouping, with_pair,
+};
 
 /// Computes and discards the gradients of `rows` rows in a stratum (a range of row indices) of the table. One
 /// stratum has the rows that are in the trainer's cache, and so are faster to process; the other has the remaining
@@ -43,21 +47,18 @@ pub(super) fn compute_padding(
     }
     let persons = unit_grouping(operation, data)?;
     let units = draw_padding(persons, (&stratum, rows), rng);
-    std::hint::black_box(clipped_gradients_of_units(
-        operation, persons, data, trainer, state, &units,
-    )?);
+    black_box(clipped_gradients_of_units(operation, persons, data, trainer, state, &units)?);
     Ok(())
 }
 
 /// Scores `count` random rows as an evaluation does, and discards the result. Every privacy unit is equally likely to
-/// supply a row, so that one large unit does not decide how long the padding takes. `scoring` is that of a custom network
-/// without a label, whose rows take several passes each.
+/// supply a row, so that one large unit does not decide how long the padding takes.
 ///
 /// # Errors
 /// Returns errors of the trainer.
 pub(super) fn score_padding(
     count: usize,
-    (operation, scoring): (&OperationPlan, Option<NetworkScoring<'_>>),
+    (operation, job): (&OperationPlan, &Job),
     data: &Dataset,
     trainer: &mut dyn Trainer,
     (state, client_state): (&ModelState, Option<&[f32]>),
@@ -78,22 +79,34 @@ pub(super) fn score_padding(
     let rows: Vec<u32> = (0..count).map(random_row).collect();
     let units: Vec<&[u32]> = rows.chunks(1).collect();
     let parameters = merge_parameters(operation, state, client_state)?;
-    let normalisation = &state.normalisation;
-    std::hint::black_box(match (operation.per_record, scoring) {
-        (Some(models), _) => per_record::contribution(trainer, &parameters, data, &units, models)?,
-        (None, Some(scoring)) => {
-            let mut network =
-                AppliedNetwork { trainer, parameters: &parameters, data, normalisation };
-            network.contribution(&scoring, &units)?
-        }
-        (None, None) if data.has_durations() => {
+    if operation.per_record.is_some() {
+        let base = base_parameters(operation, state, parameters.len());
+        black_box(per_record::contribution(trainer, &parameters, data, &units, base.as_deref())?);
+        return Ok(());
+    }
+    let scoring = job.network_scoring();
+    let metrics = |trainer: &mut dyn Trainer, (parameters, normalisation): Model<'_>| {
+        if let Some(scoring) = &scoring {
+            AppliedNetwork { trainer, parameters, data, normalisation }
+                .contribution(scoring, &units)
+        } else if data.has_durations() {
             let counts = EventCounts { ends: &[1.0], periods: 2, risks: 2 };
-            counts.contribution(trainer, &parameters, (data, normalisation), &units, None)?
-        }
-        (None, None) => {
+            counts.contribution(trainer, parameters, (data, normalisation), &units, None)
+        } else {
             let bins = (Bins::Probability, 2);
-            quality::contribution(trainer, &parameters, data, &units, normalisation, bins, None)?
+            quality::contribution(trainer, parameters, data, &units, normalisation, bins, None)
         }
-    });
+    };
+    let model = (&parameters[..], &state.normalisation);
+    black_box(metrics(trainer, model)?);
+    if let Some(pairing) = operation.pairing {
+        black_box(with_pair((job, state), trainer, model, |pair| {
+            if pairing.measures_both {
+                let other = pair.other;
+                black_box(metrics(pair.trainer_of_other(), other)?);
+            }
+            Ok(pair.contribution(data, &units, scoring.as_ref())?)
+        })?);
+    }
     Ok(())
 }

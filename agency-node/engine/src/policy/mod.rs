@@ -365,8 +365,11 @@ impl Policy {
     /// # Errors
     /// Returns a refusal for the first rule that the job violates.
     pub fn check_model(&self, job: &Job) -> Result<(), Refusal> {
-        let family = job.spec().model.policy_name();
-        if job.spec().query.is_none() && !self.model_families.iter().any(|f| f == family) {
+        let models = [&job.spec().model].into_iter().chain(job.spec().separate_compared_model());
+        let is_denied = |family: &&str| !self.model_families.iter().any(|f| f == family);
+        if job.spec().query.is_none()
+            && let Some(family) = models.map(|model| model.policy_name()).find(is_denied)
+        {
             return Err(Refusal::new(
                 RefusalCode::PolicyOperation,
                 format!("model family {family} is not in model_families"),

@@ -64,11 +64,8 @@ impl AppliedNetwork<'_> {
         scoring: &NetworkScoring<'_>,
         units: &[&[u32]],
     ) -> Result<BoundedSum, TrainerError> {
-        let (record, width) = (scoring.public_record(), self.data.input_width());
-        let record = Rows::new(&record, width)?;
-        let output =
-            self.trainer.network_values(self.parameters, record, NetworkValues::Outputs)?;
-        let (constants, count) = (scoring.candidates(&output), scoring.score_count());
+        let (constants, count) = (self.public_constants(scoring)?, scoring.score_count());
+        let width = self.data.input_width();
         let sum = Accumulator::new(scoring.vector_len(), Bound::new(scoring.record_norm()));
         let score = |rows: &[u32]| self.values(rows, width, NetworkValues::Scores(&constants));
         sum_scored_units(sum, units, count, score, |scores: &[f32], out| {
@@ -76,6 +73,30 @@ impl AppliedNetwork<'_> {
                 out.add_all(&scoring.contribution(scores));
             }
         })
+    }
+
+    /// Returns each row's [`NetworkScoring::loss_fraction`].
+    pub(super) fn losses(
+        &mut self,
+        scoring: &NetworkScoring<'_>,
+        rows: &[u32],
+    ) -> Result<Vec<Option<f64>>, TrainerError> {
+        let constants = self.public_constants(scoring)?;
+        let scores =
+            self.values(rows, self.data.input_width(), NetworkValues::Scores(&constants))?;
+        Ok(scores
+            .chunks_exact(scoring.score_count())
+            .map(|row| scoring.loss_fraction(row))
+            .collect())
+    }
+
+    /// Returns the constant predictions of an evaluation round.
+    fn public_constants(&mut self, scoring: &NetworkScoring<'_>) -> Result<Vec<f32>, TrainerError> {
+        let record = scoring.public_record();
+        let record = Rows::new(&record, self.data.input_width())?;
+        let output =
+            self.trainer.network_values(self.parameters, record, NetworkValues::Outputs)?;
+        Ok(scoring.candidates(&output))
     }
 
     /// Returns the mean of each score over the rows where it is a number, without bounds or privacy. The model's own

@@ -4,9 +4,7 @@
 
 use tributary_data::dataset::Dataset;
 use tributary_job::Normalisation;
-use tributary_job::evaluation::{
-    PER_RECORD_LEN, RECORD_NORM, RowScore, ScoredModels, ScoredRow, unit_vector,
-};
+use tributary_job::evaluation::{PER_RECORD_LEN, RECORD_NORM, RowScore, ScoredRow, unit_vector};
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use crate::batch::Rows;
@@ -15,7 +13,8 @@ use crate::scoring::units::sum_scored_units;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 
 /// Sums the [`unit_vector`]s of the privacy units, whose rows `units` lists. Each is also clipped to
-/// [`RECORD_NORM`], so the sensitivity does not depend on its formula.
+/// [`RECORD_NORM`], so the sensitivity does not depend on its formula. `base` has the parameters of the second model, if
+/// there is one.
 ///
 /// # Errors
 /// As [`Trainer::window_losses`].
@@ -24,12 +23,10 @@ pub fn contribution(
     parameters: &[f32],
     dataset: &Dataset,
     units: &[&[u32]],
-    models: ScoredModels,
+    base: Option<&[f32]>,
 ) -> Result<BoundedSum, TrainerError> {
-    // Adapters whose parameters are all zero leave their base unchanged.
-    let base = (models == ScoredModels::ModelAndBase).then(|| vec![0.0; parameters.len()]);
     let sum = Accumulator::new(PER_RECORD_LEN, Bound::new(RECORD_NORM));
-    let score = |rows: &[u32]| score_rows(trainer, parameters, base.as_deref(), dataset, rows);
+    let score = |rows: &[u32]| score_rows(trainer, parameters, base, dataset, rows);
     sum_scored_units(sum, units, 1, score, |rows, out| out.add_all(&unit_vector(rows)))
 }
 

@@ -7,17 +7,15 @@
 //! The result is sensitive and leaves an agency only through the privacy mechanism. The caller adds the noise.
 
 use tributary_job::Normalisation;
-use tributary_job::evaluation::{
-    Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN, TaskCounts,
-};
+use tributary_job::evaluation::{Bins, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN, TaskCounts};
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use crate::batch::Rows;
 use crate::scoring::evaluation::predict;
 use crate::scoring::numeric_targets;
-use crate::scoring::record_counts::{coordinate_and_loss, score_tasks};
+use crate::scoring::record_counts::{coordinate_and_loss, score_tasks, window_contribution};
 use crate::scoring::units::{divisor, sum_scored_units, write_rows};
-use crate::trainer::{TokenLosses, Trainer, TrainerError};
+use crate::trainer::{Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
 /// Sums the records' contributions, with each privacy unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A
@@ -110,25 +108,12 @@ pub(super) fn sum_counts(
     })
 }
 
-/// Returns `[incorrectly predicted tokens, correctly predicted tokens, loss / LOSS_CAP]` for a window, each divided by
-/// `full_window_tokens`, the number of target tokens in a full window. The mean loss per token is capped at
-/// [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
-fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64; TOKENS_LEN] {
-    if !window.nats.is_finite() {
-        return [0.0; TOKENS_LEN];
-    }
-    let (tokens, full_window_tokens) =
-        (window.tokens.min(full_window_tokens as u64) as f64, full_window_tokens as f64);
-    let correct = (window.correct as f64).min(tokens);
-    let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
-    [tokens - correct, correct, loss].map(|v| v / full_window_tokens)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::built_in::BuiltInTrainer;
     use crate::scoring::evaluation::evaluate;
+    use crate::trainer::TokenLosses;
     use rand_chacha::ChaCha20Rng;
     use rand_core::{RngCore as _, SeedableRng as _};
     use tributary_job::ParameterLayout;

@@ -1,11 +1,12 @@
 //! Finds the count of an evaluation round to which one record's prediction belongs, and its loss. Each result depends on that
 //! record alone.
 
-use tributary_job::evaluation::{Bins, LOSS_CAP};
+use tributary_job::evaluation::{Bins, LOSS_CAP, TOKENS_LEN};
 use tributary_job::spec::Task;
 
 use super::metrics::{is_unlisted, predicted_class};
 use crate::numerics::softmax;
+use crate::trainer::TokenLosses;
 
 /// Returns the index of the count that a record increments, and the record's loss divided by [`LOSS_CAP`]. The second
 /// half of the counts is for positive records or, for a multiclass model, for correct predictions. Returns `None` for
@@ -33,6 +34,23 @@ pub(super) fn coordinate_and_loss(
     let bin = bins.bin(f64::from(probability), bin_count);
     let loss = (-f64::from(true_class_probability).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
     Some((bin + if in_second_half { bin_count } else { 0 }, loss))
+}
+
+/// Returns `[incorrectly predicted tokens, correctly predicted tokens, loss / LOSS_CAP]` for a window, each divided by
+/// `full_window_tokens`, the number of target tokens in a full window. The mean loss per token is capped at
+/// [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`](tributary_job::evaluation::RECORD_NORM).
+pub(super) fn window_contribution(
+    window: &TokenLosses,
+    full_window_tokens: usize,
+) -> [f64; TOKENS_LEN] {
+    if !window.nats.is_finite() {
+        return [0.0; TOKENS_LEN];
+    }
+    let (tokens, full_window_tokens) =
+        (window.tokens.min(full_window_tokens as u64) as f64, full_window_tokens as f64);
+    let correct = (window.correct as f64).min(tokens);
+    let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
+    [tokens - correct, correct, loss].map(|v| v / full_window_tokens)
 }
 
 /// Returns [`coordinate_and_loss`] for each of a record's tasks that has a label. The others are scored too, so that the time

@@ -130,9 +130,7 @@ pub fn make_trainer(
             let threads = compute.threads_within_memory(trainer.bytes_per_thread());
             Ok(Box::new(trainer.with_threads(threads)))
         }
-        TrainedBy::Cox(model) => {
-            Ok(Box::new(CoxTrainer::new(model, inputs).map_err(|e| e.to_string())?))
-        }
+        TrainedBy::Cox(_) => make_self_contained(model, data),
         TrainedBy::Trees(trees) => {
             let trainer = TreesTrainer::new(trees, data);
             Ok(Box::new(trainer.with_threads(compute.threads_within_memory(0))))
@@ -164,6 +162,21 @@ pub fn make_trainer(
             "this model needs {TRANSFORMERS_PROGRAM}: set `trainer = \"auto\"` or use `--trainer auto`"
         )),
         TrainedBy::NoTrainer => Err("there is no model to train".to_owned()),
+    }
+}
+
+/// Builds the trainer of a model that [needs no other program or file](ModelSpec::is_self_contained), with one thread.
+///
+/// # Errors
+/// The model is of another kind, or incompatible with the data specification.
+pub fn make_self_contained(model: &ModelSpec, data: &DataSpec) -> Result<Box<dyn Trainer>, String> {
+    match model.family().trained_by() {
+        TrainedBy::Reference => Ok(Box::new(BuiltInTrainer::from_spec(model, data))),
+        TrainedBy::Cox(model) => {
+            Ok(Box::new(CoxTrainer::new(model, data.input_width()).map_err(|e| e.to_string())?))
+        }
+        TrainedBy::Trees(trees) => Ok(Box::new(TreesTrainer::new(trees, data))),
+        _ => Err(format!("the model family {:?} needs its own job", model.family().name())),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use tributary_job::period::Period;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::card::{self, ModelCard, Stages};
 use tributary_model_files::release::Release;
@@ -72,6 +73,16 @@ impl Candidate {
             *name == self.base || folder.is_ok_and(|folder| folder == Path::new(&self.base))
         };
         self.trained.is_none() && base.is_some_and(|base| is_own_name(base.name))
+    }
+
+    /// Returns the number of records or persons that its job counted in the dataset, if that job read these periods of it at this
+    /// many agencies. Agencies declare no counts by period, so nothing else tells a period's size.
+    #[must_use]
+    pub fn counted_units(&self, periods: &[Period], agencies: usize) -> Option<f64> {
+        self.trained.as_ref().filter(|trained| trained.has_read_dataset == Some(true))?;
+        let card = read_card(Path::new(&self.base)).ok()?;
+        let is_alike = card.silos.periods == periods && card.silos.agencies as usize == agencies;
+        Some(card.row_account?.used.count).filter(|units| is_alike && *units > 0.0)
     }
 }
 

@@ -39,6 +39,9 @@ impl Evaluation {
             let score_unlisted = matches!(job.data.label.values, LabelValues::Classes(_));
             let data = DataSpec { row_account: true, score_unlisted, ..job.data.clone() };
             file.insert("data".into(), Value::try_from(data)?);
+            if let Some(compared) = &job.compared {
+                file.insert("compared_with".into(), Value::try_from(&compared.section)?);
+            }
             Ok(toml::to_string(&file)?)
         };
         self.jobs.iter().map(file).collect()

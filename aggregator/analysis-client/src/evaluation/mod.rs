@@ -1,13 +1,14 @@
 //! `tributary evaluate`: decides which jobs evaluate a list of models on a dataset, and prints their comparison.
 //!
-//! Each job evaluates one model and trains nothing. An earlier job's model is scored together with its pretrained base,
-//! so that base needs no job of its own. All jobs read the same records. The caller runs the jobs, locally or at real agencies.
+//! Each job evaluates one model and trains nothing. It may score a second model in pairs with its own, which then needs no
+//! job: the first model in the list, or its own pretrained base. All jobs read the same records. The caller runs the jobs, locally or at real agencies.
 
 mod candidate;
 mod dataset;
 mod job_files;
 mod options;
 mod output;
+mod pairing;
 mod planning;
 mod reading;
 mod records;
@@ -21,6 +22,7 @@ pub use self::dataset::{EvaluatedDataset, text_columns};
 pub use self::job_files::JOB_NAME;
 pub use self::options::EvaluateArgs;
 pub use self::output::FinishedJob;
+pub use self::pairing::{Compared, Forecast};
 pub use self::reading::DraftTuning;
 
 /// The job that evaluates one model.
@@ -32,6 +34,8 @@ pub struct PlannedJob {
     pub data: DataSpec,
     /// The share of records that it reads.
     pub holdout: f64,
+    /// The model of an earlier job that it scores too.
+    pub compared: Option<Compared>,
 }
 
 /// The jobs that evaluate a list of models.
@@ -44,6 +48,8 @@ pub struct Evaluation {
     epsilon: Option<f64>,
     /// Which records are used.
     notes: Vec<String>,
+    /// The margins to expect.
+    forecasts: Vec<Forecast>,
     /// What limits the meaning of the results.
     pub warnings: Vec<String>,
 }
@@ -54,6 +60,6 @@ struct Row {
     name: String,
     /// The index of the job.
     job: usize,
-    /// Whether the model is the pretrained base of that job's model.
+    /// Whether the model is the second one that the job scores.
     is_base: bool,
 }

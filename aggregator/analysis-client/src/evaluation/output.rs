@@ -25,17 +25,22 @@ impl Evaluation {
         self.warnings.iter().for_each(|warning| warning!("evaluation_result", "{warning}").emit());
         if args.output.is_json() {
             let jobs = self.jobs.iter().map(|job| {
-                serde_json::json!({ "model": job.candidate.name, "holdout": job.holdout, "epsilon": per_job })
+                let compared = job.compared.as_ref().map(|compared| &compared.candidate.name);
+                serde_json::json!({
+                    "model": job.candidate.name, "compared_with": compared, "holdout": job.holdout, "epsilon": per_job,
+                })
             });
             let jobs: Vec<_> = jobs.collect();
-            let plan = serde_json::json!({ "agencies": agencies, "epsilon": self.epsilon, "delta": delta, "jobs": jobs });
+            let plan = serde_json::json!({
+                "agencies": agencies, "epsilon": self.epsilon, "delta": delta, "jobs": jobs, "differences": self.forecasts,
+            });
             return println!("{plan:#}");
         }
         println!("agencies: {}", agencies.join(", "));
         self.describe(delta).iter().for_each(|line| println!("{line}"));
     }
 
-    /// Describes what each job reads, and the cost of all.
+    /// Describes what each job reads, the cost of all, and the margins to expect.
     #[must_use]
     pub fn describe(&self, delta: f64) -> Vec<String> {
         let cost = self.epsilon.zip(self.epsilon_per_job(delta)).map(|(total, each)| {
@@ -47,7 +52,13 @@ impl Evaluation {
             }
         });
         let texts = self.jobs.iter().filter_map(describe_texts);
-        self.notes.iter().cloned().chain(texts).chain(cost).collect()
+        self.notes
+            .iter()
+            .cloned()
+            .chain(texts)
+            .chain(cost)
+            .chain(self.describe_forecasts())
+            .collect()
     }
 
     /// Compares the models. `finished` has the outcome of each job, in the order of [`Evaluation::jobs`].

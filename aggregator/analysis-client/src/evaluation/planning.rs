@@ -50,6 +50,7 @@ impl Evaluation {
             rows: candidates.iter().map(row).collect::<Result<_>>()?,
             epsilon: args.epsilon.0,
             notes: records.notes(),
+            forecasts: Vec::new(),
             warnings: records.warnings(),
         };
         evaluation.check_same_task()?;

@@ -73,6 +73,7 @@ impl<'a> Records<'a> {
                 ..data.clone()
             },
             holdout: self.share,
+            compared: None,
         };
         self.models.iter().map(job).collect()
     }

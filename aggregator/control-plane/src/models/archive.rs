@@ -61,6 +61,22 @@ pub async fn archive(
         successors.is_empty(),
         "its model is the starting point of {successors}: archive the later jobs first"
     );
+    let hash = job_names::hash_of(job);
+    for other in View::unrestricted(store).jobs().await? {
+        let has_ended = matches!(
+            other.state,
+            tributary_store::JobState::Done | tributary_store::JobState::Failed
+        );
+        let compares_it = !has_ended
+            && other.spec().is_ok_and(|spec| {
+                spec.compared_with.as_ref().is_some_and(|own| Some(&own.job) == hash.as_ref())
+            });
+        ensure!(
+            !compares_it,
+            "job {} evaluates its model: archive it after that job has ended",
+            other.id
+        );
+    }
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
     let job_log_length = store.job_log_length(&job.id).await?;

@@ -7,6 +7,7 @@ use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::check_continuation;
 use tributary_job::{
     Job, JobSpec, Manifest, Predecessor, RosterEntry, Start, StartError, StartModel, Version,
+    WrittenJob,
 };
 use tributary_messages::{Diagnostic, note, warning};
 use tributary_store::{JobState, Store};
@@ -59,6 +60,37 @@ pub async fn check_can_continue(
         .and_then(|()| predecessor.check_completed_by(spec))
         .map_err(|e| OperationError::Refused(e.to_string()))?;
     fairness::gate::check_continuation(store, id, &predecessor, spec).await
+}
+
+/// Pins the newest certified state of the job in a new job's `[compared_with]`, if it has that section.
+///
+/// # Errors
+/// If that job is unknown, or has no valid certificate.
+pub async fn pin_compared(view: &View, spec: &mut WrittenJob) -> Result<(), OperationError> {
+    let Some(compared) = &mut spec.compared_with else { return Ok(()) };
+    let stored = job_names::resolve_job(view, &compared.job).await?;
+    let certificate = view.store().state_certificate(&stored.id).await?;
+    let certificate = certificate.ok_or_else(|| no_model_error(&stored.id))?;
+    compared.pin(&parse_manifest(&stored)?, &certificate).map_err(invalid)
+}
+
+/// Checks that a new job may also evaluate the model in its `[compared_with]`, and returns the identifier of that model's
+/// job with the job that would evaluate it alone. Returns `None` without that section.
+///
+/// # Errors
+/// As [`check_can_continue`], and if the model is recalled.
+pub async fn check_compared(
+    view: &View,
+    spec: &JobSpec,
+) -> Result<Option<(String, JobSpec)>, OperationError> {
+    let Some(compared) = &spec.compared_with else { return Ok(None) };
+    let stored = job_names::resolve_job(view, &compared.job).await?;
+    let job = parse_manifest(&stored)?;
+    let alone =
+        spec.for_compared_model(&job).map_err(|e| OperationError::Refused(e.to_string()))?;
+    super::releases::check_not_recalled(view.store(), Some(&job), None).await?;
+    check_can_continue(view.store(), &stored.id, &alone).await?;
+    Ok(Some((stored.id.clone(), alone)))
 }
 
 /// Returns the warnings about the job that a new job's weights come from: `from_job`, or else `base_job`.
@@ -155,6 +187,28 @@ impl StoredPredecessor {
         let state = store.state(id).await?.ok_or_else(|| no_model_error(id))?;
         let (round, certificate) = (state.round, state.certificate);
         Ok(Self { job: parse_manifest(&job)?, round, state: state.bytes.into(), certificate })
+    }
+
+    /// Loads the job in the `[compared_with]` of `spec`, if it has that section.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub async fn load_compared(
+        store: &Store,
+        spec: &JobSpec,
+    ) -> Result<Option<Self>, OperationError> {
+        let Some(compared) = &spec.compared_with else { return Ok(None) };
+        let job = job_names::resolve_job(&View::unrestricted(store), &compared.job).await?;
+        Self::load(store, &job.id).await.map(Some)
+    }
+
+    /// The model that the job `next` names in its `[compared_with]`.
+    ///
+    /// # Errors
+    /// As [`Self::model`].
+    pub fn compared_model(&self, next: &Manifest) -> Result<StartModel, StartError> {
+        let manifest = self.job.text().as_bytes();
+        Predecessor::verify_compared(next, manifest, &self.certificate)?.model(&self.state)
     }
 
     /// Returns the reference to this job for the manifest of the job that continues it.

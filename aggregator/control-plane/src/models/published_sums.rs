@@ -38,6 +38,7 @@ pub fn state_without_parameters(
         row_counts: None,
         centring_sums: None,
         recounts: None,
+        compared: std::sync::Arc::default(),
     }
 }
 

@@ -16,11 +16,11 @@ use crate::runner::messages::Command;
 /// copied.
 const FRAME_QUEUE_CAPACITY: usize = 16384;
 
-// A model state has up to four 4-byte floats per parameter plus a small overhead. The 64 extra frames cover that
+// A model state has up to five 4-byte floats per parameter plus a small overhead. The 64 extra frames cover that
 // overhead. A round sum has one lane (vector element) per parameter.
 const _: () = assert!(
     FRAME_QUEUE_CAPACITY as u64
-        > MAX_PARAMETERS * 16 / MAX_STATE_CHUNK_BYTES as u64
+        > MAX_PARAMETERS * 20 / MAX_STATE_CHUNK_BYTES as u64
             + MAX_PARAMETERS / CHUNK_LANES as u64
             + 64
 );

@@ -75,13 +75,20 @@ async fn create_coordinator(
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(error) => return Ok(Err(error.into())),
     };
+    let compared =
+        match StoredPredecessor::load_compared(&context.writer.store, &manifest.spec).await {
+            Ok(compared) => compared,
+            Err(OperationError::Store(error)) => return Err(error.into()),
+            Err(error) => return Ok(Err(error.into())),
+        };
     let tensors = context.writer.store.tensors(id).await?;
     // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
         let start = predecessor_job.as_ref().map(|job| job.start(&manifest));
         manifest.start = start.transpose()?;
         let job = tensor_file::attach(Job::new(manifest)?, tensors.as_deref())?;
-        let (bridge, start, setup) = coordinator_inputs(context, &job, predecessor_job.as_ref())?;
+        let (bridge, start, setup) =
+            coordinator_inputs(context, &job, predecessor_job.as_ref(), compared.as_ref())?;
         let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;
         Ok((coordinator, bridge, effects))
     }))
@@ -109,6 +116,18 @@ async fn restore_coordinator(
             );
         }
     };
+    let manifest = job.manifest.as_deref().map(Manifest::from_canonical);
+    let compared = match manifest.and_then(Result::ok) {
+        Some(manifest) => {
+            StoredPredecessor::load_compared(&context.writer.store, &manifest.spec).await
+        }
+        None => Ok(None),
+    };
+    let compared = match compared {
+        Ok(compared) => compared,
+        Err(OperationError::Store(error)) => return Err(error.into()),
+        Err(error) => return Ok(Err(error.into())),
+    };
     let snapshot = serde_json::from_slice(job.snapshot.as_deref().unwrap_or_default());
     let snapshot: Snapshot = snapshot.context(StoreError::Corrupt("job.snapshot"))?;
     let tensors = context.writer.store.tensors(&job.id).await?;
@@ -116,7 +135,7 @@ async fn restore_coordinator(
         let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
         let planned_job = tensor_file::attach(Job::from_canonical(text)?, tensors.as_deref())?;
         let (mut bridge, start, setup) =
-            coordinator_inputs(context, &planned_job, predecessor_job.as_ref())?;
+            coordinator_inputs(context, &planned_job, predecessor_job.as_ref(), compared.as_ref())?;
         if certified.is_some() {
             bridge.drop_start_state();
         }
@@ -188,6 +207,7 @@ fn coordinator_inputs(
     context: &Context,
     job: &Job,
     predecessor_job: Option<&StoredPredecessor>,
+    compared: Option<&StoredPredecessor>,
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
     let (writer, configured_timeouts) = (&context.writer, context.timeouts);
     let timeouts = if job.spec().is_query() && !job.plan().is_analysis {
@@ -205,5 +225,9 @@ fn coordinator_inputs(
     let (state, certificate) = (predecessor_job.state.clone(), predecessor_job.certificate.clone());
     let bridge =
         bridge.with_predecessor(&predecessor_job.job, predecessor_job.round, state, certificate)?;
-    Ok((bridge, Some(predecessor_job.model(job.manifest())?), setup))
+    let model = predecessor_job.model(job.manifest())?;
+    let Some(compared) = compared else { return Ok((bridge, Some(model), setup)) };
+    let (state, certificate) = (compared.state.clone(), compared.certificate.clone());
+    let bridge = bridge.with_compared(&compared.job, compared.round, state, certificate)?;
+    Ok((bridge, Some(model.compared_with(&compared.compared_model(job.manifest())?)), setup))
 }

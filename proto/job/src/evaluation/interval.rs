@@ -95,6 +95,17 @@ impl Interval {
         Self { value: convert(self.value), low: convert(self.low), high: convert(self.high) }
     }
 
+    /// Subtracts an estimate whose noise is independent. The variances are added, which is conservative unless the records that
+    /// raise one estimate lower the other.
+    #[must_use]
+    pub fn minus(self, other: Self) -> Self {
+        let (value, margin) = (
+            self.value - other.value,
+            crate::arithmetic::hypotenuse(self.margin(), other.margin()),
+        );
+        Self { value, low: value - margin, high: value + margin }
+    }
+
     pub(super) fn around(value: f64, margin: f64, max: f64) -> Self {
         let end = |v: f64| v.clamp(0.0, max);
         Self { value, low: end(value - margin), high: end(value + margin) }

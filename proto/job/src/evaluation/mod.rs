@@ -10,7 +10,8 @@
 //! - for a numeric or count label, four fractions that sum to 1 and encode the error (`regression_contribution`).
 //!
 //! With `evaluation.per_record`, a language model has the vector of [`unit_vector`] instead. A model with several
-//! targets has that of [`TaskCounts`].
+//! targets has that of [`TaskCounts`]. An evaluation of two models continues as [`Pairing`] describes, unless the vector
+//! of [`unit_vector`] holds both.
 //!
 //! The holdout split is derived from the values that the job reads from each record, so this job never trains on
 //! held-out records. A job that reads other columns holds out different records. This module accesses neither records
@@ -22,6 +23,7 @@ mod calibration;
 mod calibration_sum;
 mod concordance;
 mod counts;
+mod difference;
 mod interval;
 mod network;
 mod per_record;
@@ -39,6 +41,9 @@ pub use crate::spec::evaluation::{EvaluationSpec, Keep, LOSS_CAP, Metric, Stoppi
 pub(crate) use auc::smoothed_auc;
 pub use bins::Bins;
 pub use calibration::{CURVE_BINS, Calibration, Comparison, LossComparison, Mean, PredictionKind};
+pub use difference::{
+    DIFFERENCE_LEN, Pairing, difference_vector, mean_difference, mean_of_all_differences,
+};
 pub(crate) use interval::z_score_with;
 pub use interval::{EvaluationMetrics, Interval, Reading, SumProperties, optimism, z_score};
 pub use network::{NetworkResults, NetworkScoring};
@@ -82,7 +87,7 @@ pub const EXPLAINED_DEVIANCE: &str = "explained deviance";
 impl EvaluationSpec {
     /// Returns the evaluation vector's length: two counts per bin plus the loss, [`TOKENS_LEN`] for language models, or
     /// [`REGRESSION_LEN`] for numeric and count labels. A job that [measures its persons' rows](measures_person_rows) has
-    /// one more value.
+    /// one more value. The values that a [`Pairing`] appends are not counted.
     pub fn vector_len(&self, spec: &JobSpec, version: Version) -> usize {
         self.metrics_len(spec, version) + usize::from(measures_person_rows(spec, version))
     }

@@ -129,6 +129,13 @@ impl<'a> NetworkScoring<'a> {
             .collect()
     }
 
+    /// Returns the loss in a record's vector, as a fraction of its range; `None` unless it is finite.
+    #[must_use]
+    pub fn loss_fraction(&self, scores: &[f32]) -> Option<f64> {
+        let vector = self.contribution(scores);
+        vector.get(TOKENS_LEN - 1).copied().filter(|_| vector.first() == Some(&1.0))
+    }
+
     /// Converts a loss between 0 and [`LOSS_CAP`], which the first three values of a sum give, to the loss's own unit.
     #[must_use]
     pub fn in_loss_unit(&self, loss: f64) -> f64 {

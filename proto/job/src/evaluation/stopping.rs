@@ -31,10 +31,11 @@ pub struct SelectionRules {
     /// Standard deviation of the noise in each value of a sum over all agencies, in records. With dropouts there is
     /// less noise, so the progress threshold is then slightly too high.
     pub sigma: f64,
-    /// Whether a sum ends with the value that [measures the persons' rows](super::measures_person_rows), which no rule
-    /// reads. It is derived from values that the job's hash covers.
+    /// The number of values at the end of a sum that no rule reads: the one that
+    /// [measures the persons' rows](super::measures_person_rows), and those of a [`Pairing`](super::Pairing). It is derived from
+    /// values that the job's hash covers.
     #[serde(skip)]
-    pub measures_person_rows: bool,
+    pub unread_values: usize,
     /// Whether the loss is a custom network's own, which only changes its name.
     #[serde(skip)]
     pub has_own_loss: bool,
@@ -94,7 +95,7 @@ impl SelectionRules {
     pub fn in_records(&self, sum: &[i64]) -> Vec<f64> {
         let length = match self.bins {
             Bins::Numbers | Bins::Tasks => TOKENS_LEN,
-            _ => sum.len().saturating_sub(usize::from(self.measures_person_rows)),
+            _ => sum.len().saturating_sub(self.unread_values),
         };
         sum.iter().take(length).map(|v| *v as f64 / self.scale).collect()
     }
@@ -183,7 +184,7 @@ mod tests {
             bins: Bins::Probability,
             scale: 10.0,
             sigma,
-            measures_person_rows: false,
+            unread_values: 0,
             has_own_loss: false,
         }
     }

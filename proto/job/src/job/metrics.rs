@@ -4,9 +4,10 @@ use tributary_dp::Unit;
 
 use super::Job;
 use crate::evaluation::{
-    Bins, Calibration, EvaluationMetrics, LossComparison, NetworkResults, NetworkScoring, Quality,
-    ScoreSums, ScoredModels, SumProperties, TOKENS_LEN, TaskCounts, TaskResults,
-    measures_person_rows, smoothed_auc, take_variance_factor, z_score,
+    Bins, Calibration, DIFFERENCE_LEN, EvaluationMetrics, Interval, LossComparison, NetworkResults,
+    NetworkScoring, Quality, ScoreSums, ScoredModels, SumProperties, TOKENS_LEN, TaskCounts,
+    TaskResults, mean_difference, mean_of_all_differences, measures_person_rows, smoothed_auc,
+    take_variance_factor, z_score,
 };
 use crate::model::label_scale::LabelScale;
 use crate::model::state::{ModelState, Normalisation};
@@ -149,12 +150,39 @@ impl Job {
         ScoreSums::from_sum(&values, source.sigma)
     }
 
-    /// Whether the job's evaluations also score the pretrained model without its adapters.
+    /// Whether [`Self::score_sums`] also describe a second model.
     #[must_use]
     pub fn scores_base(&self) -> bool {
-        self.plan
-            .evaluation()
-            .is_some_and(|plan| plan.per_record == Some(ScoredModels::ModelAndBase))
+        self.plan.evaluation().and_then(|plan| plan.per_record).is_some_and(ScoredModels::has_base)
+    }
+
+    /// Reads from an evaluation round's packed sum by how much the model's loss exceeds that of the second model, on the scale
+    /// on which [`LOSS_CAP`](crate::evaluation::LOSS_CAP) is a record's largest loss. With noise, each privacy unit counts once.
+    /// Returns `None` if the evaluation has no [`Pairing`](crate::evaluation::Pairing), or if noise dominates the sum.
+    /// The two estimates are those of [`mean_difference`] and [`mean_of_all_differences`].
+    #[must_use]
+    pub fn loss_difference(&self, sum: &[u8]) -> Option<(Interval, Interval)> {
+        let operation = self.plan.evaluation()?;
+        let (weight, (_, source)) =
+            (operation.pairing?.weight, self.read_sum(sum, self.evaluation_source()?)?);
+        let values = decode_all(operation, sum)?;
+        let own = values.last_chunk::<DIFFERENCE_LEN>()?;
+        // Without noise every row counts, although the rows of a person are not independent.
+        let clustering = if operation.release().is_some() { 1.0 } else { source.weight };
+        let (own, sigma) = (own.map(|value| value / weight), source.sigma / weight);
+        let all = mean_of_all_differences(&own, sigma, clustering, z_score(1));
+        mean_difference(&own, sigma, clustering, z_score(1)).zip(all)
+    }
+
+    /// Returns the packed sum from which the second model's metrics are read like the model's own, if an evaluation round's
+    /// sum holds them.
+    #[must_use]
+    pub fn compared_sum(&self, sum: &[u8]) -> Option<Vec<u8>> {
+        let operation = self.plan.evaluation()?;
+        operation.pairing.filter(|pairing| pairing.measures_both)?;
+        let mut values = operation.from_lanes(&operation.unpack(sum)?);
+        values.rotate_left(operation.metrics_len());
+        Some(operation.pack(&operation.to_lanes(&values)))
     }
 
     /// Computes the model's calibration from an evaluation round's packed sum, assuming that all agencies added noise.
@@ -251,8 +279,15 @@ fn smooths_auc(operation: &OperationPlan, source: &SumProperties) -> bool {
     operation.version.smooths_auc() && source.bins == Bins::LogOdds && source.sigma > 0.0
 }
 
-/// Unpacks a sum and converts it from fixed-point integers to real values.
+/// Returns the values of a sum that concern the job's own model.
 fn decode_sum(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
+    let mut values = decode_all(operation, lanes)?;
+    values.truncate(operation.metrics_len());
+    Some(values)
+}
+
+/// Unpacks a sum and converts it from fixed-point integers to real values.
+fn decode_all(operation: &OperationPlan, lanes: &[u8]) -> Option<Vec<f64>> {
     let values = operation.from_lanes(&operation.unpack(lanes)?);
     Some(values.iter().map(|v| *v as f64 / operation.scale()).collect())
 }

@@ -43,6 +43,8 @@ impl Job {
         fit_measuring_rounds(&mut spec);
         spec.from_job = old.from_job.as_ref().map(|_| self.hash().to_string());
         (spec.from_round, spec.continuation) = (None, None);
+        // The remainder starts from a checkpoint, and a comparison with that says nothing about the training.
+        spec.evaluation.iter_mut().for_each(|evaluation| evaluation.score_start = None);
         self.give_remaining_epsilon(completed, &mut spec)?;
         Ok(spec)
     }

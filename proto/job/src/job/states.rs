@@ -18,7 +18,15 @@ impl Job {
     /// Returns the initial state, which is derived from the job's seed: see [`Plan::initial_state`].
     #[must_use]
     pub fn initial_state(&self) -> ModelState {
-        self.plan.initial_state(&self.spec().training)
+        self.keep_start(self.plan.initial_state(&self.spec().training))
+    }
+
+    /// Makes a first state keep its parameters, if evaluations compare the model with them.
+    pub(super) fn keep_start(&self, mut state: ModelState) -> ModelState {
+        if self.spec().scores_start() {
+            state.compared = state.parameters.as_slice().into();
+        }
+        state
     }
 
     /// Returns the minimum and maximum size in bytes of an encoded state: see [`Plan::state_bytes`].
@@ -74,7 +82,8 @@ impl Plan {
         let parameters = self.layout.total();
         // A state always has parameters and momentum. The third vector is a second moment or a control variate.
         let has_third_vector = optional_vectors(training) != (false, false);
-        let min_bytes = fixed_len(parameters, has_third_vector, self.numeric_features);
+        let min_bytes = fixed_len(parameters, has_third_vector, self.numeric_features)
+            + 4 * self.compared.size();
         // A state may also hold an adaptive clip factor, the evaluation history, and the sums of fairness or analysis
         // rounds.
         let clip_factor_bytes = if self.main().count_scale().is_some() { 8 } else { 0 };
@@ -103,6 +112,7 @@ impl Plan {
         let periodic = self.evaluation().filter(|_| self.rules.is_some());
         let evaluation_sum_len = periodic.map_or(0, |evaluation| evaluation.vector_len as usize);
         let (parameters, sum_lengths) = (self.layout.total(), self.stored_sum_lengths());
+        let (bytes, compared) = self.split_compared(bytes)?;
         let state = ModelState::decode(
             bytes,
             parameters,
@@ -110,6 +120,7 @@ impl Plan {
             evaluation_sum_len,
             &sum_lengths,
         )?;
+        let state = ModelState { compared: compared.into(), ..state };
         let planned = self.row_count_plan().filter(|_| state.completed > 0);
         if state.row_counts.as_ref().map(Vec::len) != planned.map(|(_, counts)| counts.count_len())
         {
@@ -128,6 +139,18 @@ impl Plan {
             ));
         }
         Ok(state)
+    }
+
+    /// Splits an encoded state, or a simulation's encoded starting model, into its other bytes and the compared model at its
+    /// end.
+    ///
+    /// # Errors
+    /// If it is too short.
+    pub fn split_compared<'a>(&self, bytes: &'a [u8]) -> Result<(&'a [u8], Vec<f32>), StateError> {
+        let end = bytes.len().checked_sub(4 * self.compared.size());
+        let end = end.ok_or_else(|| StateError("lacks the compared model".to_owned()))?;
+        let (rest, compared) = bytes.split_at(end);
+        Ok((rest, compared.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect()))
     }
 
     /// Returns the packed sums of these rounds that a later state holds: those of periodic evaluations and fairness rounds.

@@ -213,11 +213,12 @@ impl Plan {
     }
 
     /// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like
-    /// optimisers, and the best model so far if the job keeps it.
+    /// optimisers, the best model so far if the job keeps it, and a second model that evaluations score.
     #[must_use]
     pub fn extra_state_vectors(&self, spec: &JobSpec) -> u64 {
         let keeps_best = self.rules.is_some_and(|rules| rules.keep == Keep::Best);
-        u64::from(keeps_best) + u64::from(spec.training.has_third_vector())
+        let compared = self.compared.size().div_ceil(self.layout.total().max(1)) as u64;
+        u64::from(keeps_best) + u64::from(spec.training.has_third_vector()) + compared
     }
 }
 

@@ -5,6 +5,7 @@
 //! cannot produce a sum.
 
 pub(crate) mod attempt;
+mod compared;
 mod disk;
 mod footprint;
 mod learning;
@@ -24,6 +25,8 @@ use tributary_dp::{DpError, Epsilon, JobPrivacy};
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, ParameterError, Thresholds};
 
+pub(crate) use compared::ComparedShape;
+pub use compared::ExpectedMargins;
 pub use disk::{Placement, frozen_feature_bytes};
 pub use footprint::Footprint;
 pub use measurement::Measurement;
@@ -98,6 +101,8 @@ pub struct Plan {
     pub(crate) calibration: Option<Calibration>,
     /// The training rounds that measure what clipping removes from the label, if the job has any.
     pub(crate) tail_rounds: Option<TailRounds>,
+    /// The sizes of the second model that evaluations score, which are 0 without one.
+    pub(crate) compared: ComparedShape,
     /// Whether at most one attempt of the job's evaluation is charged.
     pub(crate) evaluates_once: bool,
     /// The operations other than the main one, in the order of [`Operation::ALL`].

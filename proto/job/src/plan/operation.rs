@@ -9,7 +9,7 @@ use serde::Serialize;
 use tributary_dp::{Mechanism, Release, Rotation, Unit};
 use tributary_secagg::{CHUNK_LANES, LaneBits, Lanes};
 
-use crate::evaluation::ScoredModels;
+use crate::evaluation::{Pairing, ScoredModels};
 use crate::family::layout::personal::Personal;
 use crate::model::centring::Centring;
 use crate::model::state::{ModelState, Noise};
@@ -45,6 +45,9 @@ pub struct OperationPlan {
     /// The models that a language model's evaluation scores, if it counts each text or person once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub per_record: Option<ScoredModels>,
+    /// What any other evaluation appends to its vector if it scores a second model.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pairing: Option<Pairing>,
     /// The privacy unit that is clipped: a record, a person's records, or the agency's whole contribution.
     pub unit: Unit,
     /// The local training settings, if agencies send model updates.

@@ -9,8 +9,8 @@ use crate::family::layout::{MAX_PARAMETERS, ParameterLayout};
 use crate::manifest::ManifestError;
 use crate::plan::attempt::max_empty_rounds;
 use crate::plan::{
-    FEW_WINDOWS_PER_TEXT, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan, PlanError,
-    max_documents_per_node,
+    ComparedShape, FEW_WINDOWS_PER_TEXT, MAX_RECORDS_PER_NODE, MAX_WINDOWS_PER_NODE, Plan,
+    PlanError, max_documents_per_node,
 };
 use crate::round_kinds::{PlanInputs, Releases, gate, rules};
 use crate::spec::schedule::Schedule;
@@ -139,6 +139,7 @@ impl Plan {
             forest_grower: grower,
             calibration: Calibration::from_job(spec),
             tail_rounds: TailRounds::from_job(spec),
+            compared: ComparedShape::new(spec, layout.total()),
             evaluates_once: spec.privacy.mode.is_private()
                 && spec.evaluation.is_some_and(|evaluation| evaluation.pays_once()),
             first_round: spec.first_round(),

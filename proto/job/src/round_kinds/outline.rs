@@ -257,6 +257,7 @@ impl PlanInputs<'_> {
             holdout: 0.0,
             counts_once: operation.is_evaluation() && counts_once(self),
             per_record: None,
+            pairing: None,
             local: None,
             local_steps: None,
             personal: None,

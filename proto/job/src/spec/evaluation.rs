@@ -45,6 +45,11 @@ pub struct EvaluationSpec {
     /// if all agencies support manifest version 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_record: Option<bool>,
+    /// Whether each evaluation also measures by how much the loss differs from that of the model that the job starts from. That
+    /// takes a third of the evaluation's budget, or none with `per_record`. With `defaults = 3`, it is true by default for a job
+    /// that continues another or starts from trained tensors, if all agencies support manifest version 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub score_start: Option<bool>,
     /// Training rounds between two evaluations, 1 to 100,000; the last evaluation follows the last
     /// training round. By default there is one evaluation, at the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]

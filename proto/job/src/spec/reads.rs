@@ -130,6 +130,7 @@ impl JobSpec {
             base_stages: _,
             passes: _,
             defaults: _,
+            compared_with: _,
         } = self;
         let mut columns = data.columns_read();
         columns.extend(query.iter().flat_map(query_columns));

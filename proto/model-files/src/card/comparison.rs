@@ -1,9 +1,7 @@
 //! Compares several models by the cards of the jobs that evaluated them, as `tributary evaluate` prints them.
 //!
-//! Each difference is that of the two values shown. A model and its pretrained base are scored in one job, so the
-//! interval of their difference is paired. Other intervals add the variances of two jobs.
-//! Their noise is independent, so this is conservative unless the records that one model finds
-//! hard are those that the other finds easy.
+//! A job that scored two models has measured their differences itself. Models that no job can score together, for example because
+//! an agency has an older release, have a job each, and their values are subtracted.
 
 use std::fmt;
 
@@ -13,9 +11,9 @@ use tributary_job::spec::printable;
 use tributary_job::{JobSpec, have_same_tokenizer};
 use tributary_render::{Section, Table, format_sections};
 
-use super::metrics::format_with_margin;
+use super::metrics::{LOSSES, format_with_margin};
 use super::per_record::{BITS_PER_TOKEN, cap_warning};
-use super::{ModelCard, Quality};
+use super::{BaseFigure, ModelCard, Quality, SecondModel, Tasks};
 
 /// The figures of a card that are left out: they follow from others, depend on the tokenizer, or are biased by noise.
 const OMITTED: [&str; 2] = ["perplexity", "calibration_error"];
@@ -29,7 +27,7 @@ pub struct Evaluated<'a> {
     pub job: &'a JobSpec,
     /// The job's card.
     pub card: &'a ModelCard,
-    /// Whether the model is the pretrained base of the job's model.
+    /// Whether the model is the second one that the job scored, and not the job's own.
     pub is_base: bool,
 }
 
@@ -64,7 +62,8 @@ pub struct ComparedMetric {
     pub name: String,
     /// The estimate with its 95 % interval.
     pub interval: Interval,
-    /// The estimate minus that of the first model, with its 95 % interval. Absent for the first model, and if the two
+    /// The difference from the first model, with its 95 % interval. One that is measured in pairs has less noise than the two
+    /// estimates, and so differs from their difference. Absent for the first model, and if the two
     /// are not comparable.
     pub difference: Option<Interval>,
 }
@@ -99,6 +98,10 @@ impl Comparison {
                 ));
             }
             if !model.is_base {
+                let second = model.quality().into_iter().flat_map(|quality| &quality.base);
+                warnings.extend(
+                    second.filter_map(BaseFigure::doubt).map(|text| format!("{name}: {text}")),
+                );
                 warnings.extend(model.unmeasured_tasks_warning());
                 warnings
                     .extend(model.card.row_warnings.iter().map(|text| format!("{name}: {text}")));
@@ -166,17 +169,16 @@ impl Evaluated<'_> {
 
     fn figures(&self) -> Vec<(String, Interval)> {
         let Some(quality) = self.quality() else { return Vec::new() };
-        if self.is_base {
-            return quality.base.iter().map(|figure| (figure.name.clone(), figure.base)).collect();
-        }
-        let is_shown = |name: &str| {
-            !(OMITTED.contains(&name) || (self.card.model.tokens && name == "accuracy"))
+        let mut figures: Vec<(String, Interval)> = if self.is_base {
+            quality.base.iter().map(|figure| (figure.name.clone(), figure.base)).collect()
+        } else {
+            let own = quality.figures.iter().map(|figure| (figure.name.clone(), figure.interval));
+            own.chain(self.card.tasks.iter().flat_map(Tasks::named_metrics)).collect()
         };
-        let figures = quality.figures.iter().map(|figure| (figure.name.clone(), figure.interval));
-        let tasks = self.card.tasks.iter().flat_map(|all| &all.tasks);
-        let tasks = tasks
-            .filter_map(|task| Some((format!("{} of {}", task.metric, task.name), task.interval?)));
-        figures.filter(|(name, _)| is_shown(name)).chain(tasks).collect()
+        figures.retain(|(name, _)| {
+            !(OMITTED.contains(&name.as_str()) || (self.card.model.tokens && name == "accuracy"))
+        });
+        figures
     }
 
     fn figure(&self, name: &str) -> Option<Interval> {
@@ -188,15 +190,29 @@ impl Evaluated<'_> {
         !self.card.model.tokens || have_same_tokenizer(&self.job.data, &other.job.data)
     }
 
-    /// Returns the difference from the pretrained base, if `other` is that base and read the same texts.
-    fn paired_difference(&self, other: &Self, name: &str) -> Option<Interval> {
+    /// Returns the metric of `other` that this model's job has measured too, if it scored that model on the same records.
+    fn figure_of_second(&self, other: &Self, name: &str) -> Option<&BaseFigure> {
+        let quality = self.quality().filter(|_| !self.is_base)?;
         let files = |job: &JobSpec| job.model.base_files().map(|base| base.files.to_vec());
-        let is_paired = other.is_base
-            && !self.is_base
-            && files(self.job) == files(other.job)
-            && self.job.data.text == other.job.data.text;
-        let figure = self.quality()?.base.iter().find(|figure| figure.name == name)?;
-        is_paired.then_some(figure.difference)
+        let is_second = match &quality.second_model {
+            Some(SecondModel::Job(hash)) => other.job_of_model() == Some(hash),
+            Some(SecondModel::Start) => false,
+            None => {
+                other.job_of_model().is_none()
+                    && files(self.job) == files(other.job)
+                    && self.job.data.text == other.job.data.text
+            }
+        };
+        quality.base.iter().find(|figure| figure.name == name).filter(|_| is_second)
+    }
+
+    /// Returns the hash of the job that trained the model, unless it is a pretrained one.
+    fn job_of_model(&self) -> Option<&String> {
+        if self.is_base {
+            self.job.compared_with.as_ref().map(|compared| &compared.job)
+        } else {
+            self.job.from_job.as_ref()
+        }
     }
 
     fn difference_from(&self, first: &Self, name: &str) -> Option<Interval> {
@@ -209,16 +225,23 @@ impl Evaluated<'_> {
         {
             return None;
         }
-        let (own, other) = (self.figure(name)?, first.figure(name)?);
-        let value = own.value - other.value;
-        let reversed = || first.paired_difference(self, name).map(|base| (-base.high, -base.low));
-        let paired = self.paired_difference(first, name).map(|paired| (paired.low, paired.high));
-        let (low, high) = paired.or_else(reversed).unwrap_or_else(|| {
-            let margin = (own.margin().powi(2) + other.margin().powi(2)).sqrt();
-            (value - margin, value + margin)
+        let measured = self.figure_of_second(first, name).map(|figure| figure.difference);
+        let reversed = first.figure_of_second(self, name).map(|figure| figure.difference);
+        let reversed = reversed.map(|Interval { value, low, high }| Interval {
+            value: -value,
+            low: -high,
+            high: -low,
         });
-        // The value shown for a base may have another job's noise. A paired interval stays valid when it is widened.
-        Some(Interval { value, low: low.min(value), high: high.max(value) })
+        let subtracted = self.figure(name)?.minus(first.figure(name)?);
+        let value = subtracted.value;
+        Some(match measured.or(reversed) {
+            // The value shown for a language model may have another job's noise. A paired interval stays valid when it is widened.
+            Some(Interval { low, high, .. }) if self.card.model.tokens => {
+                Interval { value, low: low.min(value), high: high.max(value) }
+            }
+            Some(paired) if LOSSES.contains(&name) => paired,
+            _ => subtracted,
+        })
     }
 }
 
@@ -254,7 +277,8 @@ impl fmt::Display for Comparison {
         let sections: Vec<Section> = names.into_iter().map(section).collect();
         let privacy = match self.epsilon {
             Some(epsilon) => format!(
-                "Margins are those of 95 % intervals, and include the noise of epsilon {epsilon}."
+                "Margins are those of 95 % intervals, and include the noise of epsilon {epsilon}. A difference in loss that is \
+                 measured in pairs need not equal that of the two noisy values."
             ),
             None => {
                 "Margins are those of 95 % intervals. There is no differential privacy.".to_owned()

@@ -2,15 +2,16 @@
 //! parameters.
 
 use super::calibration::has_constant_baseline;
-use super::per_record::{self, BaseFigure};
-use super::regression;
+use super::figure::{Figure, figure};
+use super::second_model::{self, BaseFigure, SecondModel};
+use super::{per_record, regression};
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
     Interval, Keep, Metric, OWN_LOSS, ScoreSums, SelectionRules, optimism, z_score,
 };
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{EvaluationPoint, ModelSelection};
-use tributary_job::{Job, LabelScale, ModelState};
+use tributary_job::{Job, LabelScale, ModelState, Normalisation};
 
 use crate::legacy;
 
@@ -22,7 +23,7 @@ const BOUNDED_METHOD: &str = "maximum variance of a value within its bounds with
     variance; conservative";
 
 /// All metric names under which a loss can appear.
-const LOSSES: [&str; 5] =
+pub(super) const LOSSES: [&str; 5] =
     [OWN_LOSS, "log_loss", "bits_per_token", MEAN_SQUARED_ERROR, regression::MEAN_DEVIANCE];
 
 /// A model's metrics on the agencies' held-out records.
@@ -49,34 +50,15 @@ pub struct Quality {
     pub readings: u32,
     /// The metrics.
     pub figures: Vec<Figure>,
-    /// The comparison of a tuned language model with its pretrained base.
+    /// The comparison with a second model, if the evaluation scored one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub base: Vec<BaseFigure>,
+    /// That model, unless it is a tuned language model's pretrained base.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_model: Option<SecondModel>,
     /// Upper bound on the expected selection bias, as the metric's name and an amount in its unit. Absent if no
     /// evaluation influenced the selection.
     pub optimism: Option<(String, f64)>,
-}
-
-/// One metric with its confidence intervals.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Figure {
-    /// The metric's name. Classifiers: `accuracy`, `log_loss`, `auc`, `calibration_error`. Language models: `accuracy`,
-    /// `bits_per_token`, `perplexity`, `exact_match`. Time-to-event models: `log_loss`, `concordance`.
-    /// Models that predict the features of an unlabelled table: `mean_squared_error` or their own `loss`, that name
-    /// followed by `_of_a_constant`, and their own metrics.
-    /// Numeric labels: `mean_squared_error`, `r_squared`, `mean_absolute_error`. Count labels: `explained_deviance`,
-    /// `mean_poisson_deviance`, `mean_absolute_error`.
-    pub name: String,
-    /// The metric's unit.
-    pub unit: String,
-    /// The estimate with its pointwise 95 % interval.
-    pub interval: Interval,
-    /// The estimate with an interval that holds simultaneously for all evaluations, and so remains valid after
-    /// selection.
-    pub among_all: Interval,
-    /// The method used to compute the interval.
-    pub method: String,
 }
 
 /// Returns the metrics of the released parameters, or those of the latest evaluation if no evaluation measured the
@@ -89,15 +71,63 @@ pub(super) fn quality(
 ) -> Option<Quality> {
     let chosen = choice.evaluation.and_then(|e| evaluations.get(e as usize));
     let point = chosen.or(evaluations.last())?;
+    let sum = sums.iter().find(|(round, _)| *round == point.round).map(|(_, sum)| *sum);
+    let scores = sum.and_then(|sum| job.score_sums(sum));
+    let figures = figures_of(job, &state.normalisation, point, sum, choice.planned_evaluations)?;
+    let optimism =
+        job.plan().rules.filter(|rules| influences_selection(rules, choice)).and_then(|rules| {
+            let selection_metric = match rules.metric {
+                Metric::LogLoss => {
+                    figures.iter().find(|figure| LOSSES.contains(&figure.name.as_str()))
+                }
+                metric => figures.iter().find(|figure| figure.name == metric.name()),
+            };
+            let Figure { name, interval, .. } = selection_metric?;
+            // The margin is 1.96 standard deviations.
+            Some((name.clone(), optimism(interval.margin() / 1.96, choice.planned_evaluations)))
+        });
+    let source = job.evaluation_source()?;
+    Some(Quality {
+        measured_after: point.trained,
+        of_released: chosen.is_some(),
+        records: point.measured?.records,
+        counted: per_record::counted_units(job).map(str::to_owned),
+        largest_agency_percent: largest_agency_percent(job),
+        noise: match scores {
+            Some(_) => ScoreSums::count_noise(source.sigma),
+            None => source.sigma * job.plan().rows_per_count(state),
+        },
+        readings: choice.planned_evaluations,
+        base: match (scores, sum) {
+            (Some(scores), _) => per_record::base_figures(job, &scores),
+            (None, Some(sum)) => {
+                second_model::paired_figures((job, state), &figures, (point.round, sum))
+            }
+            (None, None) => Vec::new(),
+        },
+        second_model: SecondModel::from_job(job),
+        figures,
+        optimism,
+    })
+}
+
+/// Returns the metrics that one of `evaluations` evaluations has measured on a model with this normalisation.
+pub(super) fn figures_of(
+    job: &Job,
+    normalisation: &Normalisation,
+    point: &EvaluationPoint,
+    sum: Option<&[u8]>,
+    evaluations: u32,
+) -> Option<Vec<Figure>> {
     let (pointwise, simultaneous) = (point.measured?, point.among_all?);
     let wording = job.wording();
     let data = &job.spec().data;
     let (is_language_model, targets_are_features) =
         (data.is_language_model(), data.targets_are_features());
     let losses = (pointwise.log_loss, simultaneous.log_loss);
-    let scale = LabelScale::from_data(data, &state.normalisation);
+    let scale = LabelScale::from_data(data, normalisation);
     let regression_figures =
-        regression::figures((job.spec(), state), (&pointwise, &simultaneous), wording);
+        regression::figures((job.spec(), normalisation), (&pointwise, &simultaneous), wording);
     let loss = if is_language_model {
         figure(
             "bits_per_token",
@@ -175,46 +205,18 @@ pub(super) fn quality(
             );
             figure("calibration_error", "probability", method, intervals)
         });
-    let sum = sums.iter().find(|(round, _)| *round == point.round);
-    let scores = sum.and_then(|(_, sum)| job.score_sums(sum));
+    let scores = sum.and_then(|sum| job.score_sums(sum));
     let figures: Vec<Figure> = match (&scores, &scale) {
-        (Some(scores), _) => per_record::figures(job, scores, choice.planned_evaluations),
+        (Some(scores), _) => per_record::figures(job, scores, evaluations),
         (None, Some(_)) => regression_figures,
         (None, None) if pointwise.averages_tasks => task_figures(auc, accuracy, loss),
         (None, None) => {
-            sum.and_then(|(_, sum)| network_figures(job, sum, losses)).unwrap_or_else(|| {
+            sum.and_then(|sum| network_figures(job, sum, losses)).unwrap_or_else(|| {
                 [accuracy, Some(loss), perplexity, auc, calibration].into_iter().flatten().collect()
             })
         }
     };
-    let optimism =
-        job.plan().rules.filter(|rules| influences_selection(rules, choice)).and_then(|rules| {
-            let selection_metric = match rules.metric {
-                Metric::LogLoss => {
-                    figures.iter().find(|figure| LOSSES.contains(&figure.name.as_str()))
-                }
-                metric => figures.iter().find(|figure| figure.name == metric.name()),
-            };
-            let Figure { name, interval, .. } = selection_metric?;
-            // The margin is 1.96 standard deviations.
-            Some((name.clone(), optimism(interval.margin() / 1.96, choice.planned_evaluations)))
-        });
-    let source = job.evaluation_source()?;
-    Some(Quality {
-        measured_after: point.trained,
-        of_released: chosen.is_some(),
-        records: pointwise.records,
-        counted: per_record::counted_units(job).map(str::to_owned),
-        largest_agency_percent: largest_agency_percent(job),
-        noise: match scores {
-            Some(_) => ScoreSums::count_noise(source.sigma),
-            None => source.sigma * job.plan().rows_per_count(state),
-        },
-        readings: choice.planned_evaluations,
-        figures,
-        base: scores.map(|scores| per_record::base_figures(job, &scores)).unwrap_or_default(),
-        optimism,
-    })
+    Some(figures)
 }
 
 /// Describes the metrics of a model with several targets as the means that they are.
@@ -275,16 +277,6 @@ fn network_figures(job: &Job, sum: &[u8], losses: (Interval, Interval)) -> Optio
         }
     }
     Some(figures)
-}
-
-/// Builds a metric from its pointwise and simultaneous intervals.
-pub(super) fn figure(
-    name: &str,
-    unit: &str,
-    method: &str,
-    (interval, among_all): (Interval, Interval),
-) -> Figure {
-    Figure { name: name.into(), unit: unit.into(), interval, among_all, method: method.into() }
 }
 
 /// Converts nats to bits.

@@ -1,12 +1,12 @@
 //! The metrics of a language model whose evaluation counts each text or person once, and their comparison with the
-//! pretrained base.
+//! second model, which is called the base here.
 
-use serde::{Deserialize, Serialize};
 use tributary_job::Job;
 use tributary_job::evaluation::{Interval, LOSS_CAP, PairedIntervals, ScoreSums, z_score};
-use tributary_render::{Section, Table};
 
-use super::metrics::{Figure, figure, format_with_margin, nats_to_bits, perplexity};
+use super::figure::{Figure, figure};
+use super::metrics::{nats_to_bits, perplexity};
+use super::second_model::BaseFigure;
 
 /// The names of the metrics that are also measured for the base.
 pub(super) const BITS_PER_TOKEN: &str = "bits_per_token";
@@ -14,18 +14,6 @@ const EXACT_MATCH: &str = "exact_match";
 
 /// A mean loss above this share of the cap suggests that the losses of many texts were clipped.
 const NEAR_CAP: f64 = 0.75;
-
-/// One metric of the pretrained base, measured on the same records as the model.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct BaseFigure {
-    /// The name of the model's [`Figure`].
-    pub name: String,
-    /// The value of the base without any adapters, with its 95 % interval.
-    pub base: Interval,
-    /// The model's value minus the base's, with its 95 % interval.
-    pub difference: Interval,
-}
 
 /// Returns the plural of what a job's evaluation counts; `None` unless it counts each text or person once.
 pub(super) fn counted_units(job: &Job) -> Option<&'static str> {
@@ -82,41 +70,16 @@ pub(super) fn base_figures(job: &Job, sums: &ScoreSums) -> Vec<BaseFigure> {
         name: BITS_PER_TOKEN.into(),
         base: nats_to_bits(&base),
         difference: nats_to_bits(&difference),
+        cautious_difference: None,
     };
     let PairedIntervals { base, difference, .. } = sums.exact_match(z_score(1));
-    let matches =
-        has_answers(job).then(|| BaseFigure { name: EXACT_MATCH.into(), base, difference });
+    let matches = has_answers(job).then(|| BaseFigure {
+        name: EXACT_MATCH.into(),
+        base,
+        difference,
+        cautious_difference: None,
+    });
     [loss].into_iter().chain(matches).filter(|_| job.scores_base()).collect()
-}
-
-/// Returns the card's section that compares the model with its base; `None` if the base was not scored.
-pub(super) fn base_section(figures: &[Figure], base: &[BaseFigure]) -> Option<Section> {
-    let loss = base.iter().find(|figure| figure.name == BITS_PER_TOKEN)?.difference;
-    let verdict = if loss.high < 0.0 {
-        "Tuning lowered the loss."
-    } else if loss.low > 0.0 {
-        "Tuning raised the loss: the base is better on these records."
-    } else {
-        "The evaluation does not show that tuning changed the loss."
-    };
-    let row = |base: &BaseFigure| {
-        let model = figures.iter().find(|figure| figure.name == base.name)?.interval;
-        let [base_value, model, difference] =
-            [base.base, model, base.difference].map(|interval| format_with_margin(&interval));
-        Some([base.name.clone(), base_value, model, difference])
-    };
-    let title = "Comparison with the base model";
-    let table = Table::new_numeric(title, ["metric", "base model", "this model", "difference"]);
-    let intro = format!(
-        "{verdict} The pretrained model without any adapters was evaluated on the same records. Margins are those of \
-         95 % intervals."
-    );
-    let of_base = base.iter().find(|figure| figure.name == BITS_PER_TOKEN)?.base;
-    let intro = match cap_warning("the base", of_base) {
-        Some(warning) => format!("{intro} Note that {warning}."),
-        None => intro,
-    };
-    Some(Section::new(title).paragraph(intro).table(table.rows(base.iter().filter_map(row))))
 }
 
 /// Returns a warning if a model's bits per token are near the value at which each text's loss is clipped.

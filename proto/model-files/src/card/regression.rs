@@ -1,21 +1,21 @@
 //! Metrics of regression and count models, in the unit of the label column.
 
 use tributary_job::evaluation::{EvaluationMetrics, Interval, RegressionMetrics};
-use tributary_job::{JobSpec, LabelRange, ModelState, Wording};
+use tributary_job::{JobSpec, LabelRange, Normalisation, Wording};
 
-use super::metrics::{Figure, figure};
+use super::figure::{Figure, figure};
 use crate::legacy;
 
 /// Converts an evaluation to the label's unit. Empty unless the label is a number or a count. A metric that the
 /// evaluation lacks is omitted. `pointwise` and `simultaneous` hold the same metrics, with confidence intervals that
 /// hold individually and jointly, respectively.
 pub(super) fn figures(
-    (spec, state): (&JobSpec, &ModelState),
+    (spec, normalisation): (&JobSpec, &Normalisation),
     (pointwise, simultaneous): (&EvaluationMetrics, &EvaluationMetrics),
     wording: Wording,
 ) -> Vec<Figure> {
     let Some(range) = LabelRange::from_label(&spec.data.label) else { return Vec::new() };
-    let scale = range.scale(&state.normalisation);
+    let scale = range.scale(normalisation);
     let (column, is_count) = (&spec.data.label.column, matches!(range, LabelRange::Count { .. }));
     let [explained_share_name, loss, dispersion_name, unit] = if is_count {
         [

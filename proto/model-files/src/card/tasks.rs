@@ -72,6 +72,12 @@ impl Tasks {
         })
     }
 
+    /// Returns the measured tasks' metrics, with their names in a comparison of models.
+    pub(super) fn named_metrics(&self) -> impl Iterator<Item = (String, Interval)> {
+        let tasks = self.tasks.iter();
+        tasks.filter_map(|task| Some((format!("{} of {}", task.metric, task.name), task.interval?)))
+    }
+
     /// Returns a line for each of the first tasks.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {

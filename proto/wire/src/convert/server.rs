@@ -69,10 +69,8 @@ impl From<ToNode> for v1::ServerFrame {
             ToNode::JobOffer(m) => Frame::JobOffer(v1::JobOffer {
                 manifest: m.manifest,
                 signature: m.signature.to_vec(),
-                start: m.start.map(|start| v1::JobStart {
-                    manifest: start.manifest,
-                    certificate: start.certificate,
-                }),
+                start: m.start.map(Into::into),
+                compared: m.compared.map(Into::into),
                 rank: m.rank,
                 requester: m.requester.map(Into::into),
             }),
@@ -133,6 +131,7 @@ fn parse_job_offer(m: v1::JobOffer) -> Result<JobOffer, WireError> {
         manifest: bytes("job_offer.manifest", m.manifest, MAX_MANIFEST_BYTES)?,
         signature: array("job_offer.signature", &m.signature)?,
         start: m.start.map(parse_job_start).transpose()?,
+        compared: m.compared.map(parse_job_start).transpose()?,
         rank: m.rank,
         requester: m.requester.map(parse_requester).transpose()?,
     })
@@ -164,6 +163,12 @@ impl From<Requester> for v1::Requester {
             email: m.email.into_string(),
         });
         Self { member: m.member.into_string(), details: details.collect() }
+    }
+}
+
+impl From<JobStart> for v1::JobStart {
+    fn from(m: JobStart) -> Self {
+        Self { manifest: m.manifest, certificate: m.certificate }
     }
 }
 

@@ -124,6 +124,8 @@ pub struct JobOffer {
     pub signature: [u8; 64],
     /// The job whose model this job continues to train, if the manifest names one.
     pub start: Option<JobStart>,
+    /// The second job whose model this job evaluates, if the manifest names one.
+    pub compared: Option<JobStart>,
     /// The job's place in the order in which nodes reserve privacy budget and training slots. All nodes use the same
     /// order, which prevents deadlock: the lower rank goes first, and the lower job hash breaks ties. It is `None` for
     /// queries, and in offers from an older aggregator.
@@ -219,9 +221,9 @@ impl StateChunk {
 impl JobOffer {
     /// Returns the payload size in bytes, which must not exceed [`crate::limits::MAX_OFFER_BYTES`].
     pub fn size(&self) -> usize {
-        let start = self.start.as_ref();
-        let start = start.map_or(0, |start| start.manifest.len() + start.certificate.len());
-        self.manifest.len() + self.signature.len() + start
+        let earlier = self.start.iter().chain(&self.compared);
+        let earlier: usize = earlier.map(|job| job.manifest.len() + job.certificate.len()).sum();
+        self.manifest.len() + self.signature.len() + earlier
     }
 }
 

@@ -58,9 +58,18 @@ impl BaseRelease {
             parameters,
             normalisation: description.normalisation.clone(),
             state: None,
+            compared: Vec::new(),
         };
         let start = Start::for_simulation(&job_hash, &model).with_stages(stages);
         Ok(Some(Self { folder, description, is_simulated, start, model }))
+    }
+
+    /// Adds the release that the job's `[compared_with]` names.
+    #[must_use]
+    pub fn compared_with(self, other: &Self) -> Self {
+        let model = self.model.compared_with(&other.model);
+        let start = Start::for_simulation(&self.start.job, &model).with_stages(self.start.stages);
+        Self { start, model, ..self }
     }
 }
 

@@ -158,6 +158,7 @@ pub(super) fn summarise(
         table_warnings: Vec::new(),
         row_account: plan.row_account(spec, &replayed.state),
         sites: None,
+        start: None,
         gains: BTreeMap::new(),
         classification: None,
         calibration,

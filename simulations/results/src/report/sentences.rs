@@ -41,14 +41,15 @@ const LOSS_TOLERANCE: f64 = 0.01;
 
 /// Returns the headline of a run, which states the privacy guarantee, how the model compares with the baselines, and
 /// which agencies it harms. That of a tuned language model begins with the agencies that gain on its base, and that
-/// of a classifier with those that gain on training alone. A defect of the model follows the result.
+/// of a classifier with those that gain on training alone. A defect of the model follows the result, except that a model
+/// which is worse than its start says so first.
 pub fn headline(summary: &Summary) -> String {
     headline_parts(summary).join(" ")
 }
 
 /// Returns the parts of the [`headline`], of which the first is the main result.
 pub fn headline_parts(summary: &Summary) -> Vec<String> {
-    let mut sentences = Vec::new();
+    let mut sentences = Vec::from_iter(summary.worse_than_start());
     sentences.extend(BaseComparison::new(summary).and_then(|base| base.verdict()));
     let gain = classifier_gain(summary);
     let is_compared = gain.is_some();

@@ -25,6 +25,7 @@ pub fn example() -> Summary {
         table_warnings: Vec::new(),
         row_account: None,
         sites: None,
+        start: None,
         gains: to_gains([0.03, 0.29, 0.14]),
         classification: None,
         job: "toy".into(),

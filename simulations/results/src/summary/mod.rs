@@ -7,6 +7,7 @@ pub mod classification;
 pub mod lines;
 mod site_table;
 pub mod sites;
+pub mod start;
 pub(crate) mod targets;
 pub mod trend;
 
@@ -87,6 +88,9 @@ pub struct Summary {
     /// The results on each agency's own test rows; absent if the agencies have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<Sites>,
+    /// The scores of the model that training started from, unless it started from untrained values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<start::StartScores>,
     /// A classifier's scores by class, confidence and agency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classification: Option<Classification>,

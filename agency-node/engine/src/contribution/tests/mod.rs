@@ -5,6 +5,9 @@ mod centring;
 mod learning;
 mod positions;
 
+use tributary_dp::sum::BoundedSum;
+
+use super::padding::ComputedRows;
 use super::*;
 use crate::fixtures::{Federation, JOB};
 use tributary_dp::{DiscreteGaussian, Encoding, Mechanism, NoiseScope, Release, ReleaseParameters};
@@ -112,6 +115,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
         holdout: 0.0,
         counts_once: false,
         per_record: None,
+        pairing: None,
     }
 }
 

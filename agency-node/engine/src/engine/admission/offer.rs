@@ -6,7 +6,7 @@
 
 use tributary_data::source::column_key;
 use tributary_job::manifest::offer_digest;
-use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Placement, Predecessor, Slot, Version};
+use tributary_job::{Job, JobHash, MAX_WAITING_QUERIES, Placement, Slot, Version};
 use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
@@ -30,7 +30,7 @@ use crate::policy::{Refusal, hours};
 struct ParsedOffer {
     job: Job,
     /// The earlier job from whose final model this job continues, if any.
-    origin: Option<Predecessor>,
+    origin: Option<start::Origin>,
     /// The job's position in the order in which all nodes reserve privacy budget. `None` for a query, or if the
     /// aggregator's offer has no `rank`, from which that position is derived.
     precedence: Option<Precedence>,
@@ -427,12 +427,12 @@ impl Engine {
             let text = format!("dataset {dataset}");
             return Err(Refusal::new(RefusalCode::UnknownDataset, text).into());
         }
-        if let Some(origin) = origin {
+        for (role, earlier) in origin.iter().flat_map(start::Origin::jobs) {
             // The node must also download the earlier job's final state, including the sums of all its evaluations, so
             // its size is checked. Its records are not loaded.
-            let checked = self.setup.policy.check_size(origin.job(), 0);
+            let checked = self.setup.policy.check_size(earlier, 0);
             checked.map_err(|Refusal { code, text, .. }| {
-                Refusal::new(code, format!("the job to continue from: {text}"))
+                Refusal::new(code, format!("{role}: {text}"))
             })?;
         }
         resolve_participation(&self.setup, job)?;
@@ -523,8 +523,8 @@ impl Engine {
                 "the manifest is marked as a simulation, but this agency is not simulated".into(),
             ));
         }
-        let origin = start::verify_predecessor(job.manifest(), offer)
-            .map_err(|e| bad_manifest(e.to_string()))?;
+        let origin =
+            start::verify_origin(job.manifest(), offer).map_err(|e| bad_manifest(e.to_string()))?;
         let rank = offer.rank.filter(|_| !job.spec().is_query());
         Ok(ParsedOffer { precedence: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }

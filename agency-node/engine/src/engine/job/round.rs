@@ -495,7 +495,7 @@ impl ActiveJob {
                     let model = (&self.state, self.client_state.as_ref().map(ClientState::value));
                     constant_time::score_padding(
                         padded - scored,
-                        (operation, self.job.network_scoring()),
+                        (operation, &self.job),
                         data,
                         trainer.as_mut(),
                         model,

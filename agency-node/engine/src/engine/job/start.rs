@@ -3,9 +3,9 @@
 //! The aggregator's offer of the new job includes the earlier job's manifest and the round certificate of that job's
 //! model state, which are verified first. The state follows in chunks before the first round and is then persisted. A
 //! node that disconnects or crashes during the transfer receives the state again, and joins no round until the whole
-//! state has arrived. This module does no file I/O.
+//! state has arrived. The same holds for a job in `[compared_with]`, whose state comes first. This module does no file I/O.
 
-use tributary_job::{Manifest, Predecessor, StartError};
+use tributary_job::{Job, Manifest, Predecessor, StartError, StartModel};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};
 
 use super::ActiveJob;
@@ -19,7 +19,49 @@ pub(in crate::engine) enum InitialState {
     Available,
     /// The node waits for the aggregator to send the model state of the earlier job that the latest offer of this job
     /// names. `None` until an offer arrives.
-    Awaited(Option<Box<Predecessor>>),
+    Awaited(Option<Box<Origin>>),
+}
+
+/// The verified jobs whose models make up a job's initial state.
+#[derive(Clone)]
+pub(in crate::engine) struct Origin {
+    predecessor: Predecessor,
+    compared: Option<Predecessor>,
+    /// The compared job's model, once it has arrived.
+    compared_model: Option<StartModel>,
+}
+
+impl Origin {
+    /// Returns each job, with its role in messages.
+    pub(in crate::engine) fn jobs(&self) -> impl Iterator<Item = (&'static str, &Job)> {
+        let compared = self.compared.iter().map(|compared| ("the compared job", compared.job()));
+        compared.chain([("the job to continue from", self.predecessor.job())])
+    }
+
+    /// Receives a chunk of either job's state, and returns the starting model once both are complete.
+    fn receive(
+        &mut self,
+        transfer: &mut Option<Transfer>,
+        chunk: &StateChunk,
+    ) -> Result<Option<StartModel>, StartError> {
+        let compared = self.compared.as_ref().filter(|other| other.job().hash().0 == chunk.job);
+        let source = compared.unwrap_or(&self.predecessor);
+        let received = Transfer::receive_chunk(transfer, chunk, source.job());
+        let Some(received) = received.map_err(|error| StartError(error.to_string()))? else {
+            return Ok(None);
+        };
+        let model = source.model(&received.state)?;
+        if compared.is_some() {
+            self.compared_model = Some(model);
+            return Ok(None);
+        }
+        Ok(match (&self.compared, &self.compared_model) {
+            (None, _) => Some(model),
+            (Some(_), Some(other)) => Some(model.compared_with(other)),
+            // This state was sent for another job. Both states of this one are still to come.
+            (Some(_), None) => None,
+        })
+    }
 }
 
 impl InitialState {
@@ -29,25 +71,25 @@ impl InitialState {
     }
 }
 
-/// Returns the earlier job whose model an offered job starts from, if the offered job's manifest names one.
+/// Returns the earlier jobs whose models an offered job starts from, if the offered job's manifest names any.
 ///
 /// # Errors
-/// Fails if the earlier job is missing from the offer or does not match `manifest`.
-pub(in crate::engine) fn verify_predecessor(
+/// Fails if an earlier job is missing from the offer or does not match `manifest`.
+pub(in crate::engine) fn verify_origin(
     manifest: &Manifest,
     offer: &JobOffer,
-) -> Result<Option<Predecessor>, StartError> {
-    match (&manifest.start, &offer.start) {
-        (None, _) => Ok(None),
-        (Some(_), Some(offered_start)) => {
-            Predecessor::verify(manifest, &offered_start.manifest, &offered_start.certificate)
-                .map(Some)
-        }
-        (Some(start), None) => Err(StartError(format!(
-            "the offer does not include job {}, whose model is the starting point",
-            start.job
-        ))),
-    }
+) -> Result<Option<Origin>, StartError> {
+    let Some(start) = &manifest.start else { return Ok(None) };
+    let missing = |job: &str, role: &str| {
+        StartError(format!("the offer does not include job {job}, whose model is {role}"))
+    };
+    let offered = offer.start.as_ref().ok_or_else(|| missing(&start.job, "the starting point"))?;
+    let predecessor = Predecessor::verify(manifest, &offered.manifest, &offered.certificate)?;
+    let compared = manifest.spec.compared_with.as_ref().map(|named| {
+        let offered = offer.compared.as_ref().ok_or_else(|| missing(&named.job, "compared"))?;
+        Predecessor::verify_compared(manifest, &offered.manifest, &offered.certificate)
+    });
+    Ok(Some(Origin { predecessor, compared: compared.transpose()?, compared_model: None }))
 }
 
 impl ActiveJob {
@@ -57,15 +99,19 @@ impl ActiveJob {
     }
 
     /// Records the job that supplies the initial state, as named in an offer.
-    pub(in crate::engine) fn expect_start(&mut self, origin: Option<Predecessor>) {
+    pub(in crate::engine) fn expect_start(&mut self, origin: Option<Origin>) {
         if let (InitialState::Awaited(awaited), Some(origin)) = (&mut self.initial_state, origin) {
-            *awaited = Some(Box::new(origin));
+            // The offer may be repeated between the two states.
+            let compared_model = awaited.take().and_then(|earlier| earlier.compared_model);
+            *awaited = Some(Box::new(Origin { compared_model, ..origin }));
         }
     }
 
-    /// Returns whether this job starts from the state of `job`.
+    /// Returns whether this job starts from the state of `job`, or compares its model with that state's.
     pub(in crate::engine) fn starts_from(&self, job: &[u8; 32]) -> bool {
-        self.manifest().start.as_ref().is_some_and(|start| start.job == hex::encode(job))
+        let (Manifest { start, spec, .. }, job) = (self.manifest(), hex::encode(job));
+        start.as_ref().is_some_and(|start| start.job == job)
+            || spec.compared_with.as_ref().is_some_and(|compared| compared.job == job)
     }
 
     /// Handles the next chunk of the initial state. The state is sent again after a reconnection, and is ignored if it
@@ -75,16 +121,13 @@ impl ActiveJob {
         chunk: &StateChunk,
         out: &mut Vec<Output>,
     ) {
-        let InitialState::Awaited(Some(origin)) = &self.initial_state else { return };
-        let received = match Transfer::receive_chunk(&mut self.transfer, chunk, origin.job()) {
-            Ok(None) => return,
-            Ok(Some(received)) => origin.model(&received.state),
-            Err(error) => Err(StartError(error.to_string())),
-        };
+        let InitialState::Awaited(Some(origin)) = &mut self.initial_state else { return };
+        let Some(received) = origin.receive(&mut self.transfer, chunk).transpose() else { return };
+        let predecessor = origin.predecessor.job().hash();
         let initial_state = received.and_then(|model| self.job.first_state(Some(model)));
         match initial_state {
             Ok(initial_state) => {
-                let text = format!("the job begins with the model of job {}", origin.job().hash());
+                let text = format!("the job begins with the model of job {predecessor}");
                 out.push(Output::Note(text));
                 out.push(Output::Persist(StateChange::Start {
                     job: self.hash_hex(),

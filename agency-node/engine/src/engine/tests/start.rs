@@ -1,6 +1,7 @@
 //! Tests of jobs that start from another job's model. No round starts before the model arrives, no other model is
 //! accepted, and an interrupted transfer is repeated in full.
 
+use tributary_job::spec::ComparedSpec;
 use tributary_job::version::FRESH_VERSION;
 use tributary_job::{ModelState, Start};
 use tributary_secagg::{
@@ -47,6 +48,23 @@ impl FinishedJob {
         });
         let manifest = predecessor.text().as_bytes().to_vec();
         next.start = Some(JobStart { manifest, certificate });
+        next
+    }
+
+    /// Returns a new federation whose job evaluates this finished job's model together with that of `other`.
+    fn comparison(&self, other: &Self) -> Federation {
+        let mut next =
+            self.successor(&format!("{}[evaluation]\n", JOB.replace("rounds = 3", "rounds = 0")));
+        let (own, job) = (&self.federation.job, &other.federation.job);
+        next.change(|manifest| {
+            manifest.spec.from_job = Some(own.hash().to_string());
+            manifest.spec.compared_with =
+                ComparedSpec::new(&job.hash().to_string(), &job.spec().model, &own.spec().model);
+            let compared = manifest.spec.compared_with.as_mut().unwrap();
+            compared.pin(job, &other.certificate.encode()).unwrap();
+        });
+        let (manifest, certificate) = (job.text().as_bytes().to_vec(), other.certificate.encode());
+        next.compared = Some(JobStart { manifest, certificate });
         next
     }
 
@@ -142,6 +160,63 @@ fn continued_job_numbers_training_rounds_consistently() {
         state = attempt.next;
         assert_variates_consistent(&successor, &state);
     }
+}
+
+#[test]
+fn a_comparison_begins_once_both_certified_models_have_arrived() {
+    let (own, other) =
+        (FinishedJob::new(JOB), FinishedJob::new(&JOB.replace("hidden = []", "hidden = [3]")));
+    let mut federation = own.comparison(&other).accepted();
+    let mut altered = FinishedJob::new(&JOB.replace("hidden = []", "hidden = [3]"));
+    altered.state.parameters[0] = 1.0;
+    for chunk in [altered.state_chunks(), own.state_chunks()].concat() {
+        federation.deliver_frame(0, chunk);
+    }
+    assert_eq!(federation.reports, [(0, ReportCode::StateMismatch)]);
+    assert_eq!(stored_initial_states(&federation), 0);
+    for chunk in [other.state_chunks(), own.state_chunks()].concat() {
+        federation.deliver_frame(0, chunk);
+    }
+    federation.restart(0);
+    let state = federation.engines[0].job().unwrap().state();
+    let (parameters, normalisation) = federation.job.plan().compared_model(state).unwrap();
+    assert_eq!(
+        (parameters, &*normalisation),
+        (&other.state.parameters[..], &other.state.normalisation)
+    );
+    assert_eq!(state.parameters, own.state.parameters);
+}
+
+#[test]
+fn a_comparison_is_refused_unless_the_offer_and_the_policy_cover_the_second_model() {
+    let (own, other) =
+        (FinishedJob::new(JOB), FinishedJob::new(&JOB.replace("hidden = []", "hidden = [3]")));
+    let refusal = |change: &dyn Fn(&mut Federation)| {
+        let mut federation = own.comparison(&other);
+        change(&mut federation);
+        match federation.answer(0) {
+            JobDecision::Refused { code, .. } => Some(code),
+            JobDecision::Accepted => None,
+        }
+    };
+    let bad_manifest = Some(RefusalCode::BadManifest);
+    assert_eq!(refusal(&|_| ()), None);
+    assert_eq!(refusal(&|next| next.compared = None), bad_manifest);
+    assert_eq!(refusal(&|next| next.compared = next.start.clone()), bad_manifest);
+    let other_certificate = |next: &mut Federation| {
+        next.compared.as_mut().unwrap().certificate = own.certificate.encode()
+    };
+    assert_eq!(refusal(&other_certificate), bad_manifest);
+    let checkpoint = ModelState { completed: 1, ..other.state.clone() };
+    let earlier_round = |next: &mut Federation| {
+        let certificate = quorum_certificate(&other.federation, &checkpoint);
+        next.compared.as_mut().unwrap().certificate = certificate.encode();
+    };
+    assert_eq!(refusal(&earlier_round), bad_manifest);
+    let small = |next: &mut Federation| {
+        next.engines[0].set_policy(Policy { max_parameters: 5, ..policy() })
+    };
+    assert_eq!(refusal(&small), Some(RefusalCode::PolicyOperation));
 }
 
 #[test]

@@ -92,6 +92,9 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
         format!("training continues from the model of job {other}; that job's privacy loss on the same records adds \
             to this job's")
     }));
+    lines.extend(work.compared_job.as_ref().map(|other| {
+        format!("the model of job {other} is scored on the same records, to compare the two")
+    }));
     lines.extend(work.all_stages.clone());
     let statistics_prefix = if work.statistics { "one round of statistics, then " } else { "" };
     let rounds = format!("{statistics_prefix}{} rounds of training", work.training_rounds);

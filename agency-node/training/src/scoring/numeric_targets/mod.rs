@@ -162,5 +162,26 @@ pub(crate) fn contributions(
     Ok(records.map(record_contribution).collect())
 }
 
+/// Returns each record's loss in the unit that an evaluation round has for a model with the normalisation `unit`.
+///
+/// # Errors
+/// As [`Trainer::predict`].
+pub(super) fn losses(
+    trainer: &mut dyn Trainer,
+    (parameters, normalisation): (&[f32], &Normalisation),
+    dataset: &Dataset,
+    rows: &[u32],
+    unit: &Normalisation,
+) -> Result<Vec<f64>, TrainerError> {
+    let predictions = Predictions::compute(trainer, parameters, dataset, rows, normalisation)?;
+    let Some((predictions, scale)) = predictions.zip(dataset.label_scale(unit)) else {
+        return Ok(Vec::new());
+    };
+    let loss = |(label, predicted): (&f64, &f64)| {
+        scale.error(*predicted, *label).loss / scale.loss_normaliser()
+    };
+    Ok(predictions.labels.iter().zip(&predictions.predicted).map(loss).collect())
+}
+
 #[cfg(test)]
 mod tests;

@@ -73,6 +73,12 @@ pub(super) async fn remaining_evidence(store: &Store, job: &Job) -> anyhow::Resu
         }
         files.add_stored(predecessor::path("state.bin"), parent_job, LargeValue::State).await?;
     }
+    // The job's own state holds the compared model, so the evidence outlasts the job that trained it.
+    let manifest = tributary_job::Manifest::from_canonical(manifest_text(job)?);
+    if manifest.is_ok_and(|manifest| manifest.spec.compared_with.is_some()) {
+        let path = predecessor::path(tributary_evidence::COMPARED_STATE);
+        files.add_stored(path, &job.id, LargeValue::State).await?;
+    }
     files.add_stored(tensor_file::FILE.to_owned(), &job.id, LargeValue::Tensors).await?;
     // Read the sums after the job log, so that every logged round has its sum.
     for round in store.summed_rounds(&job.id).await? {
@@ -224,6 +230,7 @@ pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     load_row_counts(store, &job.id, planned_job.plan(), &mut state).await?;
     if let Some(certified) = regression_state(store, &job.id, &planned_job).await? {
         (state.normalisation, state.kept_sums) = (certified.normalisation, certified.kept_sums);
+        state.compared = certified.compared;
     }
     Ok(build_card(store, job, &planned_job, &state, &sums)
         .await?

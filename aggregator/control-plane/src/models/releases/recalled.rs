@@ -9,7 +9,7 @@ use tributary_store::Store;
 use super::registry::Registry;
 use crate::error::OperationError;
 
-/// Checks that no recalled model is among the weights of `job`, or among the bases of `next`.
+/// Checks that no recalled model is among the weights of `job`, or among the bases and the compared model of `next`.
 ///
 /// # Errors
 /// [`OperationError::Denied`] with the reason for the recall, and from the store.
@@ -23,6 +23,7 @@ pub async fn check_not_recalled(
     hashes.extend(job.map(|job| job.hash().to_string()));
     hashes
         .extend(next.iter().flat_map(|spec| &spec.base_stages).map(|stage| stage.job_hash.clone()));
+    hashes.extend(next.and_then(|spec| spec.compared_with.as_ref()).map(|other| other.job.clone()));
     let Some(release) = registry.find_recalled(&hashes) else { return Ok(()) };
     Err(OperationError::Denied(
         ErrorCode::ModelRecalled,

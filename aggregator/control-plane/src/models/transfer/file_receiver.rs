@@ -197,7 +197,10 @@ fn is_evidence(path: &str) -> bool {
     match path.split_once('/') {
         None => [MANIFEST, JOB_LOG_FILE].contains(&path) || OPTIONAL_EVIDENCE.contains(&path),
         Some((SUMS, name)) => is_sum(name),
-        Some((START, name)) => [MANIFEST, "state.bin", "certificate.bin"].contains(&name),
+        Some((START, name)) => {
+            [MANIFEST, "state.bin", "certificate.bin", tributary_evidence::COMPARED_STATE]
+                .contains(&name)
+        }
         Some(_) => false,
     }
 }

@@ -58,8 +58,17 @@ const LOSS_PADDING: f64 = 0.25;
 pub enum ScoredModels {
     /// The job's model, whose scores then also fill the places of the base.
     Model,
-    /// The job's model, and the pretrained model without its adapters.
+    /// The job's model, and as its base the second model in the job's state, or else the pretrained model without its
+    /// adapters.
     ModelAndBase,
+}
+
+impl ScoredModels {
+    /// Whether a second model is scored.
+    #[must_use]
+    pub fn has_base(self) -> bool {
+        self == Self::ModelAndBase
+    }
 }
 
 /// One model's result on one answer, conversation or window of text.

@@ -5,6 +5,7 @@
 //! feature normalisation; optimiser state, round count and evaluations start afresh, unless the new job completes the
 //! predecessor's plan. This module does no I/O.
 
+mod compared;
 mod continuation;
 mod simulated;
 mod stages;
@@ -46,6 +47,8 @@ pub struct StartModel {
     pub normalisation: Normalisation,
     /// The whole first state of a job that completes its predecessor's plan. `parameters` is then empty.
     pub state: Option<Box<ModelState>>,
+    /// The parameters and the normalisation of the model in `[compared_with]`; empty without that section.
+    pub compared: Vec<f32>,
 }
 
 impl Start {
@@ -128,10 +131,10 @@ impl Predecessor {
         }
         let normalisation = state.normalisation.clone();
         let Some(new) = &self.continuation else {
-            return Ok(StartModel { parameters, normalisation, state: None });
+            return Ok(StartModel { parameters, normalisation, state: None, compared: Vec::new() });
         };
         let state = Some(Box::new(self.job.hand_over(state, new)?));
-        Ok(StartModel { parameters: Vec::new(), normalisation, state })
+        Ok(StartModel { parameters: Vec::new(), normalisation, state, compared: Vec::new() })
     }
 }
 
@@ -314,31 +317,38 @@ impl Job {
     /// If the manifest names a predecessor but no model is given, or vice versa, or if the model has the wrong shape.
     pub fn first_state(&self, start: Option<StartModel>) -> Result<ModelState, StartError> {
         let fresh = self.initial_state();
-        let StartModel { parameters, normalisation, .. } = match (start, &self.manifest().start) {
-            (None, None) => return Ok(fresh),
-            (Some(StartModel { state: Some(state), .. }), Some(_)) => return Ok(*state),
-            (Some(model), Some(_)) => model,
-            (None, Some(start)) => {
-                return Err(StartError(format!("the state of job {} is not available", start.job)));
-            }
-            (Some(_), None) => {
-                return Err(StartError("not specified in the new job's manifest".to_owned()));
-            }
-        };
+        let StartModel { parameters, normalisation, compared, .. } =
+            match (start, &self.manifest().start) {
+                (None, None) => return Ok(fresh),
+                (Some(StartModel { state: Some(state), .. }), Some(_)) => return Ok(*state),
+                (Some(model), Some(_)) => model,
+                (None, Some(start)) => {
+                    return Err(StartError(format!(
+                        "the state of job {} is not available",
+                        start.job
+                    )));
+                }
+                (Some(_), None) => {
+                    return Err(StartError("not specified in the new job's manifest".to_owned()));
+                }
+            };
         let is_forest = self.plan().forest_grower.is_some();
         if !is_forest && parameters.len() != fresh.parameters.len()
             || normalisation.mean.len() != fresh.normalisation.mean.len()
         {
             return Err(StartError("its model has a different shape".to_owned()));
         }
-        let mut state = ModelState { normalisation, ..fresh };
+        if self.spec().compared_with.is_some() && compared.len() != self.plan().compared.size() {
+            return Err(StartError("the compared model has a different shape".to_owned()));
+        }
+        let mut state = ModelState { normalisation, compared: compared.into(), ..fresh };
         match &self.plan().forest_grower {
             Some(grower) => {
                 grower.continue_from(&parameters, &mut state.parameters).map_err(StartError)?;
             }
             None => state.parameters = parameters,
         }
-        Ok(state)
+        Ok(self.keep_start(state))
     }
 }
 

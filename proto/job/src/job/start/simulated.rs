@@ -7,12 +7,17 @@ use crate::manifest::Start;
 use crate::model::state::Normalisation;
 
 impl StartModel {
-    /// Encodes the parameters, the means and the inverse standard deviations as little-endian 32-bit floats.
+    /// Encodes the parameters, the means, the inverse standard deviations and any compared model as little-endian 32-bit
+    /// floats.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.values().chain(self.compared.iter().copied()).flat_map(f32::to_le_bytes).collect()
+    }
+
+    /// Returns the parameters, the means and the inverse standard deviations.
+    pub(super) fn values(&self) -> impl Iterator<Item = f32> {
         let Normalisation { mean, inverse_sd } = &self.normalisation;
-        let values = self.parameters.iter().chain(mean).chain(inverse_sd);
-        values.flat_map(|value| value.to_le_bytes()).collect()
+        self.parameters.iter().chain(mean).chain(inverse_sd).copied()
     }
 }
 
@@ -40,6 +45,10 @@ impl Job {
         if start.is_none_or(|start| start.state_hash != hash(bytes)) {
             return Err(StartError("the supplied parameters are not those of the manifest".into()));
         }
+        let (bytes, compared) = match self.spec().compared_with {
+            Some(_) => self.plan().split_compared(bytes).map_err(|e| StartError(e.to_string()))?,
+            None => (bytes, Vec::new()),
+        };
         let mut parameters: Vec<f32> =
             bytes.as_chunks().0.iter().map(|value| f32::from_le_bytes(*value)).collect();
         let count = self.initial_state().normalisation.mean.len();
@@ -49,6 +58,7 @@ impl Job {
             parameters,
             normalisation: Normalisation { mean, inverse_sd },
             state: None,
+            compared,
         })
     }
 }

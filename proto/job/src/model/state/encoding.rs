@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! header | parameters | momentum | second moment or control variate | short values | parameters of the best evaluation
+//!        | compared model
 //! ```
 
 use tributary_secagg::{Digest, Hasher};
@@ -72,9 +73,9 @@ impl ModelState {
         out
     }
 
-    /// Returns the parameters, the momentum, the second moment or control variate, and the model parameters that scored
-    /// best in an evaluation. An absent vector is empty.
-    fn long_values(&self) -> [&[f32]; 4] {
+    /// Returns the parameters, the momentum, the second moment or control variate, the model parameters that scored
+    /// best in an evaluation, and the compared model. An absent vector is empty.
+    fn long_values(&self) -> [&[f32]; 5] {
         let second_moment_or_control = self.second_moment.as_deref().or(self.control.as_deref());
         let best = self.evaluations.as_ref().and_then(|evaluations| evaluations.best.as_ref());
         let best = best.map(|best| best.parameters.as_slice());
@@ -83,6 +84,7 @@ impl ModelState {
             &self.momentum,
             second_moment_or_control.unwrap_or_default(),
             best.unwrap_or_default(),
+            &self.compared,
         ]
     }
 
@@ -92,11 +94,12 @@ impl ModelState {
     }
 
     fn write(&self, header: &[u8], short: &[u8], sink: &mut dyn FnMut(&[u8])) {
-        let [vectors @ .., best] = self.long_values();
+        let [vectors @ .., best, compared] = self.long_values();
         sink(header);
         vectors.into_iter().for_each(|values| write_floats(values, sink));
         sink(short);
         write_floats(best, sink);
+        write_floats(compared, sink);
     }
 }
 

@@ -95,7 +95,12 @@ impl<'a> JobTime<'a> {
         let cost = match operation.per_record {
             _ if operation.operation.is_training() => 1.0,
             Some(ScoredModels::ModelAndBase) => 2.0 * SCORING_COST,
-            Some(ScoredModels::Model) | None => SCORING_COST,
+            // Both models' losses are computed apart from the metrics.
+            Some(ScoredModels::Model) | None => match operation.pairing {
+                Some(pairing) if pairing.measures_both => 4.0 * SCORING_COST,
+                Some(_) => 3.0 * SCORING_COST,
+                None => SCORING_COST,
+            },
         };
         let (rows, row) = (operation.computed_rows(self.spec, table) as f64, self.row(table));
         let recomputed = (1.0 - self.kept_share(table)) * row.frozen;

@@ -2,13 +2,13 @@
 //! the best parameters. Both decisions are computed from the plan and the model state alone.
 
 use serde::{Deserialize, Serialize};
-use tributary_dp::Unit;
+use tributary_dp::{ReleaseParameters, Unit};
 
 use super::outline::{PlanInputs, PlanResult};
 use super::{Operation, OperationKind, Round, StateAccess};
 use crate::evaluation::{
-    Bins, EvaluationMetrics, Keep, LOSS_CAP, Metric, NetworkScoring, RECORD_NORM, ScoredModels,
-    SelectionRules, TaskCounts, measures_person_rows,
+    Bins, EvaluationMetrics, Keep, LOSS_CAP, Metric, NetworkScoring, Pairing, RECORD_NORM,
+    ScoredModels, SelectionRules, TaskCounts, measures_person_rows,
 };
 use crate::model::history::BestEvaluation;
 use crate::model::state::{ModelState, StateError};
@@ -63,7 +63,18 @@ impl OperationKind for Evaluation {
             Some(counts) => counts.record_norm(),
             None => scoring.map_or(RECORD_NORM, |scoring| scoring.record_norm()),
         };
-        let parameters = job.wide_parameters(dimension, norm, noise_multiplier);
+        let has_second_model = job.spec.has_compared_model();
+        let pairing = (has_second_model && !settings.is_per_record())
+            .then(|| Pairing::new(job.spec.compared_with.is_some(), norm));
+        let parameters = match pairing {
+            None => job.wide_parameters(dimension, norm, noise_multiplier),
+            Some(pairing) => {
+                let (dimension, norm) = (pairing.vector_len(dimension), pairing.norm(norm));
+                // A unit adds up to the pairing's weight to a coordinate, which may exceed 1.
+                let room = Some(pairing.weight * job.max_coordinate_total(1.0, holdout));
+                ReleaseParameters { room, ..job.wide_parameters(dimension, norm, noise_multiplier) }
+            }
+        };
         let (parameters, attempts) = if settings.pays_once() {
             (job.adapt_to_cohort(parameters), 1)
         } else {
@@ -73,9 +84,13 @@ impl OperationKind for Evaluation {
         // Until they are trained, adapters leave their base unchanged.
         let is_tuned = job.spec.model.base_files().is_some()
             && (job.is_continuation || !job.spec.only_evaluates());
-        let models = if is_tuned { ScoredModels::ModelAndBase } else { ScoredModels::Model };
+        let models = if is_tuned || has_second_model {
+            ScoredModels::ModelAndBase
+        } else {
+            ScoredModels::Model
+        };
         let per_record = settings.is_per_record().then_some(models);
-        Some(plan.map(|plan| OperationPlan { holdout, per_record, personal, ..plan }))
+        Some(plan.map(|plan| OperationPlan { holdout, per_record, pairing, personal, ..plan }))
     }
 
     fn state_access(&self, _: &Plan) -> StateAccess {
@@ -204,6 +219,13 @@ impl OperationPlan {
         Bins::from_spec(spec, self.version)
     }
 
+    /// Returns the number of values at the start of an evaluation sum that concern the job's own model.
+    #[must_use]
+    pub fn metrics_len(&self) -> usize {
+        let all = self.vector_len as usize;
+        self.pairing.map_or(all, |pairing| pairing.metrics_len(all))
+    }
+
     /// Returns whether all token windows of a text are clipped together as one privacy unit. Without noise there is no
     /// privacy unit, and each window is clipped separately.
     #[must_use]
@@ -242,7 +264,8 @@ pub(crate) fn rules(spec: &JobSpec, operation: &OperationPlan, n: u16) -> Option
             .and_then(|kept| kept.selection_noise)
             .unwrap_or_else(|| operation.noise_in_units(usize::from(n))),
         has_own_loss: spec.model.has_own_loss(),
-        measures_person_rows: measures_person_rows(spec, operation.version),
+        unread_values: usize::from(measures_person_rows(spec, operation.version))
+            + (operation.vector_len as usize - operation.metrics_len()),
     })
 }
 

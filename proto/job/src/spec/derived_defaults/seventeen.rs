@@ -17,6 +17,13 @@ impl WrittenJob {
 pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
     if !written.version_limit().predates_release_0_8() {
         job.training.min_weight_share = written.min_weight_share();
+        let scores_start = written.edition() >= Edition::Third
+            && written.starts_from_model()
+            && !written.only_evaluates()
+            && job.comparison_obstacle().is_none();
+        if let Some(evaluation) = job.evaluation.as_mut().filter(|_| scores_start) {
+            evaluation.score_start.get_or_insert(true);
+        }
     }
 }
 
@@ -40,6 +47,24 @@ mod tests {
         assert_eq!(share(3, "min_weight_share = 0"), Some(0.0));
         let error = WrittenJob::from_toml(&file(3, "min_weight_share = 80")).unwrap_err();
         assert!(error.to_string().contains("between 0 and 1"), "{error}");
+    }
+
+    #[test]
+    fn a_new_job_that_continues_a_model_scores_it_unless_agencies_are_older() {
+        let scores_start = |edition, line: &str, continues: bool, limit| {
+            let text = format!("{}\n[evaluation]\n{line}", file(edition, ""));
+            let mut written = WrittenJob::from_toml(&text).unwrap();
+            if continues {
+                written.inherit_split_from(None);
+            }
+            written.limit_version(limit);
+            written.resolve(&[1000; 5]).scores_start()
+        };
+        assert!(scores_start(3, "", true, Version::NEWEST));
+        assert!(!scores_start(3, "", false, Version::NEWEST));
+        assert!(!scores_start(3, "score_start = false", true, Version::NEWEST));
+        assert!(!scores_start(2, "", true, Version::NEWEST));
+        assert!(!scores_start(3, "", true, Version::OF_RELEASE_0_7));
     }
 
     #[test]

@@ -75,6 +75,7 @@ impl JobSpec {
             from_round: None,
             continuation: None,
             base_stages: Vec::new(),
+            compared_with: None,
             passes: None,
             defaults: None,
         };

@@ -21,8 +21,8 @@ use super::evaluation::EvaluationSpec;
 use super::fairness::{FairnessSpec, RepairSpec};
 use super::stage::{Continuation, Stage};
 use super::{
-    DataSpec, JobSpec, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError, TrainingSpec,
-    require,
+    ComparedSpec, DataSpec, JobSpec, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
+    TrainingSpec, require,
 };
 use crate::period::Period;
 use crate::query::QuerySpec;
@@ -61,6 +61,8 @@ pub struct WrittenJob {
     pub continuation: Option<Continuation>,
     /// The jobs that trained the base.
     pub base_stages: Vec<Stage>,
+    /// The second job whose model is evaluated.
+    pub compared_with: Option<ComparedSpec>,
     description: String,
     repair: Option<RepairSpec>,
     card: Option<CardSpec>,
@@ -135,6 +137,7 @@ impl WrittenJob {
             from_round: job.from_round,
             continuation: job.continuation,
             base_stages: job.base_stages,
+            compared_with: job.compared_with,
             stated,
             predecessor: Predecessor::default(),
             older_software: OlderSoftware::default(),
@@ -168,6 +171,7 @@ impl WrittenJob {
             from_round: written.from_round,
             continuation: written.continuation,
             base_stages: written.base_stages,
+            compared_with: written.compared_with,
         };
         self.stated.put(&mut job);
         job

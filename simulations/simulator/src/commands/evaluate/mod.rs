@@ -1,4 +1,4 @@
-//! `tributary evaluate` on local files: simulates one job for each model, and compares their cards.
+//! `tributary evaluate` on local files: simulates the jobs that score the models, and compares their cards.
 
 mod overlap;
 mod tables;
@@ -6,18 +6,21 @@ mod tables;
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use tempfile::TempDir;
 use toml::Value;
 use tributary_analysis_client::evaluation::{
-    Candidate, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob,
+    Candidate, Compared, EvaluateArgs, EvaluatedDataset, Evaluation, FinishedJob, PlannedJob,
 };
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_drafting::{default_delta, sanitise_name};
 use tributary_evidence::replay::Replay;
+use tributary_federation::conditions::base_release::BaseRelease;
 use tributary_federation::query::LocalFiles;
 use tributary_federation::rounds::{self, Setup};
-use tributary_federation::tables::data::declared_records;
+use tributary_federation::tables::data::{DataDir, declared_records};
 use tributary_federation::tables::partition::TestRecords;
 use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::WrittenJob;
@@ -42,33 +45,35 @@ pub fn run(args: &EvaluateArgs, files: &LocalFiles) -> Result<()> {
     let (name, agencies) = (sanitise_name(&tables.name), tables.split.agencies.clone());
     let dataset =
         EvaluatedDataset { name: &name, columns: &tables.split.columns, is_simulated: true };
-    let evaluation =
+    let mut evaluation =
         Evaluation::plan(args, &candidates, dataset, &mut |base, args| tables.draft(base, args))?;
+    evaluation.pair_with_first();
     let delta = default_delta(0);
+    let frame = format!("agencies = {}\ndataset = \"{name}\"", Value::from(agencies.clone()));
+    let prepare = |(job, file): (&PlannedJob, String)| {
+        Simulation::prepare(&tables, job, &file)
+            .with_context(|| format!("model {}", job.candidate.name))
+    };
+    let files_of_jobs = evaluation.job_files(&frame, delta)?;
+    let simulations =
+        evaluation.jobs.iter().zip(files_of_jobs).map(prepare).collect::<Result<Vec<_>>>()?;
+    if let Some(Simulation { declared, units, .. }) = simulations.first() {
+        let written = Vec::from_iter(simulations.iter().map(|own| own.scenario.written.clone()));
+        evaluation.forecast(&written, declared, *units as f64)?;
+    }
     if args.plan {
         evaluation.print_plan(args, &agencies, delta);
         return Ok(());
     }
     super::configure_device(args.device)?;
     evaluation.describe(delta).iter().for_each(|line| note!("evaluation_plan", "{line}").emit());
-    let frame = format!("agencies = {}\ndataset = \"{name}\"", Value::from(agencies));
     let seed = files.seed.unwrap_or_else(|| RandomState::new().hash_one(0));
     let mut finished = Vec::new();
-    for (at, (job, file)) in
-        (0..).zip(evaluation.jobs.iter().zip(evaluation.job_files(&frame, delta)?))
-    {
+    for (at, (job, simulation)) in (0..).zip(evaluation.jobs.iter().zip(simulations)) {
         let spinner = progress::steps();
         spinner.set_message(format!("evaluating {}", job.candidate.name));
         // Each job gets its own noise.
-        let outcome =
-            tempfile::tempdir().context("cannot create a temporary folder").and_then(|own| {
-                let text = tables.scenario_for(job, own.path())?;
-                simulate(
-                    load_scenario(own.path(), &text, &file)?,
-                    own.path(),
-                    seed.wrapping_add(at),
-                )
-            });
+        let outcome = simulation.run(seed.wrapping_add(at));
         spinner.finish_and_clear();
         finished.push(outcome.with_context(|| format!("model {}", job.candidate.name))?);
     }
@@ -119,40 +124,63 @@ fn load_scenario(folder: &Path, text: &str, file: &str) -> Result<Scenario> {
     Ok(scenario)
 }
 
-/// Runs a scenario, with temporary files in `folder`.
-fn simulate(mut scenario: Scenario, folder: &Path, seed: u64) -> Result<FinishedJob> {
-    let out = tempfile::tempdir_in(folder).context("cannot create a temporary folder")?;
-    let data = scenario.data(out.path())?;
-    if let rows @ 1.. = data.unlisted_labels() {
-        warning!(
-            "label_missing",
-            "{rows} of the rows are left out, because their label is missing or is neither of a binary model's two"
-        ).emit();
+/// A job whose tables have been written and counted.
+struct Simulation {
+    scenario: Scenario,
+    data: DataDir,
+    declared: Vec<u64>,
+    /// The number of persons, or else of records, at all agencies.
+    units: u64,
+    /// The folder with the scenario, and the one with its tables and evidence.
+    folders: [TempDir; 2],
+}
+
+impl Simulation {
+    /// `file` is the text of the job's file.
+    fn prepare(tables: &Tables<'_>, job: &PlannedJob, file: &str) -> Result<Self> {
+        let create = || tempfile::tempdir().context("cannot create a temporary folder");
+        let [own, out] = [create()?, create()?];
+        let mut scenario = load_scenario(own.path(), &tables.scenario_for(job, own.path())?, file)?;
+        if let Some(Compared { candidate, .. }) = &job.compared {
+            let other =
+                BaseRelease::open(Path::new(&candidate.base)).map_err(anyhow::Error::msg)?;
+            let other = other.filter(|other| other.description.personal.is_empty());
+            let other = other.with_context(|| {
+                format!("{} has personalised layers, which stayed at the agencies", candidate.name)
+            })?;
+            let start = scenario.conditions.start.take().map(Arc::unwrap_or_clone);
+            scenario.conditions.start = start.map(|own| Arc::new(own.compared_with(&other)));
+        }
+        let data = scenario.data(out.path())?;
+        if let rows @ 1.. = data.unlisted_labels() {
+            warning!(
+                "label_missing",
+                "{rows} of the rows are left out, because their label is missing or is neither of a binary model's two"
+            ).emit();
+        }
+        let (mut declared, mut units) = (Vec::new(), 0);
+        for agency in &scenario.job.agencies {
+            let table = Dataset::load_csv(&data.train(agency), &scenario.job.data, &data.assets());
+            let table = table.with_context(|| format!("agency {agency}"))?;
+            let records = declared_records(&table, scenario.job.privacy.mode);
+            declared.push(records);
+            units += table.persons().map_or(records, |persons| persons.len() as u64);
+        }
+        scenario.choose_hyperparameters(&declared);
+        Ok(Self { scenario, data, declared, units, folders: [own, out] })
     }
-    let count = |agency: &String| {
-        let path = data.train(agency);
-        let table = Dataset::load_csv(&path, &scenario.job.data, &data.assets());
-        Ok(declared_records(
-            &table.with_context(|| format!("agency {agency}"))?,
-            scenario.job.privacy.mode,
-        ))
-    };
-    let declared = scenario.job.agencies.iter().map(count).collect::<Result<Vec<u64>>>()?;
-    scenario.choose_hyperparameters(&declared);
-    let (job, trainer) = (&scenario.job, TrainerKind::Auto);
-    trainers::check(trainer, (&job.model, &job.data)).map_err(anyhow::Error::msg)?;
-    let setup = Setup {
-        job,
-        data: &data,
-        declared: &declared,
-        trainer,
-        seed,
-        conditions: &scenario.conditions,
-    };
-    let evidence =
-        rounds::run(&setup, &mut |_| ())?.evidence.write(&out.path().join("evidence"))?;
-    let card = tributary_results::card::build(&Replay::verify(&evidence)?)?;
-    Ok(FinishedJob { spec: scenario.job, card })
+
+    fn run(self, seed: u64) -> Result<FinishedJob> {
+        let Self { scenario, data, declared, folders: [_own, out], .. } = self;
+        let (job, trainer) = (&scenario.job, TrainerKind::Auto);
+        trainers::check(trainer, (&job.model, &job.data)).map_err(anyhow::Error::msg)?;
+        let conditions = &scenario.conditions;
+        let setup = Setup { job, data: &data, declared: &declared, trainer, seed, conditions };
+        let evidence =
+            rounds::run(&setup, &mut |_| ())?.evidence.write(&out.path().join("evidence"))?;
+        let card = tributary_results::card::build(&Replay::verify(&evidence)?)?;
+        Ok(FinishedJob { spec: scenario.job, card })
+    }
 }
 
 /// Removes the path of a temporary job file from an error.
