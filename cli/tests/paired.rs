@@ -120,7 +120,7 @@ fn true_loss(folder: &Path, model: &str) -> f64 {
     let ages = || (20..90).flat_map(|age| [(age, "heart"), (age, "lung")]);
     let rows: String = ages().map(|(age, ward)| format!("{age},{ward}\n")).collect();
     fs::write(folder.join("grid.csv"), format!("age,ward\n{rows}")).unwrap();
-    tributary(folder, &format!("predict {model} grid.csv --out {model}.csv"), true);
+    tributary(folder, &format!("predict --model {model} grid.csv --out {model}.csv"), true);
     let predictions = fs::read_to_string(folder.join(format!("{model}.csv"))).unwrap();
     let loss = |((age, _), line): ((u32, &str), &str)| {
         let predicted: f64 = line.rsplit(',').next().unwrap().parse().unwrap();
@@ -137,7 +137,7 @@ fn two_versions_are_told_apart_to_two_hundredths_at_epsilon_1() {
     write_tables(folder, HEADER, &stays(27_000, 1000));
     train(folder, "first", BACK, "model.family = 'trees'\ntraining.rounds = 15");
     write_tables(folder, HEADER, &stays(13_500, 1001));
-    train(folder, "second", BACK, "model.base = 'first'\ntraining.rounds = 15");
+    train(folder, "second", BACK, "model.family = 'trees'\ntraining.rounds = 15");
     let truth = true_loss(folder, "second") - true_loss(folder, "first");
     let simulate = |seed| {
         write_tables(folder, HEADER, &stays(13_500, seed));

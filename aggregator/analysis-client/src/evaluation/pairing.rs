@@ -112,7 +112,7 @@ impl Evaluation {
             );
             if let Some(wide) = forecast.loss_margin_if_dissimilar {
                 text += &format!(
-                    ", or ± {wide:.3} if the losses differ by more than 2 on many of them"
+                    ", or ± {wide:.3} if the losses differ by more than 1.75 on many of them"
                 );
             }
             if let Some(auc) = forecast.auc_margin {

@@ -6,14 +6,14 @@
 //!
 //! | scale | takes | `L` | `a`, `b`, `c` | squared norm at most |
 //! |---|---|---|---|---|
-//! | near | `abs(d) <= 2` | 2 | 0.3, 0.85, 0.43 | 0.9974 |
-//! | far | `abs(d) >= 4` | 8 | 0.8, 0.55, 0.23 | 0.9954 |
+//! | near | `abs(d) <= 1.75` | 1.75 | 0.3, 0.85, 0.43 | 0.9974 |
+//! | far | `abs(d) >= 3.5` | 8 | 0.8, 0.55, 0.23 | 0.9954 |
 //!
-//! A unit in between is shared between the near scale at 2 and the far scale at 4, so that its mean is `d`. Nothing is clipped.
+//! A unit in between is shared between the near scale at 1.75 and the far scale at 3.5, so that its mean is `d`. Nothing is clipped.
 //!
 //! **Sensitivity.** `abs(x) <= 1`, and a unit's vector is a weighted mean of the two blocks. Its norm is thus below 1.
 //!
-//! The far scale has six times the noise, so it is read only if the sum shows that some units are on it. No private measurement
+//! The far scale has seven times the noise, so it is read only if the sum shows that some units are on it. No private measurement
 //! can tell a few such units from none.
 
 #[cfg(test)]
@@ -28,7 +28,7 @@ use crate::arithmetic::hypotenuse;
 /// Length of the vector.
 pub const DIFFERENCE_LEN: usize = 6;
 
-const NEAR: Scale = Scale { limit: 2.0, weights: [0.3, 0.85, 0.43] };
+const NEAR: Scale = Scale { limit: 1.75, weights: [0.3, 0.85, 0.43] };
 const FAR: Scale = Scale { limit: LOSS_CAP, weights: [0.8, 0.55, 0.23] };
 
 /// The standard deviations of noise by which the far scale's count, or else its total, must exceed zero for that scale to be

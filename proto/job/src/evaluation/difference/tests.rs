@@ -30,7 +30,7 @@ fn a_few_large_differences_move_the_estimate_and_widen_its_interval() {
         mean_difference(&sum_of(differences), 8.0, 1.0, 1.96).unwrap()
     };
     assert!(read(0).margin() < 0.016, "{:?}", read(0));
-    // Clipping at the near limit would give 0.04.
+    // Clipping at the near limit would give 0.035.
     assert!((read(60).value - 0.14).abs() < 1e-12 && read(60).margin() > 0.07, "{:?}", read(60));
 }
 
