@@ -14,7 +14,6 @@ mod follow_up;
 mod forecasts;
 mod logs;
 mod means;
-mod paired;
 mod privacy_cli;
 mod query;
 mod query_files;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+mod paired;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

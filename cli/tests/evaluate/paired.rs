@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::evaluate::{evaluate, figure, read_json, tributary, write_tables};
+use super::{evaluate, figure, read_json, tributary, write_tables};
 
 const HEADER: &str = "patient,age,ward,back,days";
 
