@@ -76,6 +76,39 @@ class Pdf(LayoutCase):
             file = pdf(at(30, 200, "5 m"), **mapped(m=claimed)).replace(b"/Helvetica", b"/Symbol   ")
             self.expect("a.pdf", file, "5 μ")
 
+    def test_a_substitute_for_symbol_gives_no_latin_letters(self):
+        def file(text):
+            return pdf(at(30, 200, text), **mapped(x="μ", y="5")).replace(b"/Helvetica", b"/OpenSymbol")
+
+        self.expect("a.pdf", file("5 mx"), "5 μμ")
+        self.expect("a.pdf", file("10 a 25"), "10 \ufffd 25", unreadable=1)
+
+    def test_neighbouring_tables_keep_their_own_columns(self):
+        def table(top, step, *rows):
+            return "".join(
+                at(30 + step * x, top - 12 * y, text) for y, row in enumerate(rows) for x, text in enumerate(row) if text
+            )
+
+        first = table(300, 50, "ABCDE", ("x", "", "1", "", "2")) + at(30, 274, "Next")
+        lines = ["A | B | C | D | E", "x | | 1 | | 2", "Next"]
+        self.expect("a.pdf", pdf(first + table(260, 75, "FGH", ("y", "", "3"))), *lines, "F | G | H", "y | | 3")
+        same = table(260, 50, ("y", "", "", "3"), ("z", "", "", "4"))
+        self.expect("a.pdf", pdf(first + same), *lines, "y | | | 3 |", "z | | | 4 |")
+
+    def test_a_tall_ruled_row_does_not_end_its_table(self):
+        rules = "".join(f"{x} 190 m {x} 310 l S\n" for x in (25, 75, 125, 175))
+        cells = at(30, 300, "A") + at(80, 300, "B") + at(130, 300, "C") + at(30, 200, "x") + at(130, 200, "1")
+        self.expect("a.pdf", pdf(rules + cells), "A | B | C", "x | | 1")
+
+    def test_a_typewriter_space_groups_thousands(self):
+        rows = [("Beds", "12 345"), ("Cost", "67 890"), ("Loss", "11 000")]
+        content = "".join(
+            at(30, 200 - 12 * y, label) + at(90, 200 - 12 * y, number) + at(160, 200 - 12 * y, "7")
+            for y, (label, number) in enumerate(rows)
+        )
+        file = pdf(content).replace(b"/Helvetica", b"/Courier  ")
+        self.expect("a.pdf", file, *(f"{label} | {number} | 7" for label, number in rows))
+
     def test_values_stay_beside_their_labels_and_in_their_columns(self):
         for rows in (
             [("Smoker:", "never"), ("Diabetes:", ""), ("Pregnant:", "yes")],
@@ -136,6 +169,7 @@ class Word(LayoutCase):
             (begin + '<r><instrText>SYMBOL 179 \\f "Symbol"</instrText></r>' + end, "5≥0", {}),
             ('<r><sym w:font="MT Extra" w:char="F06C"/></r>', "5\ufffd0", {"unknown_characters": 1}),
             ('<r><object><OLEObject ProgID="Equation.3"/></object></r>', "5\ufffd0", {"unknown_characters": 1}),
+            (piece("1", "<strike/>"), "5 1 0", {}),
             (piece("SECRET", '<color w:val="FFFFFF"/>'), "5 0", {"hidden": 1}),
         ]:
             self.expect("a.docx", docx(f"<p>{piece('5')}{content}{piece('0')}</p>"), expected, **counts)
@@ -179,6 +213,7 @@ class Others(LayoutCase):
                 {"hidden": 1},
             ),
             (r'5{\field{\*\fldinst SYMBOL 109 \\f "Symbol" \\s 10}{\fldrslt\f3\fs20}}g', "5μg", {}),
+            (r"{\strike 10}5 mg, 1\pmartabqr 2", "10 5 mg, 1\t2", {}),
             (r"\ansicpg0 caf\'e9 \'81", "café \ufffd", {"unknown_characters": 1}),
         ]:
             self.expect("a.rtf", rf"{{\rtf1 {content}}}", expected, **counts)
@@ -193,8 +228,20 @@ class Others(LayoutCase):
             ("5 <font face=Symbol>m</font>g for 13&shy;24 da&shy;ys", "5 μg for 13-24 days"),
             ("<math><msup><mn>10</mn><mn>3</mn></msup><mfrac><mn>1</mn><mn>2</mn></mfrac></math>", "10³ 1/2"),
             ("<ol type=a><li value=3>item</ol>", "c. item"),
+            ("<ol style='list-style: none'><li>5 mg</ol>", "5 mg"),
+            ("<s>10</s>5 <i style='text-decoration-line: line-through'>2</i>3", "10 5 2 3"),
+            ("10<cite style='vertical-align: super'>4</cite> <math><mfenced><mn>3</mn><mn>4</mn></mfenced>", "10⁴ (3,4)"),
         ]:
             self.expect("a.html", page, expected)
+
+    def test_cells_keep_their_columns_beside_inner_tables_and_long_spans(self):
+        rows = "<tr><td>A<td>B<td>C<tr><td rowspan=5>x<td><td><table><tr><td>1<td>2</table><tbody><tr><td>y<td>3<td>4"
+        self.expect("a.html", f"<table>{rows}</table>", "A | B | C", "x | | 1; 2", "y | 3 | 4")
+
+    def test_bounds_and_dates_are_no_quoted_mail(self):
+        lines = ["Count:", "> 100 cells", "From: 1 May", "To: 9 May", "Date: 30 April"]
+        message = mail("\n".join([*lines, "> SECRET", "> 5 SECRET"]), subject="Re: a")
+        self.expect("a.eml", message, *lines, attachments=1, quoted=5)
 
     def test_a_tag_before_the_subject_hides_no_forwarding(self):
         for subject, lines, counts in [("[EXTERNAL] FW: a", ["FYI", "Report"], 6), ("[EXTERNAL] RE: FW: a", ["FYI"], 7)]:

@@ -13,10 +13,12 @@ from .web import decode_html, parse_html, read_page, remove_elements
 
 _ENCRYPTED = "is encrypted, or wrapped in a signature: open it in a mail program, and save a decrypted copy"
 _QUOTES = "blockquote[type=cite], blockquote.gmail_quote, .gmail_attr, .moz-cite-prefix, .yahoo_quoted"
-_QUOTED_LINES = re.compile(r"^(On .*(\n.*)?wrote:\s*\n)?>(?![\d=]).*\n?", re.MULTILINE)
-#: The headers that a mail program copies into the body, above an earlier message.
+_QUOTED_LINES = re.compile(r"^(On .*(\n.*)?wrote:\s*\n)?(>.*\n?)+", re.MULTILINE)
+#: A line that begins with "greater than". With a space, it is a quotation if other quoted lines or their author adjoin it.
+_BOUND, _SPACED_BOUND = re.compile(r">(=|[-.]?\d)"), re.compile(r"> ?(=|[-.]?\d)")
+#: The headers that a mail program copies into the body, above an earlier message. A date or an amount is no sender.
 _COPIED_HEADERS = re.compile(
-    r"^([-_]{4,}.*\n+)?From: .*\n"
+    r"^([-_]{4,}.*\n+)?From: (?!\d[^@\n]*$).*\n"
     # A list of recipients may continue on further lines.
     r"((To|B?[Cc]c):(.*[;,<] *\n(?![\w-]+:|\n))*.*\n|(Sent|Date|Subject|Reply-To|Importance|Attachments):.*\n){2,}"
     r"|^-{4,} ?Original Message ?-{4,}$",
@@ -86,6 +88,11 @@ def _read_body(part: Any, is_reply: bool, left_out: Counter[str]) -> str:
         raise Refused(_ENCRYPTED)
     text, uuencoded = re.subn(r"(?ms)^begin [0-7]{3} .*?^end$", "", text)
     left_out[ATTACHMENTS] += uuencoded
-    own = _QUOTED_LINES.sub("", _COPIED_HEADERS.split(text)[0]) if is_reply else _COPIED_HEADERS.sub("", text)
+    own = _QUOTED_LINES.sub(_keep_bounds, _COPIED_HEADERS.split(text)[0]) if is_reply else _COPIED_HEADERS.sub("", text)
     left_out[QUOTED] += len(text.split()) - len(own.split())
     return own
+
+
+def _keep_bounds(quoted: re.Match[str]) -> str:
+    lines = quoted[0].splitlines(keepends=True)
+    return "".join(lines if all(map(_SPACED_BOUND.match, lines)) else filter(_BOUND.match, lines))

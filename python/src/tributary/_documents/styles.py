@@ -19,6 +19,7 @@ _PROPERTIES = re.compile(
     r"display|(content-)?visibility|opacity|color|background(-color|-image)?|font(-size)?|overflow(-y)?"
     r"|(max-)?(height|width)|(margin-)?(left|top)|right|text-indent|clip(-path)?|transform|-webkit-text-fill-color"
     r"|font-family|vertical-align|position|bottom|float|margin(-right)?|padding(-left|-right)?"
+    r"|text-decoration(-line)?|list-style(-type)?"
 )
 #: The words of the shorthand ``background`` that leave it a plain colour.
 _PLACEMENT = re.compile(
@@ -108,7 +109,14 @@ class Styles:
         hiding = parent.is_removed or _is_removed(style), is_invisible, is_transparent
         is_container = style.get("display", "").endswith(("flex", "grid"))
         shift = _find_shift(element.name, style)
-        return Look(ink, background, points, *hiding, font, shift, parent.is_container or _is_apart(style), is_container)
+        # A number that is struck through often touches its correction.
+        is_struck = element.name in ("s", "strike") or "line-through" in style.get("text-decoration", "")
+        is_apart = parent.is_container or is_struck or _is_apart(style)
+        return Look(ink, background, points, *hiding, font, shift, is_apart, is_container)
+
+    def list_style(self, element: Tag) -> list[str]:
+        """The keywords with which a list or an item chooses its markers."""
+        return self._cascade(element).get("list-style", "").split()
 
     def _cascade(self, element: Tag) -> dict[str, str]:
         attributes = {"color": "color", "text": "color", "bgcolor": "background", "background": "background-image"}
@@ -120,6 +128,7 @@ class Styles:
         inline = [((each.important, 1), each) for each in _declarations(element.get("style", ""))]
         for _, each in sorted([*self._matched.get(id(element), []), *inline], key=lambda ranked: ranked[0]):
             name = each.lower_name.removesuffix("-color").removesuffix("-size").removesuffix("-y")
+            name = name.removesuffix("-line").removesuffix("-type")
             style[name] = tinycss2.serialize(token for token in each.value if token.type != "comment").strip().lower()
         return style
 
@@ -169,9 +178,10 @@ def _is_removed(style: dict[str, str]) -> bool:
 def _find_shift(name: str, style: dict[str, str]) -> str:
     if name in ("sup", "sub"):
         return RAISED if name == "sup" else LOWERED
-    if name not in ("span", "font", "a", "small", "i", "b", "em", "strong"):
+    # Other alignments place a cell or a picture, and even these have no effect on a cell.
+    alignment = "" if name in ("td", "th") else style.get("vertical-align", "")
+    if name not in ("span", "font", "a", "small", "i", "b", "em", "strong") and alignment not in ("super", "sub"):
         return ""
-    alignment = style.get("vertical-align", "")
     # Aligning with the top of the line raises only smaller text.
     is_top = alignment in ("top", "text-top") and _points(style.get("font", ""), 12) < 10
     rise = {"super": 4, "sub": -4}.get(alignment, 4 if is_top else _points(alignment, 0))

@@ -42,6 +42,9 @@ _LINES = re.compile(
 #: Elements that take room within a line.
 _BOXES = ("img", "svg", "button", "td", "th", "rt", "mspace", "mtd", "mtr", "math")
 _LIST_STYLES = {"a": "lowerLetter", "A": "upperLetter", "i": "lowerRoman", "I": "upperRoman"}
+_LIST_STYLES.update({f"{case}-{name}": f"{case}Letter" for case in ("lower", "upper") for name in ("alpha", "latin")})
+_LIST_STYLES.update({"lower-roman": "lowerRoman", "upper-roman": "upperRoman", "decimal": "decimal"})
+_LIST_STYLES.update(dict.fromkeys(("none", "disc", "circle", "square"), "none"))
 #: How MathML shifts the children of an element after the first.
 _SCRIPTS = {"msup": [RAISED], "mover": [RAISED], "msub": [LOWERED], "munder": [LOWERED]}
 _SCRIPTS.update(msubsup=[LOWERED, RAISED], munderover=[LOWERED, RAISED])
@@ -86,7 +89,7 @@ def read_page(page: BeautifulSoup, left_out: Counter[str]) -> str:
     for control in page.select("input, select"):
         control.string = f" {_control_value(control)} "
     for numbered in page.select("ol"):
-        _number_items(numbered)
+        _number_items(numbered, styles)
     text = _render(page, styles.root, styles, left_out, False)
     blank = f" {_LINE}{_PARAGRAPH}\n"
     text = re.sub(f"{GAP}*[{blank}][{blank}{GAP}]*", _white_space, text.replace(_TABLE, ""))
@@ -97,13 +100,14 @@ def _white_space(run: re.Match[str]) -> str:
     return "\n" * max(2 * (_PARAGRAPH in run[0]), _LINE in run[0], run[0].count("\n")) or " "
 
 
-def _number_items(numbered: Tag) -> None:
+def _number_items(numbered: Tag, styles: Styles) -> None:
     items, step = numbered.find_all("li", recursive=False), -1 if numbered.has_attr("reversed") else 1
     number = _whole(numbered, "start", len(items) if step < 0 else 1)
     for item in items:
         number = _whole(item, "value", number)
-        if item.get_text().strip():
-            label = format_number(number, _LIST_STYLES.get(str(numbered.get("type")), "decimal"))
+        names = [*styles.list_style(item), *styles.list_style(numbered), str(numbered.get("type"))]
+        label = format_number(number, next(filter(None, map(_LIST_STYLES.get, names)), "decimal"))
+        if label and item.get_text().strip():
             first = next(text for text in item.find_all(string=True) if text.strip())
             # The number is as visible as the text after it, but is not raised with it.
             (first.parent if first.parent and first.parent.name in ("sup", "sub") else first).insert_before(f"{label}. ")
@@ -135,13 +139,16 @@ def _render(node: PageElement, look: Look, styles: Styles, left_out: Counter[str
     elements = [(child, part) for child, part in zip(node.children, parts) if isinstance(child, Tag)]
     if node.name == "tr" and node.find_parent("table"):
         # Even an empty cell has its marks for room, unless it is removed.
-        return _mark_row([(cell, part) for cell, part in elements if cell.name in ("td", "th") and part])
+        return _mark_row(node, [(cell, part) for cell, part in elements if cell.name in ("td", "th") and part])
     if node.name == "table":
         text = _write_table(text)
     elif node.name in _SCRIPTS:
         text = "".join(
             shift(part, mark) for (_, part), mark in zip(elements, ["", *_SCRIPTS[node.name], *[""] * len(parts)])
         )
+    elif node.name == "mfenced":
+        separator = str(node.get("separators", ","))[:1] or GAP
+        text = f"{node.get('open', '(')}{separator.join(part for _, part in elements)}{node.get('close', ')')}"
     elif node.name == "mfrac":
         text = "/".join(group(part) for _, part in elements)
     elif node.name in ("msqrt", "mroot"):
@@ -154,9 +161,13 @@ def _render(node: PageElement, look: Look, styles: Styles, left_out: Counter[str
     return edge + text + edge
 
 
-def _mark_row(cells: list[tuple[Tag, str]]) -> str:
+def _mark_row(row: Tag, cells: list[tuple[Tag, str]]) -> str:
     """Passes the cells of a row up to its table, each with the numbers of columns and rows that it spans."""
     spans = [(max(_whole(cell, "colspan", 1), 1), _whole(cell, "rowspan", 1) or _MAX_SPAN) for cell, _ in cells]
+    if any(down > 1 for _, down in spans):
+        # A cell ends with its group of rows.
+        remaining = 1 + len(row.find_next_siblings("tr", limit=max(down for _, down in spans)))
+        spans = [(across, min(down, remaining)) for across, down in spans]
     marked = [f"{_CELL}{min(across, _MAX_SPAN)} {down} {text}" for (across, down), (_, text) in zip(spans, cells)]
     return _ROW + "".join(marked) + _ROW
 
@@ -174,10 +185,17 @@ def _write_table(marked: str) -> str:
                 column += 1
             rows[-1][column] = text
             free.update(dict.fromkeys(range(column, column + int(across)), number + int(down)))
+    has_headings = False
     for number, (row, cells) in enumerate(zip(rows, align_cells(rows))):
         flat = [re.sub(rf"[\s{_LINE}{_PARAGRAPH}]+", " ", cell).strip(f" {GAP}") for cell in cells]
-        # A row with a single cell or an inner table lays out a page, and keeps its paragraphs.
-        is_layout = list(row) == [0] or not any(flat) or any(_TABLE in cell for cell in cells)
+        flat = [
+            re.sub(r" ?\|[ |]*", "; ", cell.replace(_TABLE, "").strip(" |")) if _TABLE in cell else cell for cell in flat
+        ]
+        # A row with a single cell lays out a page, and keeps its paragraphs.
+        # So does an inner table without headings above.
+        is_layout = list(row) == [0] or not any(flat) or (not has_headings and any(_TABLE in cell for cell in cells))
+        if number == 0:
+            has_headings = not is_layout and len(row) > 1 and all(flat[1:])
         parts[2 * number + 1] = _LINE + (_LINE.join(cells) if is_layout else join_cells(flat)) + _LINE
     return _TABLE + "".join(parts)
 

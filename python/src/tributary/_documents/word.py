@@ -162,6 +162,10 @@ class _Filter:
                 self._left_out[ATTACHMENTS] += name == "object" and not is_equation
                 if is_equation or child.find(".//{*}anchor") is None:
                     self._add_text(run, UNKNOWN if is_equation else GAP)
+        if _is_on(formats.get("strike")) or _is_on(formats.get("dstrike")):
+            # A number that is struck through often touches its correction.
+            for text in run.findall("{*}t"):
+                text.text = f"{GAP}{text.text}{GAP}"
         if value(formats.get("vertAlign")) in ("superscript", "subscript"):
             self._align(run, value(formats["vertAlign"]))
         elif any((text.text or "").strip(f" {GAP}{UNKNOWN}") for text in run.findall("{*}t")):

@@ -19,7 +19,7 @@ import numpy
 from numpy.typing import NDArray
 from pypdfium2 import PdfMatrix, raw
 
-from ..text import find_symbol
+from ..text import UNKNOWN, find_symbol
 
 PIXELS_PER_POINT = 2
 MAX_PIXELS = 16_000_000
@@ -27,7 +27,9 @@ _MAX_NESTING = 64
 _BUFFER_ROWS = 256
 #: Text without right-to-left scripts and marks.
 _KEEPS_ORDER = re.compile(r"[^\u0590-\u08ff\u200f\ufb1d-\ufeff]*")
-_SYMBOL_FONT = re.compile(rb"(?:[A-Z]{6}\+)?(Symbol|Webdings|Wingdings(?: ?[23])?)(?:MT)?(?:[-,].*)?")
+_SYMBOL_FONT = re.compile(rb"(?:[A-Z]{6}\+)?(Symbol|OpenSymbol|Webdings|Wingdings(?: ?[23])?)(?:MT)?(?:[-,].*)?")
+#: Latin characters for which OpenSymbol has no glyph.
+_NOT_IN_OPEN_SYMBOL = re.compile("[A-Za-z$@£²³µ¹º¼-ÖØ-öø-ÿ]")
 
 Array = NDArray[Any]
 #: An object of a page, and the matrix of the forms around it.
@@ -157,7 +159,9 @@ def read_glyphs(page: Any, texts: list[Placed], grid: Grid) -> Glyphs:
             characters[at], is_mapped[at] = "-", True
     fonts = _find_symbol_fonts(reader, places[first].tolist())
     for at in numpy.flatnonzero(numpy.array([*map(bool, fonts)], bool)[of_owner]).tolist():
-        if symbol := _read_symbol(fonts[of_owner[at]], characters[at], is_mapped[at]):
+        if fonts[of_owner[at]] == "OpenSymbol":
+            characters[at] = _read_substitute(characters[at], everything[indices[at] + 1 : indices[at] + 2])
+        elif symbol := _read_symbol(fonts[of_owner[at]], characters[at], is_mapped[at]):
             characters[at], is_mapped[at] = symbol, True
     text = "".join(characters)
 
@@ -256,6 +260,13 @@ def _read_symbol(font: str, character: str, is_mapped: bool) -> str | None:
     """What a font of symbols draws where it reports a private code, or a Latin character that it does not have."""
     is_latin = character.isascii() and character.isalpha() if font == "Symbol" else character <= "\xff"
     return find_symbol(font, ord(character)) if "\uf020" <= character <= "\uf0ff" or (is_latin and is_mapped) else None
+
+
+def _read_substitute(character: str, following: str) -> str:
+    """LibreOffice draws Symbol and Wingdings alike in OpenSymbol, but reports their codes. Only a unit's prefix is evident."""
+    if character in "m\uf06d" and following.isalpha():
+        return "μ"
+    return UNKNOWN if _NOT_IN_OPEN_SYMBOL.match(character) else character
 
 
 def _remove_replacement_texts(texts: list[Placed]) -> None:

@@ -47,16 +47,64 @@ def write_rows(rows: list[list[Phrase]], rules: Rules) -> Iterator[tuple[str, fl
         if len(table) == len(table[0]) == 1:
             yield table[0][0].text, table[0][0].lines[0].level
             continue
-        table = _join_wrapped(table, rules)
-        columns = _find_columns(table)
-        # The fields of a form line up with nothing.
-        is_grid = len(table) > 1 and len(columns) <= 1.5 * max(map(len, table))
-        is_backward = len(columns) > 1 and reads_backwards(
-            "".join(line.text for row in table for cell in row for line in cell.lines)
-        )
-        for row in table:
-            texts = _place(row, columns) if is_grid else [cell.text for cell in row]
-            yield join_cells(texts[::-1] if is_backward else texts), row[0].lines[0].level
+        for part in _separate_tables(_join_wrapped(table, rules)):
+            yield from _write_table(part)
+
+
+def _write_table(table: list[list[_Cell]]) -> Iterator[tuple[str, float]]:
+    columns = _find_columns(table)
+    # The fields of a form line up with nothing.
+    is_grid = len(table) > 1 and len(columns) <= 1.5 * max(map(len, table))
+    is_backward = len(columns) > 1 and reads_backwards(
+        "".join(line.text for row in table for cell in row for line in cell.lines)
+    )
+    for row in table:
+        texts = _place(row, columns) if is_grid else [cell.text for cell in row]
+        yield join_cells(texts[::-1] if is_backward else texts), row[0].lines[0].level
+
+
+def _separate_tables(rows: list[list[_Cell]]) -> list[list[list[_Cell]]]:
+    """Divides rows at a caption or a gap, unless the rows below fit the columns above."""
+    sections = [[rows[0]]]
+    steps = [below[0].lines[0].base - above[0].lines[-1].base for above, below in zip(rows, rows[1:])]
+    usual = sorted(steps)[len(steps) // 2] if steps else 0
+    for above, row, step in zip(rows, rows[1:], steps):
+        is_caption = len(row) == 1 and not row[0].is_ruled and row[0].left < above[0].right
+        if is_caption or step > 1.5 * usual:
+            sections.append([])
+        sections[-1].append(row)
+    tables = sections[:1]
+    for section in sections[1:]:
+        if _share_columns(tables[-1], section):
+            tables[-1] += section
+        else:
+            tables.append(section)
+    return tables
+
+
+def _share_columns(above: list[list[_Cell]], below: list[list[_Cell]]) -> bool:
+    """Whether two groups of rows line up, need no further column together, and put no two cells in one."""
+    parts = [[row for row in rows if len(row) > 1] for rows in (above, below)]
+    if not all(parts):
+        return True
+    own, joint = ([_find_columns(part) for part in parts], _find_columns(parts[0] + parts[1]))
+    # Headings alone need not line up with their values.
+    if min(map(len, parts)) > 1:
+        upper, lower = ([cell for row in part for cell in row] for part in parts)
+        known = {(side, x + step) for cell in upper for side, x in _find_anchors(cell) for step in (-1, 0, 1)}
+        aligned = [cell for cell in lower if known.intersection(_find_anchors(cell))]
+        if not all(any(cell.left < right and left < cell.right for cell in aligned) for left, right in own[1]):
+            return False
+    return len(joint) <= max(map(len, own)) and all(
+        sum(map(bool, _place(row, joint))) == sum(map(bool, _place(row, columns)))
+        for part, columns in zip(parts, own)
+        for row in part
+    )
+
+
+def _find_anchors(cell: _Cell) -> list[tuple[int, int]]:
+    """The left edge, the middle and the right edge of a cell, by one of which it lines up with others."""
+    return list(enumerate(map(round, (cell.left, (cell.left + cell.right) / 2, cell.right))))
 
 
 def _has_rule(places: list[float], left: float, right: float) -> bool:
@@ -76,11 +124,21 @@ def _split_row(row: list[Phrase], places: list[float]) -> list[Phrase]:
         gap = (word.left - right) / max(word.size, before.size)
         is_wide = gap > MAX_SPACE and word.order in starts
         is_narrow = has_numbers and gap > _NUMBER_GAP and not any(map(str.isalpha, before.text + word.text))
-        if is_wide or is_narrow or (places and gap > 0 and _has_rule(places, right, word.left)):
+        if (
+            is_wide
+            or (is_narrow and not _groups_thousands(before, word))
+            or (places and gap > 0 and _has_rule(places, right, word.left))
+        ):
             groups.append([])
         groups[-1].append(word)
         right = max(right, word.right)
     return row if [phrase.words for phrase in row] == groups else list(map(Phrase, groups))
+
+
+def _groups_thousands(before: Word, word: Word) -> bool:
+    """Whether one space of a typewriter font, which is as wide as a digit, stands before a group of three digits."""
+    is_space = abs((word.left - before.right) * len(word.text) / max(word.right - word.left, 1) - 1) < 0.02
+    return is_space and re.fullmatch(r"\W?\d{1,3} \d{3}([.,]\d+)?\W?", f"{before.text} {word.text}") is not None
 
 
 def _find_cells(rows: list[list[Phrase]], at: int, places: list[float]) -> list[_Cell]:
@@ -142,13 +200,23 @@ def _continues(table: list[list[_Cell]], row: list[_Cell], has_more_rows: bool) 
     """Whether a row belongs to the table above it. A single cell must not be a line of prose."""
     line, fullest = row[0].lines[0], max(table, key=len)
     if line.base - table[-1][0].lines[0].base > _MAX_ROW_DISTANCE * line.size:
-        return False
+        # A ruled row can be tall.
+        return all(cell.is_ruled for cell in row + table[-1]) and _share_rules(row, table)
     if len(row) > 1 or row[0].is_ruled:
         return True
     if sum(cell.left < line.right and line.left < cell.right for cell in fullest) > 1:
         return has_more_rows and line.right < fullest[-1].left
     is_drawn_within = any(line.last < cell.lines[0].last for other in table for cell in other)
     return has_more_rows or is_drawn_within or line.left > fullest[0].right
+
+
+def _share_rules(row: list[_Cell], table: list[list[_Cell]]) -> bool:
+    """Whether each cell begins and ends where a cell of the table does."""
+    above = [cell for other in table for cell in other]
+    return all(
+        any(abs(cell.left - each.left) < 2 for each in above) and any(abs(cell.right - each.right) < 2 for each in above)
+        for cell in row
+    )
 
 
 def _join_wrapped(table: list[list[_Cell]], rules: Rules) -> list[list[_Cell]]:

@@ -43,11 +43,27 @@ from .layout import BREAK, CELL, CLOSE, OPEN, ROW, restore_layout
 _APPENDED = ("footnote", "shptxt", "dptxbxtext")
 _COUNTED = {"annotation": COMMENTS, "object": ATTACHMENTS}
 _COUNTED.update({place + pages: HEADERS for place in ("header", "footer") for pages in ("", "l", "r", "f")})
-_CHARACTER_FORMATS = ("v", "deleted", "mvf", "cf", "cb", "chcbpat", "chcfpat", "chshdng", "highlight", "fs", "rise")
+_CHARACTER_FORMATS: tuple[str, ...] = (
+    "v",
+    "deleted",
+    "mvf",
+    "cf",
+    "cb",
+    "chcbpat",
+    "chcfpat",
+    "chshdng",
+    "highlight",
+    "fs",
+)
+_STRIKES = ("strike", "striked")
+_CHARACTER_FORMATS += ("rise", *_STRIKES)
 _PARAGRAPH_FORMATS = ("cbpat", "intbl")
 #: How far a control word raises text, in half points, unless it has a number.
 _RISES = {"super": 6, "sub": -6, "up": 6, "dn": -6, "nosupersub": 0}
 _MIN_RISE = 3
+#: Breaks and tabs that the library would drop, and the words that it knows for them.
+_BREAKS = {"column": "line", "softline": "line", "softcol": "line", "softpage": "line"}
+_BREAKS.update({f"p{origin}tabq{side}": "tab" for origin in ("mar", "ind") for side in "lcr"})
 _CODE_PAGES = {"mac": "mac_roman", "pc": "cp437", "pca": "cp850"}
 _SYMBOL_FONT = re.compile(r"\\f(\d+)[^;]*?(?:\\[a-z]+\d* |\})\s*(Symbol|Webdings|Wingdings(?: [23])?)\s*[;{]")
 _HIDDEN_SHAPE = re.compile(r"\{\\sp\s*\{\\sn fHidden\}\s*\{\\sv 1\}\s*\}")
@@ -65,6 +81,8 @@ class _Stream:
     tokens: list[str] = field(default_factory=list)
     #: Whether the last character was raised or lowered.
     shift: str = ""
+    #: Whether it was struck through. Such a number often touches its correction.
+    is_struck: bool = False
 
     def set_shift(self, shift: str) -> None:
         if shift != self.shift:
@@ -220,6 +238,9 @@ class _Filter:
         rise = 0 if word == "chftn" or (special.isspace() and symbol != "~") else group.formats.get("rise", 0)
         if not group.depth:
             group.stream.set_shift(RAISED if rise >= _MIN_RISE else LOWERED if rise <= -_MIN_RISE else "")
+        if any(map(group.formats.get, _STRIKES)) != group.stream.is_struck:
+            group.stream.is_struck = not group.stream.is_struck
+            group.stream.tokens.append(f"{{{GAP}}}")
         if word == "chftn":
             self._note_count += group.stream is not self._notes
             return f"{{{self._note_count}. }}" if group.stream is self._notes else f"{{[{self._note_count}]}}"
@@ -257,6 +278,8 @@ def _tokens(source: str) -> Iterator[re.Match[str]]:
             at += max(int(token[2] or 0), 0)
         elif token[6] and (dump := hexadecimal.match(source, at)):
             at = dump.end()
+        elif token[1] in _BREAKS:
+            yield from PATTERN.finditer(f"\\{_BREAKS[token[1]]} ")
         else:
             yield token
 
