@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use tributary_job::JobSpec;
-use tributary_messages::warning;
+use tributary_job::evaluation::LOSS_CAP;
+use tributary_messages::{note, warning};
 use tributary_model_files::card::ModelCard;
 use tributary_model_files::card::comparison::{Comparison, Evaluated};
 use tributary_value::terminal::printable;
@@ -81,6 +82,14 @@ impl Evaluation {
             .warnings
             .iter()
             .for_each(|warning| warning!("model_comparison", "{warning}").emit());
+        let mut metrics = comparison.models.iter().flat_map(|model| &model.metrics);
+        if metrics.any(|metric| metric.name == "log_loss") {
+            note!(
+                "loss_is_capped",
+                "a record's log loss counts as at most {LOSS_CAP}, which understates that of an overconfident model"
+            )
+            .emit();
+        }
         if args.output.is_json() {
             println!("{}", serde_json::to_string_pretty(&comparison)?);
         } else {

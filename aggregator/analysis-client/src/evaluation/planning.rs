@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_job::{LabelRange, have_same_tokenizer};
 
 use super::dataset::text_column_keys;
@@ -70,6 +70,8 @@ impl Evaluation {
         let describe = |job: &PlannedJob| {
             let what = if job.data.is_language_model() {
                 format!("reads the texts in {:?}", text_columns(&job.data))
+            } else if let LabelValues::Binary { positive, .. } = &job.data.label.values {
+                format!("predicts {:?} with the positive class {positive:?}", job.data.label.name())
             } else {
                 format!("predicts {:?}", job.data.label.name())
             };

@@ -7,6 +7,7 @@ use tokio_stream::StreamExt as _;
 use tonic::{Code, Status, Streaming};
 use tributary_control_plane::models::fairness;
 use tributary_control_plane::models::transfer::file_receiver::FileReceiver;
+use tributary_daemon::process::ErrorCode;
 use tributary_messages::note;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::Release;
@@ -41,7 +42,9 @@ impl Client {
         let names_release = name.contains('@') && !name.contains('/') && !Path::new(name).is_dir();
         anyhow::ensure!(
             !names_release || !releases.is_empty(),
-            "there is no model {name}: `tributary model list` shows the versions"
+            ErrorCode::UnknownModel.error(format!(
+                "there is no model {name}: `tributary model list` shows the versions"
+            ))
         );
         let name = releases.first().map_or(name, |release| release.job.as_str());
         if !names_job(name) || Path::new(name).is_dir() {

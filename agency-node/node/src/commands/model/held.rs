@@ -178,12 +178,17 @@ pub(crate) async fn find_delivered(
         let grace = if held.is_running { ENDING_GRACE } else { COLLECTION_GRACE };
         let is_connected = matches!(Daemon::probe(dir), Ok(Daemon::Running(s)) if s.connected);
         if held.delivery != Delivery::Awaited || !is_connected || started.elapsed() >= grace {
-            let stand_in = if job.ends_with(CURRENT) {
-                find_stand_in(dir, storage, &held).await?
-            } else {
-                None
-            };
-            return Ok(stand_in.unwrap_or(held));
+            if !job.ends_with(CURRENT) {
+                return Ok(held);
+            }
+            if !is_connected {
+                let text = format!(
+                    "this node is not connected to the aggregator, so {job} may miss a promotion or a recall: see \
+                     `tributary node status`"
+                );
+                Diagnostic::new(Level::Warning, "release_list_not_followed", text).emit();
+            }
+            return Ok(find_stand_in(dir, storage, &held).await?.unwrap_or(held));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }

@@ -103,11 +103,15 @@ pub async fn promote(
     Registry::update(store, &|registry| registry.promote(&earlier.hash, order, &date)).await?;
     let release = find(view, &earlier.hash).await?;
     if release.promotion_order() == earlier.promotion_order() {
-        return Err(OperationError::Refused(format!(
+        let text = format!(
             "only a finished model that is not recalled can be promoted: {} is {}",
             release.address(),
             if release.finished { release.describe_state() } else { "unfinished".to_owned() }
-        )));
+        );
+        return Err(match release.recall {
+            Some(_) => OperationError::Denied(ErrorCode::ModelRecalled, text),
+            None => OperationError::Refused(text),
+        });
     }
     let event = AuditEvent::ModelPromoted { job: release.job.clone(), model: release.address() };
     actor.log_event(store, event).await?;

@@ -45,7 +45,11 @@ pub(super) fn hash_target(spec: &JobSpec) -> String {
         LabelValues::Binary { positive, .. } => {
             vec![json!([label.column, "binary", positive, label.duration])]
         }
-        LabelValues::Classes(_) => vec![json!([label.column, "classes"])],
+        LabelValues::Classes(classes) => {
+            // The second of two classes acts as the positive one, and a script may read its column by position.
+            let is_descending = classes.first() > classes.get(1);
+            vec![json!([label.column, "classes", is_descending])]
+        }
         LabelValues::Number { .. } | LabelValues::Count { .. } => {
             vec![json!([label.column, "number", label.exposure])]
         }
@@ -101,6 +105,11 @@ mod tests {
                 &LabelSpec::classes("ward", ["a", "b"]),
                 LabelSpec::classes("ward", ["a", "b", "c"]),
                 true,
+            ),
+            (
+                &LabelSpec::classes("back", ["no", "yes"]),
+                LabelSpec::classes("back", ["yes", "no"]),
+                false,
             ),
             (&both, several(&[("died", "yes"), ("back", "yes")]), true),
             (&both, several(&[("back", "yes"), ("died", "no")]), false),
