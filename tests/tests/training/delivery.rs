@@ -391,7 +391,7 @@ fn a_member_that_sat_out_receives_a_model_and_every_holder_hears_of_a_withdrawal
     assert!(fs::read(export_release(&later, "toy@current").join(MODEL)).unwrap() == model);
 
     // The model has seen none of its records, so it sets some aside for "alone", and compares versions on all.
-    later.add_dataset("toy", &table(9, 200), &[]);
+    later.add_dataset("toy", &table::table(9, 200), &[]);
     let compared = later.call(&["model", "compare", "toy@1"]).ok();
     assert!(compared.contains("records set aside here"), "{compared}");
     let compared = later.call(&["model", "compare", "toy@1", "toy@current"]).ok();

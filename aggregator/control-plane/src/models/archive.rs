@@ -63,10 +63,7 @@ pub async fn archive(
     );
     let hash = job_names::hash_of(job);
     for other in View::unrestricted(store).jobs().await? {
-        let has_ended = matches!(
-            other.state,
-            tributary_store::JobState::Done | tributary_store::JobState::Failed
-        );
+        let has_ended = matches!(other.state, JobState::Done | JobState::Failed);
         let compares_it = !has_ended
             && other.spec().is_ok_and(|spec| {
                 spec.compared_with.as_ref().is_some_and(|own| Some(&own.job) == hash.as_ref())
