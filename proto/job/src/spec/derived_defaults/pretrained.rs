@@ -96,7 +96,8 @@ mod tests {
 
     /// Returns a job with a trained body, and a head whose weights have this rule.
     fn job(sections: &str, origin: &Value, head: &Value, has_constant_bias: bool) -> WrittenJob {
-        let mut file: toml::Table = DIGITS.parse().unwrap();
+        // The sections are validated against the sample's network, so its last layer must be called `head` too.
+        let mut file: toml::Table = DIGITS.replace("body.10", "head").parse().unwrap();
         file.retain(|key, _| !["training", "evaluation"].contains(&key));
         file.extend(sections.parse::<toml::Table>().unwrap());
         let mut written = WrittenJob::from_toml(&file.to_string()).unwrap();
