@@ -128,7 +128,7 @@ fn start_failures_report_their_cause() {
     let folder = tempfile::tempdir().unwrap();
     // The dynamic loader exits with status 127 if a shared library is missing.
     let missing = process(&wrapper_script(folder.path(), "exit 127")).ensure_running().unwrap_err();
-    assert!(missing.contains("libtorch") && missing.contains("pip install"), "{missing}");
+    assert!(missing.contains("tributary get-libtorch"), "{missing}");
     let other = process(&wrapper_script(folder.path(), "exit 3")).ensure_running().unwrap_err();
     assert!(other.contains("exited with status 3"), "{other}");
     let direct_run = Command::new(PROGRAM).output().unwrap();

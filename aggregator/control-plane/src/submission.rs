@@ -99,7 +99,7 @@ pub(crate) async fn submit_with_tensors(
     }
     let own_share = spec.min_weight_share();
     let Preview { spec, plan, default_notes, notes, refusals, refusal_code } =
-        preview(store, &written, from_job, submitter).await?;
+        Box::pin(preview(store, &written, from_job, submitter)).await?;
     let notes = stage_warning.into_iter().chain(notes).collect();
     if !refusals.is_empty() {
         return Err(OperationError::Denied(refusal_code, refusal_message(&refusals)));
@@ -173,7 +173,7 @@ pub async fn preview(
         written.data.unoffered_targets.clone_from(&parent.spec().data.unoffered_targets);
         notes.extend(features::keep_earlier(&mut written.data, &parent.spec().data));
     }
-    predecessor::pin_compared(view, &mut written).await?;
+    Box::pin(predecessor::pin_compared(view, &mut written)).await?;
     // The base's project is checked first, because older software removes the stages.
     let base_job = base::resolve_stages(store, &mut written).await?;
     releases::check_not_recalled(store, parent.as_ref(), Some(&written.outline())).await?;
@@ -233,7 +233,7 @@ pub async fn preview(
         ));
     }
     notes.extend(check_inherited_terms(view, spec, from_job, base_job.as_ref(), &entries).await?);
-    if let Some((id, alone)) = predecessor::check_compared(view, spec).await? {
+    if let Some((id, alone)) = Box::pin(predecessor::check_compared(view, spec)).await? {
         notes.extend(check_inherited_terms(view, &alone, Some(&id), None, &entries).await?);
         notes.extend(predecessor::warnings(store, Some(&id), None, &alone).await?);
     }

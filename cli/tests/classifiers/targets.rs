@@ -106,7 +106,7 @@ fn summary_card_and_predictions_report_each_task() {
         "{coded}"
     );
     assert!(
-        coded.contains(",no,,road,") && coded.contains("\n,,yes,blank,,,yes,blank,"),
+        coded.contains(",no,,road,") && coded.contains("\n,,yes,blank,,,,yes,blank,"),
         "{coded}"
     );
     let predicted = read("predicted.csv");

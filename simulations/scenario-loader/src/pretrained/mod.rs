@@ -101,7 +101,8 @@ pub fn find(
     // The inspector is needed for a model that runs in the transformers trainer instead of a built-in one. Check that
     // this trainer supports the model before downloading any weights. A pinned job has already been checked.
     let check_supported = |config: &Json| {
-        tributary_hub_client::refuse_unsupported(&name, config).map_err(|error| error.to_string())?;
+        tributary_hub_client::refuse_unsupported(&name, config)
+            .map_err(|error| error.to_string())?;
         if pinned.is_none() && inspector.is_needed(config) {
             inspector.describe(config)?;
         }
