@@ -276,6 +276,9 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     fs::remove_dir_all(&dir).unwrap();
     cp(&copy, &dir);
     let charges_before = federation.node("isle").charges();
+    // The others stay away until the rollback is detected, because their next round would replace the newest sum.
+    let others = AGENCIES.into_iter().filter(|agency| *agency != "isle");
+    others.clone().for_each(|agency| federation.node(agency).kill());
     federation.node("isle").serve();
     federation.aggregator.serve();
     // The aggregator has seen a longer budget ledger. Even if the operator accepts the restored ledger as complete,
@@ -288,6 +291,7 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     isle.call(&["budget", "recover", "--accept-head", &head]).ok();
     isle.serve();
     isle.process().wait_for_log("restored from an older backup", SHORT_TIMEOUT);
+    others.for_each(|agency| federation.node(agency).serve());
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
     assert_eq!(
