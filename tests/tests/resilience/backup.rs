@@ -276,7 +276,7 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     fs::remove_dir_all(&dir).unwrap();
     cp(&copy, &dir);
     let charges_before = federation.node("isle").charges();
-    // The others stay away until the rollback is detected, because their next round would replace the newest sum.
+    // The others stay away until `isle` is back, because their next round would replace the newest sum.
     let others = AGENCIES.into_iter().filter(|agency| *agency != "isle");
     others.clone().for_each(|agency| federation.node(agency).kill());
     federation.node("isle").serve();
@@ -290,8 +290,8 @@ fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     let head = isle.budget("_book")["head"].as_str().unwrap().to_owned();
     isle.call(&["budget", "recover", "--accept-head", &head]).ok();
     isle.serve();
-    isle.process().wait_for_log("restored from an older backup", SHORT_TIMEOUT);
     others.for_each(|agency| federation.node(agency).serve());
+    federation.node("isle").process().wait_for_log("restored from an older backup", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 5);
     assert_eq!(
