@@ -2,7 +2,7 @@
 //! and signed releases.
 //!
 //! This crate works on evidence alone and treats simulated and real runs alike. Loops over records or parameters belong
-//! in `tributary-diagnostics`, because `tributary-results` is compiled with little optimisation.
+//! in `tributary-model-assessment`, because `tributary-results` is compiled with little optimisation.
 
 pub mod card;
 pub mod finish;

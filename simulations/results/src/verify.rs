@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use tributary_diagnostics::parameters::have_same_bits;
 use tributary_evidence::replay::Replay;
 use tributary_evidence::roster::{self, RosterFingerprint};
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
 use tributary_job::query::Answer;
+use tributary_model_assessment::parameters::have_same_bits;
 use tributary_model_files::card::{Fairness, Stages, Tasks};
 use tributary_model_files::description::{KEY_FEW_LABELS, KEY_FROM_JOB, KEY_SIMULATION};
 use tributary_model_files::export::{ModelFile, read_with_metadata};

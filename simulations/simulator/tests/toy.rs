@@ -412,7 +412,7 @@ fn personalised_layer_stays_at_each_agency() {
     // The evidence verifies without the agencies' models, but measuring quality needs those models.
     std::fs::remove_dir_all(run.root().join("models")).unwrap();
     let replayed = Replay::verify(&run).unwrap();
-    let problem = tributary_diagnostics::personal::load_models(&run, &replayed).unwrap_err();
+    let problem = tributary_model_assessment::personal::load_models(&run, &replayed).unwrap_err();
     assert!(problem.to_string().contains("tributary node model export"), "{problem}");
 }
 

@@ -17,11 +17,11 @@ use tributary_coordinator::RoundEntry;
 use tributary_job::{ModelState, Plan};
 use tributary_model_files::provenance::sha256;
 
-use tributary_diagnostics::personal;
 use tributary_evidence::replay::{Replay, replay};
 use tributary_federation::error::{SimulationError, make_folder, replace_file, to_json_bytes};
 use tributary_federation::parallel;
 use tributary_federation::rounds::{self, SavedRounds, Setup};
+use tributary_model_assessment::personal;
 
 /// The folder in which a result is archived when a result with the same name and a different key replaces it.
 const ARCHIVE_FOLDER: &str = "earlier";

@@ -269,11 +269,11 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-scenario-loader",
-        &["tributary-diagnostics", "tributary-results"],
+        &["tributary-model-assessment", "tributary-results"],
         "scenarios are loaded before training, so the loader needs no evaluation or reporting",
     ),
     (
-        "tributary-diagnostics",
+        "tributary-model-assessment",
         &["tributary-scenario-loader", "tributary-results"],
         "model evaluation is independent of reporting",
     ),
@@ -294,7 +294,7 @@ const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-scaffold",
-        &["tributary-diagnostics", "tributary-results"],
+        &["tributary-model-assessment", "tributary-results"],
         "a job is drafted from a table, without training anything",
     ),
     (
@@ -343,7 +343,7 @@ const AGENCY: &[&str] = &[
 const SIMULATOR: &[&str] = &[
     "tributary-federation",
     "tributary-scenario-loader",
-    "tributary-diagnostics",
+    "tributary-model-assessment",
     "tributary-results",
     "tributary-sweep",
     "tributary-audit",

@@ -1,8 +1,8 @@
 //! Scores a classifier and the agencies' own models from their decisions. This module applies no model.
 
 use tributary_data::Dataset;
-use tributary_diagnostics::baselines::Baselines;
 use tributary_job::Job;
+use tributary_model_assessment::baselines::Baselines;
 use tributary_training::scoring::classes::{ClassScores, Decision};
 
 use crate::summary::classification::{AgencyScores, Classification};

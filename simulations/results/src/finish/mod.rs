@@ -22,7 +22,6 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use tributary_data::Dataset;
-use tributary_diagnostics::baselines::{self, Baselines, Start};
 use tributary_evidence::replay::{Replay, StateHashes, replay_with};
 use tributary_federation::error::{SimulationError, make_folder, to_json_bytes, write_file};
 use tributary_federation::evidence::{JOB_LOG_FILE, RunDir};
@@ -33,6 +32,7 @@ use tributary_federation::trainers::TrainerKind;
 use tributary_job::JobSpec;
 use tributary_job::calibration::MeanCheck;
 use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_model_assessment::baselines::{self, Baselines, Start};
 use tributary_model_files::card::MARKDOWN;
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::{read_model, write_model};

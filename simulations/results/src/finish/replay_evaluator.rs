@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 
 use tributary_data::Dataset;
-use tributary_diagnostics::effects::{self, Effects};
-use tributary_diagnostics::{calibration, personal};
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_federation::evidence::RunDir;
@@ -14,6 +12,8 @@ use tributary_federation::trainers;
 use tributary_job::evaluation::{Calibration, LossComparison, NetworkScoring};
 use tributary_job::spec::DataSpec;
 use tributary_job::{JobSpec, ModelState, Plan};
+use tributary_model_assessment::effects::{self, Effects};
+use tributary_model_assessment::{calibration, personal};
 use tributary_model_files::card::calibration::has_constant_baseline;
 use tributary_training::Evaluation;
 use tributary_training::scoring::classes::Decision;

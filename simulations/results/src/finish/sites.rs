@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use tributary_data::Dataset;
-use tributary_diagnostics::baselines::Baselines;
-use tributary_diagnostics::personal;
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::data::Tables;
 use tributary_federation::tables::partition::{Partition, PartitionRule};
 use tributary_federation::trainers;
 use tributary_job::spec::DataSpec;
+use tributary_model_assessment::baselines::Baselines;
+use tributary_model_assessment::personal;
 use tributary_scenario_loader::scenario::DataSource;
 use tributary_training::Evaluation;
 use tributary_training::scoring::classes::Decision;
@@ -81,7 +81,7 @@ pub(super) fn measure(
         let mut mean = None;
         if spec.data.has_single_label() {
             let predictions = trainers::with_all_cores(|| evaluator.predict(test, model))?;
-            let found = tributary_diagnostics::calibration::measure(
+            let found = tributary_model_assessment::calibration::measure(
                 spec,
                 (test, normalisation),
                 &predictions,

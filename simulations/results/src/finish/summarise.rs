@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::f64::consts::LN_2;
 
-use tributary_diagnostics::baselines::{BaselineResult, Baselines, RankedBaselines};
 use tributary_evidence::charges::{Charges, epsilon_by_round};
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
 use tributary_job::evaluation::{Calibration, Keep, Quality};
 use tributary_job::spec::{DataSpec, LabelValues};
+use tributary_model_assessment::baselines::{BaselineResult, Baselines, RankedBaselines};
 use tributary_model_files::card::Fairness;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::{Evaluation, trainers};

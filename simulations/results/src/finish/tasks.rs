@@ -2,9 +2,9 @@
 //! with its own model.
 
 use tributary_data::Dataset;
-use tributary_diagnostics::baselines::Baselines;
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_job::spec::Task;
+use tributary_model_assessment::baselines::Baselines;
 use tributary_training::Evaluation;
 use tributary_training::scoring::network_targets::TargetScores;
 use tributary_training::scoring::parts::Scores;

@@ -1,7 +1,7 @@
 //! The report's section on feature importance and partial dependence.
 
 use maud::{Markup, PreEscaped, html};
-use tributary_diagnostics::effects::{Curve, Effects, Importance, Point, Value};
+use tributary_model_assessment::effects::{Curve, Effects, Importance, Point, Value};
 use tributary_render::Table;
 use tributary_render::chart::{AxisPosition, Chart, Mark};
 

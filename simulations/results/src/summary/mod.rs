@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tributary_diagnostics::effects::Effects;
 use tributary_federation::conditions::canaries::Exposure;
 use tributary_federation::error::{SimulationError, read_text, to_json_bytes, write_file};
 use tributary_federation::tables::user_tables::TableFormat;
@@ -24,6 +23,7 @@ use tributary_job::account::RowAccount;
 use tributary_job::evaluation::{
     Calibration, EXPLAINED_DEVIANCE, OWN_LOSS, Quality, R_SQUARED, SQUARED_ERROR,
 };
+use tributary_model_assessment::effects::Effects;
 use tributary_model_files::card::{Fairness, calibration};
 use tributary_training::scoring::gain::Gain;
 use tributary_training::scoring::network_targets::TargetScores;

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
-use tributary_diagnostics::baselines::{BaselineModels, Passes};
 use tributary_job::{JobSpec, WrittenJob};
+use tributary_model_assessment::baselines::{BaselineModels, Passes};
 
 use super::sections;
 use super::vary::{apply_to_job, variants};

@@ -7,8 +7,6 @@ use std::time::Instant;
 
 use tributary_coordinator::RoundEntry;
 use tributary_data::{Dataset, TokenizerCache};
-use tributary_diagnostics::baselines::{self, BaselineModels, Passes};
-use tributary_diagnostics::personal::average_evaluations;
 use tributary_evidence::charges::epsilon_by_round;
 use tributary_federation::conditions::Conditions;
 use tributary_federation::error::SimulationError;
@@ -17,6 +15,8 @@ use tributary_federation::rounds::Setup;
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_federation::trainers::{self, TrainerKind, with_all_cores};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
+use tributary_model_assessment::baselines::{self, BaselineModels, Passes};
+use tributary_model_assessment::personal::average_evaluations;
 use tributary_results::results_folder::{Contents, WrittenFiles};
 use tributary_results::summary::RoundMillis;
 use tributary_training::scoring::classes::{ClassScores, decide};

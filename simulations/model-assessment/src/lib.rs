@@ -1,4 +1,4 @@
-//! Diagnostics of trained models: non-federated baselines, calibration, feature effects, and personalised models.
+//! Assessment of trained models: non-federated baselines, calibration, feature effects, and personalised models.
 //!
 //! This crate must not depend on the crates that produce run summaries or reports.
 
