@@ -50,18 +50,19 @@ extra:
     Reference:
       - docs/reference/README.md
       - docs/reference/commands.md
-      - docs/reference/all-commands.md
       - docs/reference/settings/README.md
       - docs/reference/settings/*
       - docs/reference/results/README.md
       - docs/reference/results/*
       - docs/reference/*
       - docs/trust/*
+      - tests/tests/evidence/README.md
       - proto/secagg/PROTOCOL.md
       - CHANGELOG.md
-    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, docs/developers/*, benchmarks/*, tests/*]
+      - changelogs/*
+    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, developers/*, benchmarks/*, tests/*]
   # Markdown files that are test data.
-  not_pages: ["*/tests/*"]
+  not_pages: ["*/tests/*/model-card.md"]
   # The packages whose exported names form the Python API reference.
   python_packages: [tributary, tributary.federation]
 

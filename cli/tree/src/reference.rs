@@ -11,8 +11,8 @@ use crate::help::SECTIONS;
 const HEAD: &str = "\
 # All commands
 
-This page is generated from the command tree. `tributary help COMMAND` explains each option. The tables leave out
-`--identity` and `--data-dir`, which [select the aggregator or node](commands.md#selecting-the-aggregator-or-node).
+`tributary help COMMAND` explains each option. The tables leave out `--identity` and `--data-dir`, which select the
+aggregator or node.
 ";
 
 /// Returns the page for `tree`, with the sections of its help.

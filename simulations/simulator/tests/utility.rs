@@ -252,7 +252,7 @@ fn errors_name_the_malformed_raw_file() {
     let refused = |problem| {
         run(&Options { problem, ..quick_options(dir.path(), &dir.path().join("out")) }).unwrap_err()
     };
-    assert!(refused(Choice::All).contains("reference/accuracy.md"));
+    assert!(refused(Choice::All).contains("benchmarks/accuracy/README.md"));
     assert!(refused(Choice::Heart).contains("heart_disease"));
     write_raw_files(dir.path());
     let change = |file: &str, text: &str| std::fs::write(dir.path().join(file), text).unwrap();

@@ -10,7 +10,8 @@ use tributary_tests::call::call;
 const MAX_ENTRIES: usize = 22;
 
 /// The folders of the root, apart from hidden ones.
-const ROOT_FOLDERS: &str = "agency-node aggregator benchmarks cli common deploy docs dp proto python simulations tests xtask";
+const ROOT_FOLDERS: &str = "agency-node aggregator benchmarks changelogs cli common deploy developers docs dp proto python \
+                            simulations tests xtask";
 
 /// The files of the root, apart from hidden ones.
 const ROOT_FILES: &str = "ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE README.md \

@@ -1,4 +1,4 @@
-//! Checks that the pages in `docs/reference/settings` and the list of all commands match the programs' output.
+//! Checks that the pages in `docs/reference/settings` match the programs' output.
 //! `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all configuration` regenerates them.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -87,11 +87,8 @@ fn settings_pages_match_the_generated_reference() {
 }
 
 #[test]
-fn command_page_matches_the_command_tree() {
+fn command_reference_lists_nested_commands_with_their_options() {
     let page = call(Command::new(binaries::path(Program::Tributary)).arg("command-reference")).ok();
-    assert_page_is_current(
-        "docs/reference/all-commands.md",
-        &format!("{}\n", page.trim_end()),
-        "configuration",
-    );
+    let row = page.lines().find(|line| line.starts_with("| `node dataset add"));
+    assert!(row.is_some_and(|row| row.contains("`--mapping`")), "{page}");
 }

@@ -10,8 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use crate::architecture::files;
 
 /// The pages, or folders of pages, in which source paths are checked for existence. Those paths may omit `src/`.
-const PAGES_WITH_SOURCE_PATHS: [&str; 3] =
-    ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
+const PAGES_WITH_SOURCE_PATHS: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "developers/"];
 
 /// Returns the text of every Markdown page, keyed by its path from the repository root.
 pub fn pages() -> BTreeMap<String, String> {
@@ -21,6 +20,11 @@ pub fn pages() -> BTreeMap<String, String> {
         (name, fs::read_to_string(&path).unwrap())
     });
     pages.collect()
+}
+
+/// Returns whether a page belongs to the manual for users or to that for developers.
+pub fn is_in_manual(page: &str) -> bool {
+    page.starts_with("docs/") || page.starts_with("developers/")
 }
 
 /// Asserts that a generated page equals `text`, after rewriting it if `TRIBUTARY_UPDATE_DOCS` is set. `test` names the
@@ -72,7 +76,7 @@ fn every_guide_is_found_from_the_readme() {
             }
         }
     }
-    let guides = pages.keys().filter(|page| page.starts_with("docs/"));
+    let guides = pages.keys().filter(|page| is_in_manual(page) || page.starts_with("changelogs/"));
     let unreachable_pages: Vec<_> = guides.filter(|page| !found.contains(*page)).collect();
     assert!(
         unreachable_pages.is_empty(),

@@ -1,9 +1,9 @@
 //! Checks that the manual describes the current release, and leaves earlier ones to the pages about upgrades.
 
-use super::documents::pages;
+use super::documents::{is_in_manual, pages};
 
 const PAGES_ABOUT_RELEASES: [&str; 3] =
-    ["CHANGELOG.md", "docs/developers/formats.md", "docs/reference/upgrading.md"];
+    ["CHANGELOG.md", "developers/formats.md", "docs/reference/upgrading.md"];
 
 /// Other software with similar version numbers, as it is written before the number.
 const OTHER_SOFTWARE: [&str; 2] = ["==", "pfl-research "];
@@ -17,7 +17,7 @@ fn earlier_releases_are_named_only_on_the_pages_about_releases() {
 
     let mut found = Vec::new();
     for (page, text) in &pages {
-        let in_manual = page.starts_with("docs/") || !page.contains('/');
+        let in_manual = is_in_manual(page) || !page.contains('/');
         if !in_manual || PAGES_ABOUT_RELEASES.contains(&page.as_str()) {
             continue;
         }

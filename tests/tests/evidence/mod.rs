@@ -1,4 +1,4 @@
-//! Generates `docs/trust/evidence.md` from the files in this folder: each guarantee, its mechanism and its tests.
+//! Generates `README.md` from the other files in this folder: each guarantee, its mechanism and its tests.
 //! Generation fails if a cited test has been renamed or removed.
 //! `TRIBUTARY_UPDATE_DOCS=1 cargo test -p tributary-tests --test all evidence` regenerates the page.
 
@@ -17,8 +17,8 @@ use crate::docs::documents::assert_page_is_current;
 const HEAD: &str = "\
 # Evidence
 
-This page lists each [guarantee](promises.md) or attack, the safeguard for it, and the tests of that safeguard. It is generated
-from [tests/tests/evidence](../../tests/tests/evidence/) by a test, which fails if a listed test no longer exists.
+This page lists each [guarantee](../../../docs/trust/promises.md) or attack, the safeguard for it, and the tests of that safeguard. It is generated
+from the other files in `tests/tests/evidence` by a test, which fails if a listed test no longer exists.
 Each name links to the test's crate; `cargo test NAME -- --include-ignored` in that folder runs it.
 ";
 
@@ -70,7 +70,7 @@ fn every_promise_has_tests_that_exist() {
         page += "\n| guarantee or attack | safeguard | tests |\n|---|---|---|\n";
         for Claim { what, by, tests: test_names } in part.claim {
             let link = |name: &String| match tests.get(name) {
-                Some(folder) => format!("[`{name}`](../../{folder}/)"),
+                Some(folder) => format!("[`{name}`](../../../{folder}/)"),
                 None => {
                     missing.push(name.clone());
                     String::new()
@@ -81,7 +81,7 @@ fn every_promise_has_tests_that_exist() {
         }
     }
     assert!(missing.is_empty(), "tests cited for a guarantee do not exist: {missing:?}");
-    assert_page_is_current("docs/trust/evidence.md", &page, "evidence");
+    assert_page_is_current("tests/tests/evidence/README.md", &page, "evidence");
 }
 
 /// Returns every test of the project with its crate's folder. For duplicate names, the first is kept.

@@ -16,7 +16,7 @@ pub(crate) fn find_raw_folder(data: &Path, name: &str) -> Option<PathBuf> {
 
 /// Returns the error for missing raw files, which names the guide to obtaining them.
 pub(crate) fn missing_files_error(data: &Path, folders: &str, guide: &str) -> SimulationError {
-    let guide = format!("docs/{guide} explains how to obtain the public files");
+    let guide = format!("{guide} explains how to obtain the public files");
     SimulationError::Data(format!("{} holds no {folders}; {guide}", data.display()))
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn prepare(
     arguments: &[&str],
 ) -> Result<(DataDir, Vec<u8>), SimulationError> {
     let raw = find_raw_folder(data, folder)
-        .ok_or_else(|| missing_files_error(data, folder, "reference/training/language.md"))?;
+        .ok_or_else(|| missing_files_error(data, folder, "docs/reference/training/language.md"))?;
     written.put_tables("tables", |tables| {
         // Python's isolated mode (`-I`) keeps the working directory and environment variables from changing the
         // script's imports.

@@ -204,7 +204,7 @@ pub fn run(
         return Err(missing_files_error(
             &options.data,
             &folders.join(" or "),
-            "reference/accuracy.md",
+            "benchmarks/accuracy/README.md",
         ));
     }
     let (mut runs, mut failure) = (Vec::new(), None);
