@@ -15,11 +15,11 @@ const FOLDER: &str = "docs/reference/settings";
 const HEAD: &str = "\
 # Settings
 
-Every file with settings has a page with all of them, their defaults and what they mean. The pages are made from the types
-that the programs parse the files into, by `tributary node reference FILE` and `tributary aggregator reference FILE`, which print the same text.
+Each of these pages lists the settings of one file, with their defaults and meanings. `tributary node reference FILE` and
+`tributary aggregator reference FILE` print the same text, and also [the sections of a job that programs write](job.md#sections-that-programs-write).
 Unknown settings are refused everywhere. A dash means that a setting has no default value, or that its description explains
 what happens without it. Samples with comments are in [deploy/config](../../../deploy/config/).
-[Upgrading](../upgrading.md#releases) lists the manifest version that each release supports.
+The defaults apply if all parties run the current release; see [Mixed versions](../upgrading.md#mixed-versions).
 
 | page | |
 |---|---|
@@ -69,13 +69,28 @@ const FILES: [(&str, &str, &str, &str); 7] = [
     ),
 ];
 
+/// The sections of a job, with their subsections, that only programs write. Its page leaves them to the command.
+const MACHINE_WRITTEN: [&str; 8] = [
+    "model.base",
+    "model.inputs",
+    "model.loss",
+    "model.origin.companions",
+    "model.resolved",
+    "model.steps",
+    "model.tensor_file",
+    "model.tensors",
+];
+
 #[test]
 fn settings_pages_match_the_generated_reference() {
     let mut list = HEAD.to_owned();
     for (daemon, file, title, what) in FILES {
         let mut tributary = Command::new(binaries::path(Program::Tributary));
         let reference = call(tributary.args([daemon, "reference", file])).ok();
-        let reference = reference.trim().replace("\n### ", "\n## ");
+        let mut reference = reference.trim().replace("\n### ", "\n## ");
+        if file == "job" {
+            reference = omit_machine_written_sections(&reference);
+        }
         assert_page_is_current(
             &format!("{FOLDER}/{file}.md"),
             &format!("# {title}\n\n{what}\n\n{reference}\n"),
@@ -84,6 +99,26 @@ fn settings_pages_match_the_generated_reference() {
         list += &format!("| [{title}]({file}.md) | {what} |\n");
     }
     assert_page_is_current(&format!("{FOLDER}/README.md"), &list, "configuration");
+}
+
+/// Replaces the [`MACHINE_WRITTEN`] sections of a job's reference by a last section that names them.
+fn omit_machine_written_sections(reference: &str) -> String {
+    let mut sections: Vec<&str> = reference.split("\n## ").map(str::trim_end).collect();
+    for name in MACHINE_WRITTEN {
+        let count = sections.len();
+        sections.retain(|section| {
+            let rest = section.trim_start_matches(['`', '[']).strip_prefix(name);
+            !rest.is_some_and(|rest| rest.starts_with([']', '.']))
+        });
+        assert!(sections.len() < count, "the job's reference has no section {name}");
+    }
+    format!(
+        "{}\n\n## Sections that programs write\n\n\
+         `tributary model pin` and the export of a PyTorch module write the following sections, which you need not edit.\n\
+         `tributary aggregator reference job` describes them too.\n\n- `{}`",
+        sections.join("\n\n## "),
+        MACHINE_WRITTEN.join("`\n- `")
+    )
 }
 
 #[test]

@@ -74,15 +74,15 @@ pub struct ChatFormat {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trimmed: Vec<ChatRole>,
     /// Whether `data.text.end` follows only the last assistant message, as in gpt-oss. `after_assistant` then has all
-    /// the text after an earlier one. Needs manifest version 16.
+    /// the text after an earlier one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ends_only_last_answer: bool,
     /// If set, the system message is written before the last user message, as in Mistral Nemo, with this text between
-    /// the two. Needs manifest version 16.
+    /// the two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_in_last_question: Option<String>,
     /// Whether the base's template asks for an answer with other text than it writes before a given answer, for example
-    /// to begin reasoning. A merged model then gets a template that follows the job. Needs manifest version 16.
+    /// to begin reasoning. A merged model then gets a template that follows the job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replaces_generation_prompt: bool,
 }

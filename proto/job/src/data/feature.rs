@@ -51,8 +51,7 @@ pub enum FeatureSpec {
         max: f64,
     },
     /// A column whose cells are lists of numbers, such as embeddings, for the families `mlp` and `cox`. A row is left
-    /// out if its vector is missing, has another length, or has a value that is not a finite number. Needs manifest
-    /// version 14.
+    /// out if its vector is missing, has another length, or has a value that is not a finite number.
     Vector {
         /// Source column.
         column: String,
@@ -64,7 +63,7 @@ pub enum FeatureSpec {
     },
     /// A column whose cells are arrays of one shape, such as scans or series, for the family `graph`. The model reads
     /// each element clamped to `[min, max]` but not scaled, and NaN where it is missing. A row is left out if its whole
-    /// array is missing or has another shape. Needs manifest version 15.
+    /// array is missing or has another shape.
     Array {
         /// Source column.
         column: String,
@@ -75,8 +74,8 @@ pub enum FeatureSpec {
         /// Public upper bound of the elements.
         max: f64,
     },
-    /// A column of free text, read as hashed words, for the family `mlp`. An empty cell gives inputs of 0. Without hidden
-    /// layers, the weights of the first such column start from the titles of the classes. Needs manifest version 17.
+    /// A column of free text, read as hashed words, for the family `mlp`. An empty cell gives inputs of 0. Without
+    /// hidden layers, the weights of the first such column start from the titles of the classes.
     Words {
         /// Source column.
         column: String,

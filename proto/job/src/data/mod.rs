@@ -75,13 +75,13 @@ pub struct DataSpec {
     /// The label. Omit it for language models, which predict tokens, and if `model.target` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub label: LabelSpec,
-    /// Features in order. Beside `text`, only a head with `model.text_features` reads them, and only numbers, categories and
-    /// words. Its encoder then reads the texts of all those words too. That needs manifest version 17.
+    /// Features in order. Beside `text`, only a head with `model.text_features` reads them, and only numbers,
+    /// categories and words. Its encoder then reads the texts of all those words too.
     #[serde(default)]
     pub features: Vec<FeatureSpec>,
     /// The date columns whose parts are features. For a listed column `admitted`, a feature's `column` may be
     /// `decimal_year(admitted)` (2021.5 is the middle of 2021), `month(admitted)` (1 to 12), `weekday(admitted)` (1 for
-    /// Monday to 7) or `hour(admitted)` (0 to 23). Needs manifest version 14.
+    /// Monday to 7) or `hour(admitted)` (0 to 23).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dates: Vec<String>,
     /// For text data: the column and its tokenizer.
@@ -93,63 +93,58 @@ pub struct DataSpec {
     pub person_column: Option<String>,
     /// The column whose value identifies a record, or its person, and never changes. It alone decides which records are
     /// held out, so that each is charged either for training or for the evaluation. By default it is the key that every
-    /// agency has confirmed. Needs manifest version 16.
+    /// agency has confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_column: Option<String>,
     /// Whether tables may change while a job with an evaluation runs. Without `key_column`, each record is then charged
-    /// both for training and for the evaluation. It is on in a private job that omits a derived setting, if all parties
-    /// support manifest version 16.
+    /// both for training and for the evaluation. It is on in a private job that omits a derived setting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub refreshable: bool,
     /// Maximum number of rows used per person, up to 256. If a person has more, a random sample is used. By default, all
     /// rows are used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_records_per_person: Option<u32>,
-    /// For plain texts in a private job: the maximum number of a text's windows that one training round uses, up to
-    /// 256. In manifest version 16, it also limits evaluations, and with a person column all of a person's texts
-    /// together. Each round draws them anew from a longer text. A larger value makes nodes compute more padding, also
-    /// for short texts. Pinning derives it from `data.text.characters`. Without that length, a job with `passes` gets
-    /// 4,096 divided by all declared texts, at least 1, and four times that for a person; other jobs get 256. Needs
-    /// manifest version 15.
+    /// For plain texts in a private job: the maximum number of a text's windows that one training round uses, up
+    /// to 256. It also limits evaluations, and with a person column all of a person's texts together. Each round draws
+    /// them anew from a longer text. A larger value makes nodes compute more padding, also for short texts. Pinning
+    /// derives it from `data.text.characters`. Without that length, a job with `passes` gets 4,096 divided by all
+    /// declared texts, at least 1, and four times that for a person; other jobs get 256.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_windows_per_text: Option<u32>,
     /// Whether the job counts the rows that it leaves out or changes, and uses all rows of a person. It is the default
-    /// if all agencies support manifest version 14 and the job has a `person_column` or omits a derived setting.
-    /// Without it, each person's first `max_records_per_person` rows are used, 16 by default.
+    /// if the job has a `person_column` or omits a derived setting. Without it, each person's first
+    /// `max_records_per_person` rows are used, 16 by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub row_account: bool,
     /// Whether each node chooses the held-out records with a secret of its own. It is the default in a job with an
-    /// evaluation that omits a derived setting, if all parties support manifest version 15. A job that continues a model
-    /// takes this setting from it.
+    /// evaluation that omits a derived setting. A job that continues a model takes this setting from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secret_split: bool,
     /// With `model.target`: whether missing targets add nothing to the loss. Otherwise the network learns their imputed
-    /// values. It is on in a job that omits a derived setting, if all parties support manifest version 15. A job that
-    /// continues an evaluated model takes this setting from it.
+    /// values. It is on in a job that omits a derived setting. A job that continues an evaluated model takes this
+    /// setting from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub skip_missing_targets: bool,
     /// For text generation: whether the marks in the data are honoured. A message with `"weight": 0` is then not
     /// learned, a start or end token around a text is not repeated, and a row that names another special token is left
     /// out. Otherwise every answer is learned, and such names are plain text. True by default in a job that omits a
-    /// derived setting, if all parties support manifest version 16.
+    /// derived setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text_marks: Option<bool>,
     /// For a job that only evaluates a model with `data.label.classes`: whether a row whose label is none of the
-    /// classes counts as an error. Otherwise it is left out. `tributary evaluate` sets it if all parties support
-    /// manifest version 16.
+    /// classes counts as an error. Otherwise it is left out. `tributary evaluate` sets it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub score_unlisted: bool,
     /// Whether the arrays are pictures of the shape `[channels, height, width]` for an encoder or a built-in network.
-    /// The model then reads them as it reads a block: row by row, scaled to `[0, 1]`, and 0 where missing. Needs
-    /// manifest version 16.
+    /// The model then reads them as it reads a block: row by row, scaled to `[0, 1]`, and 0 where missing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub arrays_as_pixels: bool,
     /// For your own network: the names of the classes in columns that are arrays of the shape `[]`, as in
-    /// `{ label = ["cat", "dog"] }`. The network reads a name's position in its list. Needs manifest version 16.
+    /// `{ label = ["cat", "dog"] }`. The network reads a name's position in its list.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub class_names: BTreeMap<String, Vec<String>>,
-    /// For your own network: the target columns that an agency may lack. An absent column, or an empty cell in it, gives
-    /// missing labels. Needs manifest version 17.
+    /// For your own network: the target columns that an agency may lack. An absent column, or an empty cell in it,
+    /// gives missing labels.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub optional_targets: Vec<String>,
     /// For each agency, those of several targets that its card does not list. The job never reads them there, so they need no
@@ -161,8 +156,8 @@ pub struct DataSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unoffered_targets: Vec<String>,
     /// For a count with an exposure: whether training measures each record's residual against the variation that its
-    /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred trees.
-    /// Needs manifest version 14.
+    /// exposure implies, so that small exposures count and large ones are not clipped. True by default for centred
+    /// trees.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance_exposures: Option<bool>,
     /// Up to 8 columns that define groups for `[fairness]` and `[repair]`. Unlisted and missing values form the group

@@ -52,7 +52,7 @@ pub struct TextSpec {
     /// meet that limit, and the answer is truncated to the remaining space.
     ///
     /// With `messages`, the prompt is one column of messages, as in `"{prompt}"`. They begin the conversation and are
-    /// not learned, as in TRL's conversational prompt-completion layout. This needs manifest version 14.
+    /// not learned, as in TRL's conversational prompt-completion layout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// The text that the model learns to write after each answer; by default the end-of-text token. Without a prompt,
@@ -65,7 +65,7 @@ pub struct TextSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pair: Option<String>,
     /// A text that an encoder reads before each labelled text, such as E5's `"query: "`. Pinning sets the prompt that
-    /// the base model was published with; `""` turns that off. It needs manifest version 15.
+    /// the base model was published with; `""` turns that off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
     /// Like `prefix`, for the second text of a pair.
@@ -77,13 +77,12 @@ pub struct TextSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversation: Option<ChatFormat>,
     /// The call of transformers' tokenizer that the job reproduces. Pinning sets it for the base models whose tokens
-    /// would otherwise differ, such as those that need a start token. It needs manifest version 14. Without it, a plain
-    /// text gets no start token, and the parts of a prompt are tokenized separately.
+    /// would otherwise differ, such as those that need a start token. Without it, a plain text gets no start token, and
+    /// the parts of a prompt are tokenized separately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokenization: Option<Tokenization>,
     /// Whether a decoder's plain text without start tokens begins with its own first token, as in transformers, instead
-    /// of the separator. That token is then not predicted. Pinning sets this for a base model without start tokens. It
-    /// needs manifest version 15.
+    /// of the separator. That token is then not predicted. Pinning sets this for a base model without start tokens.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omit_first_separator: bool,
     /// Whether truncation may drop the whole prompt to keep a long answer, as before manifest version 13. Job files

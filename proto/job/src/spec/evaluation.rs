@@ -37,17 +37,17 @@ pub struct EvaluationSpec {
     pub noise_multiplier: f64,
     /// Whether privacy budget is reserved for one attempt of the evaluation, which halves its noise. If that attempt
     /// fails after agencies have paid for it, the model is released without metrics. True by default in a private job
-    /// that omits `every` and `noise_multiplier`. Needs manifest version 14.
+    /// that omits `every` and `noise_multiplier`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub single_attempt: Option<bool>,
     /// For a language model, whether each text or person counts once, instead of each token. The evaluation then also
-    /// measures exact matches, and compares a tuned model with its pretrained base on the same records. True by default
-    /// if all agencies support manifest version 14.
+    /// measures exact matches, and compares a tuned model with its pretrained base on the same records. True by
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_record: Option<bool>,
-    /// Whether each evaluation also measures by how much the loss differs from that of the model that the job starts from. That
-    /// takes a third of the evaluation's budget, or none with `per_record`. With `defaults = 3`, it is true by default for a job
-    /// that continues another or starts from trained tensors, if all agencies support manifest version 17.
+    /// Whether each evaluation also measures by how much the loss differs from that of the model that the job starts
+    /// from. That takes a third of the evaluation's budget, or none with `per_record`. With `defaults = 3`, it is true
+    /// by default for a job that continues another or starts from trained tensors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub score_start: Option<bool>,
     /// Training rounds between two evaluations, 1 to 100,000; the last evaluation follows the last

@@ -107,8 +107,8 @@ pub struct JobSpec {
     pub agencies: Vec<String>,
     /// Name under which every agency has registered its dataset.
     pub dataset: String,
-    /// The periods of the dataset that the job reads and is charged to, such as `["2026", "2027-Q1"]` or `["..2025"]`. By
-    /// default, these are all open periods. Needs manifest version 16.
+    /// The periods of the dataset that the job reads and is charged to, such as `["2026", "2027-Q1"]` or `["..2025"]`.
+    /// By default, these are all open periods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub periods: Vec<Period>,
@@ -168,7 +168,7 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The hash of the job whose model this job builds on. `tributary model pin` writes it if `model.base` names a
-    /// release. A tuned language model may then be trained on texts of another layout. Needs manifest version 14.
+    /// release. A tuned language model may then be trained on texts of another layout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
     /// The number of certified rounds of the job that this job continues. The aggregator sets it.

@@ -138,7 +138,7 @@ pub struct PrivacySpec {
     pub statistics_noise_multiplier: f64,
     /// Adaptive clipping. The clip norm starts at `clip_norm` and then tracks a quantile of the privacy units' gradient
     /// or update norms. Mode `none` allows only `{ quantile = 1.0 }`, which raises the clip norm after every round that
-    /// clips a gradient. That needs manifest version 16, and is the default of a custom network with `defaults = 2` or 3.
+    /// clips a gradient. That is the default of a custom network with `defaults = 2` or 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adaptive_clip: Option<AdaptiveClip>,
     /// Compact encoding (`compact = { resolution = 4 }`), which sends fewer bits per parameter at the cost of slightly

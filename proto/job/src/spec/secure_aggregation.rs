@@ -27,8 +27,8 @@ pub struct SecureAggregationSpec {
     /// Fraction of the job's agencies that may drop out of a round (delta in the protocol, unrelated to
     /// `privacy.delta`). If this section is present but omits the setting, the default is 0.2, or 0.1 if the protocol
     /// cannot tolerate 0.2 with that many agencies (above about 360 agencies with `corrupt_fraction = 0.2`).
-    /// Statistical analyses and, since manifest version 2, jobs in privacy mode "none" ignore this setting, because
-    /// each of their sums must include every agency.
+    /// Statistical analyses and jobs in privacy mode "none" ignore this setting, because each of their sums must
+    /// include every agency.
     pub dropout_fraction: f64,
     /// Minimum number of agencies that a sum must include before it may be unmasked. The effective minimum is the
     /// larger of this value and the threshold derived from `corrupt_fraction` and `dropout_fraction`. If a private training job

@@ -49,12 +49,12 @@ pub(super) struct LabelFields {
     /// families `trees`, `cox` and `graph` support time-to-event labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     duration: Option<String>,
-    /// A public title for each class, or one that describes a binary label. Two classes may share a title. A model on words
-    /// starts from the titles, or else from the names of the classes. Needs manifest version 17.
+    /// A public title for each class, or one that describes a binary label. Two classes may share a title. A model on
+    /// words starts from the titles, or else from the names of the classes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     titles: Vec<String>,
-    /// Up to 256 targets that one model learns with one clipped gradient and one budget, for the family `mlp` or a head with
-    /// `model.text_features`. Needs manifest version 17.
+    /// Up to 256 targets that one model learns with one clipped gradient and one budget, for the family `mlp` or a head
+    /// with `model.text_features`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     targets: Option<Vec<TargetSpec>>,
 }

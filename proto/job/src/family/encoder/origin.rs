@@ -23,8 +23,7 @@ pub struct Origin {
     pub licence: Option<String>,
     /// Size of the weights file, in bytes.
     pub bytes: u64,
-    /// The model's other files, which a copy of it needs: its configuration, the tokenizer's settings and licences. A
-    /// job is submitted without them if an agency lacks manifest version 15.
+    /// The model's other files, which a copy of it needs: its configuration, the tokenizer's settings and licences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub companions: Vec<PublicFile>,
 }

@@ -30,7 +30,7 @@ pub struct Loss {
     /// The record's loss, a value with one element.
     pub value: Value,
     /// The loss that training minimises in place of `value`, for a network that computes something else in training, as
-    /// with stochastic depth. It needs manifest version 16.
+    /// with stochastic depth.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub training: Option<Value>,
     /// The model's output, which must not depend on a target.

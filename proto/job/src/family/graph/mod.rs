@@ -56,7 +56,7 @@ pub struct Graph {
     /// Pretrained weights, from a public file that every agency holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<GraphBase>,
-    /// The module's own tensors, in a file that travels with the job. Needs manifest version 16.
+    /// The module's own tensors, in a file that travels with the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tensor_file: Option<Box<TensorFile>>,
     /// For time-to-event jobs only: end points of the time intervals, in the unit of the durations. The output is the
@@ -66,7 +66,7 @@ pub struct Graph {
     /// The target of a regression or autoencoder, used instead of a label. The loss is the mean squared error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
-    /// The network's own loss, used instead of a label, `target` or `intervals`. Needs manifest version 15.
+    /// The network's own loss, used instead of a label, `target` or `intervals`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
     /// Records per microbatch. It bounds a node's memory use regardless of the batch size.
@@ -138,7 +138,7 @@ pub enum GraphInitial {
     Normal(f64),
     /// A constant.
     Fill(f64),
-    /// The value of every element, in row-major order. Needs manifest version 15.
+    /// The value of every element, in row-major order.
     Values(Vec<f64>),
 }
 

@@ -59,7 +59,7 @@ pub struct Resolved {
     /// The model's files: `config.json` and the weights.
     pub files: Vec<PublicFile>,
     /// The model's other files, which a copy of it needs: the tokenizer's settings, chat templates, generation settings
-    /// and licences. A job is submitted without them if an agency lacks manifest version 15.
+    /// and licences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub companions: Vec<PublicFile>,
 }

@@ -80,7 +80,7 @@ pub struct MapGroup {
     /// The layer's name in the base model, with `{}` for the block index.
     pub name: String,
     /// The layer's name in the weight files, if transformers renames the layer when it loads them. It identifies the
-    /// layer in every version of transformers. Needs manifest version 16.
+    /// layer in every version of transformers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_name: Option<String>,
     /// The layer gets an adapter if `model.lora.targets` contains any of these values. If this list is empty, the layer

@@ -44,21 +44,20 @@ pub struct Transformers {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageShape>,
     /// With `lora.layers = 0`: the L2 norm to which each record's embedding is scaled before the head reads it. The
-    /// default is 4 if all agencies support manifest version 14, and the job has `defaults = 2` or 3 or sets no clip norm,
-    /// learning rate or optimiser. Otherwise only `normalise` scales embeddings.
+    /// default is 4 if the job has `defaults = 2` or 3 or sets no clip norm, learning rate or optimiser. Otherwise only
+    /// `normalise` scales embeddings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedding_norm: Option<f64>,
     /// How a text's embedding is computed from the encoder's outputs. Pinning sets the way that the base model's files
-    /// state, and otherwise it is the mean. Another way needs manifest version 15.
+    /// state, and otherwise it is the mean.
     #[serde(default, skip_serializing_if = "Pooling::is_mean")]
     pub pooling: Pooling,
     /// Whether all embeddings are scaled to one L2 norm, which is `embedding_norm` or else 4. Pinning sets it if the
-    /// base model's files normalise embeddings. It needs manifest version 15.
+    /// base model's files normalise embeddings.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub normalise: bool,
     /// With `lora.layers = 0`: hashed words and the names of the classes as further features of a text. A job with a
-    /// tokenizer file gets them whenever it gets the default `embedding_norm`, if all agencies support manifest
-    /// version 16.
+    /// tokenizer file gets them whenever it gets the default `embedding_norm`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text_features: Option<TextFeatures>,
     /// The base model's pinned files and architecture. `tributary model pin` writes this section.
@@ -78,7 +77,7 @@ pub struct PinnedBase {
     /// `config.json` and the weights, in safetensors format.
     pub files: Vec<PublicFile>,
     /// The model's other files, which a copy of it needs: the tokenizer's settings, chat templates, generation settings
-    /// and licences. A job is submitted without them if an agency lacks manifest version 15.
+    /// and licences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub companions: Vec<PublicFile>,
     /// The model's type, dimensions and linear layers.

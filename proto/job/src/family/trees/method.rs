@@ -11,14 +11,13 @@ use super::forest::MOMENTUM;
 #[serde(rename_all = "snake_case")]
 pub enum Method {
     /// Each round draws candidate trees with random splits. With differential privacy, all candidates are added to the
-    /// model; in privacy mode `none`, only those with the highest gain are added. Needs manifest version 12.
+    /// model; in privacy mode `none`, only those with the highest gain are added.
     #[default]
     Random,
     /// For jobs with differential privacy: random splits that favour informative columns, with centred sums and
-    /// normalised gradients, which improve the signal-to-noise ratio. Needs manifest version 13.
+    /// normalised gradients, which improve the signal-to-noise ratio.
     Centred,
     /// For privacy mode `none`: each split is chosen from gradient histograms to maximise the gain, as in XGBoost.
-    /// Needs manifest version 13.
     Greedy,
 }
 

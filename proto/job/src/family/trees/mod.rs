@@ -93,7 +93,7 @@ pub struct Trees {
     #[serde(default, skip_serializing_if = "is_default")]
     pub histogram_bins: u32,
     /// With method `greedy`, the number of folds, 2 to 10, in which the order of a column with 16 or more categories is
-    /// cross-fitted; 1 sorts them on all records, which can memorise the labels. The default is 5. Needs manifest version 14.
+    /// cross-fitted; 1 sorts them on all records, which can memorise the labels. The default is 5.
     #[serde(default, skip_serializing_if = "is_default")]
     pub folds: u32,
     /// Maximum number of trees in the model; by default, the number that the job's rounds add. If the job continues

@@ -24,39 +24,37 @@ use crate::serde_defaults::is_default;
 #[serde(default, deny_unknown_fields)]
 pub struct TrainingSpec {
     /// Number of training rounds, each with one secure sum. The default depends on the model, epsilon and the declared
-    /// records. With 0 and an `[evaluation]`, the job only evaluates its initial model, which needs manifest version 14.
+    /// records. With 0 and an `[evaluation]`, the job only evaluates its initial model.
     #[schemars(default = "no_schema_default")]
     pub rounds: u32,
     /// Number of final rounds, included in `rounds`, that recalibrate the model instead of training it. They fit a
     /// scale and a shift of its scores, so that predicted probabilities or values are correct on average, and have the
     /// same privacy cost as other rounds. The default is `rounds / 8`, clamped to between 3 and 12, in a private job
-    /// that has a label and at least 12 rounds, has `defaults = 2` or 3 or omits `privacy.clip_norm`, and
-    /// uses neither fairness attribution nor
-    /// the tree method `random`. Otherwise the default is 0. Needs manifest version 13.
+    /// that has a label and at least 12 rounds, has `defaults = 2` or 3 or omits `privacy.clip_norm`, and uses neither
+    /// fairness attribution nor the tree method `random`. Otherwise the default is 0.
     #[serde(skip_serializing_if = "is_default")]
     #[schemars(default = "no_schema_default")]
     pub calibration_rounds: u32,
     /// Number of rounds, included in `rounds`, that measure what clipping removes from a numeric or count label. They
-    /// precede the calibration rounds, and the result warns if the predictions are not means. Centred trees have as many
-    /// such rounds again, after which they widen their clip. The default is 2 in a private job with at least 16 rounds
-    /// besides the calibration rounds, and 1 with at least 8. Needs manifest version 14.
+    /// precede the calibration rounds, and the result warns if the predictions are not means. Centred trees have as
+    /// many such rounds again, after which they widen their clip. The default is 2 in a private job with at least 16
+    /// rounds besides the calibration rounds, and 1 with at least 8.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tail_rounds: Option<u32>,
-    /// Number of first rounds, included in `rounds`, that measure the mean embedding of a private classifier on a frozen
-    /// encoder or on a column of vectors. Later rounds subtract it before clipping, so that noise harms the model less.
-    /// The default is 4 % of the rounds, in a job that has `defaults = 2` or 3 or sets neither the clip norm nor the optimiser's
-    /// settings, and has at least 12 rounds besides the calibration rounds.
-    /// With early stopping it is less than `evaluation.every`. 0 turns it off. Needs manifest version 14.
+    /// Number of first rounds, included in `rounds`, that measure the mean embedding of a private classifier on a
+    /// frozen encoder or on a column of vectors. Later rounds subtract it before clipping, so that noise harms the
+    /// model less. The default is 4 % of the rounds, in a job that has `defaults = 2` or 3 or sets neither the clip
+    /// norm nor the optimiser's settings, and has at least 12 rounds besides the calibration rounds. With early
+    /// stopping it is less than `evaluation.every`. 0 turns it off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub centring_rounds: Option<u32>,
     /// Whether every training round also counts the usable records, so that the job is held if their total collapses.
     /// It adds at most 2 % to the noise, and has no effect in the modes `none` and `silo`. It is the default if the job
-    /// has at least 20 rounds and omits a derived setting, and all parties support manifest version 16.
+    /// has at least 20 rounds and omits a derived setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recount: Option<bool>,
     /// Whether the row account of a job on texts or pictures counts the files that agencies cannot use. It is the
-    /// default of a private job that omits a derived setting, if all parties support manifest version 16, and of any
-    /// job that needs that version anyway.
+    /// default of a private job that omits a derived setting, and of any other job whose manifest version has this count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_unusable_files: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
@@ -68,25 +66,25 @@ pub struct TrainingSpec {
     /// `learning_rate` to this value. Without a derived default, it equals `learning_rate`.
     pub final_learning_rate: Option<f32>,
     /// For a custom network: the first learning rate of all tensors outside `new_layers`. It falls in proportion to
-    /// `learning_rate`. With `defaults = 3` and Adam, a network with both pretrained and new layers gets at most 0.3 times
-    /// the default rate for random weights, and less if it is deep or has much noise. Needs manifest version 17.
+    /// `learning_rate`. With `defaults = 3` and Adam, a network with both pretrained and new layers gets at most 0.3
+    /// times the default rate for random weights, and less if it is deep or has much noise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pretrained_learning_rate: Option<f32>,
     /// The tensors that keep `learning_rate` beside a `pretrained_learning_rate`, selected as in `personal`. With
-    /// `defaults = 3` and Adam, the default is those that do not start from trained values. Needs manifest version 17.
+    /// `defaults = 3` and Adam, the default is those that do not start from trained values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_layers: Option<Vec<String>>,
     /// Heavy-ball momentum in `[0, 1)`. With Adam, this is the decay rate of the first moment (beta1).
     pub momentum: f32,
     /// Decoupled weight decay (Loshchilov and Hutter 2019): each training round first multiplies all parameters by
-    /// `1 - learning_rate * weight_decay`. A fine-tuned tensor decays towards its base. It has no privacy cost, and does
-    /// not apply to trees. Needs manifest version 15.
+    /// `1 - learning_rate * weight_decay`. A fine-tuned tensor decays towards its base. It has no privacy cost, and
+    /// does not apply to trees.
     #[serde(skip_serializing_if = "is_default")]
     pub weight_decay: f32,
-    /// Soft thresholding, as in regularised dual averaging (Xiao 2010): a parameter stays at its initial value until its steps
-    /// add up to more than this amount, and then moves by the excess. That removes the noise from the weights of rare words at no
-    /// privacy cost. It needs the optimiser `sgd`. The default of a private linear classifier on words is 1.5 times the noise
-    /// that a weight accumulates, and otherwise 0. Needs manifest version 17.
+    /// Soft thresholding, as in regularised dual averaging (Xiao 2010): a parameter stays at its initial value until
+    /// its steps add up to more than this amount, and then moves by the excess. That removes the noise from the weights
+    /// of rare words at no privacy cost. It needs the optimiser `sgd`. The default of a private linear classifier on
+    /// words is 1.5 times the noise that a weight accumulates, and otherwise 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrinkage: Option<f32>,
     /// The server's optimiser. Without a derived default, it is `sgd`.
@@ -101,18 +99,18 @@ pub struct TrainingSpec {
     /// `silo`, optional in mode `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local: Option<LocalSpec>,
-    /// How the agencies' model updates are averaged. `records` needs `local` and mode `none`, without `local.scaffold` or
-    /// adaptive clipping, and is then the default if all agencies support manifest version 15.
+    /// How the agencies' model updates are averaged. `records` needs `local` and mode `none`, without `local.scaffold`
+    /// or adaptive clipping, and is then the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weighting: Option<Weighting>,
-    /// For a language model: an agency that declares more records than this counts only as much as one with this many. It
-    /// draws a correspondingly smaller sample from all of them in each round, and adds the usual noise. The tuning recipe
-    /// sets a default for documents, which a value above every declared count turns off. Needs manifest version 16.
+    /// For a language model: an agency that declares more records than this counts only as much as one with this many.
+    /// It draws a correspondingly smaller sample from all of them in each round, and adds the usual noise. The tuning
+    /// recipe sets a default for documents, which a value above every declared count turns off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_agency_weight: Option<u64>,
-    /// The share of the agencies' total weight that a round needs, from 0 to 1. The aggregator holds the job while less is
-    /// available. An agency's weight is its declared records, up to `max_agency_weight`, or equal for all if model updates are
-    /// averaged equally. The default is two thirds with `defaults = 3`, and otherwise 0. Stating it needs manifest version 17.
+    /// The share of the agencies' total weight that a round needs, from 0 to 1. The aggregator holds the job while less
+    /// is available. An agency's weight is its declared records, up to `max_agency_weight`, or equal for all if model
+    /// updates are averaged equally. The default is two thirds with `defaults = 3`, and otherwise 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_weight_share: Option<f64>,
     /// Personalised tensors, which each agency trains locally and never sends. Select them by name, by layer

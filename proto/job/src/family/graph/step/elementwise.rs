@@ -54,11 +54,11 @@ pub enum Function {
     Pow,
     /// Logical negation: 1 for an input of 0, and 0 otherwise.
     Not,
-    /// 1 for a missing element (NaN), and 0 otherwise. Needs manifest version 15.
+    /// 1 for a missing element (NaN), and 0 otherwise.
     Isnan,
-    /// Rounds down. Needs manifest version 15.
+    /// Rounds down.
     Floor,
-    /// The same value, through which no gradient flows. Needs manifest version 15.
+    /// The same value, through which no gradient flows.
     Detach,
 }
 
@@ -116,8 +116,8 @@ pub struct Dropout {
     pub share: f64,
 }
 
-/// Random numbers, uniform in `[0, 1)`, in training and in evaluation. They are derived from the record and, in training,
-/// the model's parameters. Needs manifest version 15.
+/// Random numbers, uniform in `[0, 1)`, in training and in evaluation. They are derived from the record and, in
+/// training, the model's parameters.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Random {

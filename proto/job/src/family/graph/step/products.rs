@@ -113,7 +113,7 @@ pub struct Recurrent {
     /// Whether the sequence is processed in reverse.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backwards: bool,
-    /// For an LSTM: whether the output is the cell state instead of the hidden state. Needs manifest version 15.
+    /// For an LSTM: whether the output is the cell state instead of the hidden state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cell_state: bool,
 }

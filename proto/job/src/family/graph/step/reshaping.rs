@@ -119,8 +119,8 @@ pub struct Parameter {
     pub weight: String,
 }
 
-/// Selects elements along one dimension, as `torch.gather` does. An index that is not a position in that dimension gives
-/// NaN, so the record is skipped. Needs manifest version 15.
+/// Selects elements along one dimension, as `torch.gather` does. An index that is not a position in that dimension
+/// gives NaN, so the record is skipped.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Gather {
@@ -132,8 +132,7 @@ pub struct Gather {
     pub index: Value,
 }
 
-/// The positions that sort a value along one dimension, ascending. Equal elements keep their order. Needs manifest
-/// version 15.
+/// The positions that sort a value along one dimension, ascending. Equal elements keep their order.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Argsort {
