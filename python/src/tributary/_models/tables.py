@@ -86,7 +86,7 @@ def with_names(description: Mapping[str, Any], table: Table, layouts: Sequence[S
         if len(own) == 1:
             return {own[0]: table}
     is_wide = "text" in data or any(feature["kind"] in ("vector", "array", "words") for feature in data.get("features", []))
-    is_series = library_of(table) in ("pandas", "polars") and not hasattr(table, "columns")
+    is_series = library_of(table) in ("pandas", "polars") and not hasattr(type(table), "columns")
     if is_wide and len(own) == 1 and (is_series or not has_names(table)):
         return {own[0]: list(table)}
     if has_names(table):
