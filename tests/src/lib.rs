@@ -43,6 +43,12 @@ pub fn root() -> PathBuf {
     crate_folder.parent().expect("the crate lies in the repository").to_owned()
 }
 
+/// Whether this is a slow part of `cargo xtask test --all`, in which the tests under `repeats` in `suites.toml` try
+/// more cases.
+pub fn tries_all_cases() -> bool {
+    std::env::var_os("TRIBUTARY_ALL").is_some()
+}
+
 /// Polls until the closure returns `Ok`, and returns that value. An `Err` from the closure describes what it observed,
 /// and the last one appears in the panic message.
 ///
@@ -56,6 +62,7 @@ pub fn eventually<T, E: std::fmt::Display>(
 ) -> T {
     let deadline = Instant::now() + within;
     loop {
+        let start = Instant::now();
         match poll() {
             Ok(found) => return found,
             Err(state) => assert!(
@@ -63,7 +70,9 @@ pub fn eventually<T, E: std::fmt::Display>(
                 "timed out waiting until {what}; last state: {state}"
             ),
         }
-        std::thread::sleep(Duration::from_millis(50));
+        // Most polls start a process, which competes with the daemons. A slow poll indicates a busy machine.
+        let pause = 2 * start.elapsed();
+        std::thread::sleep(pause.clamp(Duration::from_millis(50), Duration::from_millis(300)));
     }
 }
 

@@ -23,7 +23,8 @@ pub fn interpreter() -> Option<PathBuf> {
     interpreter_or_skip(&crate::root()).unwrap()
 }
 
-/// Runs files of `python/tests` on the package's sources and this build's programs.
+/// Runs files of `python/tests`, or single tests named `module.Class.test`, on the package's sources and this build's
+/// programs.
 ///
 /// # Panics
 /// If a test fails.

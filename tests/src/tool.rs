@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// Finds a program on the `PATH` or, in a full test run, among those that `cargo xtask test --all` has installed.
 pub fn find(name: &str) -> Option<PathBuf> {
-    search(name, env::var_os("TRIBUTARY_ALL").is_some())
+    search(name, crate::tries_all_cases())
 }
 
 /// Finds a program on the `PATH`, or among those that `.ci/run` installs.

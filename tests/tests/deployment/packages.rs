@@ -55,15 +55,11 @@ pub(super) fn built_packages(out: &Path, extension: &str) -> Vec<PathBuf> {
     files.filter(|path| path.extension().is_some_and(|e| e == extension)).collect()
 }
 
-#[test]
-fn installed_wheel_runs_the_demo_and_reads_its_results() {
-    if !has_tool("python3", &["-m", "pip", "--version"]) {
-        return;
-    }
-    let folder = tempfile::tempdir().unwrap();
+/// Builds the wheel and installs it in a new environment below `folder`. Returns the folder of its programs.
+fn install_wheel(folder: &Path) -> PathBuf {
     let tributary = binaries::path(Program::Tributary);
     std::thread::scope(|scope| {
-        let packing = scope.spawn(|| package("--wheel", folder.path()));
+        let packing = scope.spawn(|| package("--wheel", folder));
         while !packing.is_finished() {
             assert!(
                 tributary.is_file(),
@@ -72,16 +68,23 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
             std::thread::sleep(Duration::from_millis(5));
         }
     });
-    let [wheel] = &built_packages(folder.path(), "whl")[..] else {
-        panic!("expected exactly one wheel")
-    };
+    let [wheel] = &built_packages(folder, "whl")[..] else { panic!("expected exactly one wheel") };
     let name = wheel.file_name().unwrap().to_str().unwrap();
     assert!(name.starts_with("tributary_federated-") && name.contains("-py3-none-"), "{name}");
 
-    let venv_dir = folder.path().join("venv");
+    let venv_dir = folder.join("venv");
     let mut install = python::environment(&venv_dir).unwrap();
     call_within(install.args(["--no-index", "--no-deps"]).arg(wheel), TIMEOUT).ok();
-    let bin = venv_dir.join("bin");
+    venv_dir.join("bin")
+}
+
+#[test]
+fn the_wheel_installs_its_programs_and_their_notices() {
+    if !has_tool("python3", &["-m", "pip", "--version"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let bin = install_wheel(folder.path());
     assert_programs_are_installed(&bin);
     let mut module = Command::new(bin.join("python3"));
     let mistyped_command = call_within(module.args(["-m", "tributary", "swep"]), TIMEOUT);
@@ -91,7 +94,16 @@ fn installed_wheel_runs_the_demo_and_reads_its_results() {
         "{}",
         mistyped_command.stderr
     );
+}
 
+#[test]
+#[ignore = "slow: runs the demo with ten agencies and their baselines"]
+fn installed_wheel_runs_the_demo_and_reads_its_results() {
+    if !has_tool("python3", &["-m", "pip", "--version"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let bin = install_wheel(folder.path());
     let out = run_demo(&bin, folder.path());
 
     let Some(python_with_pandas) = python::interpreter() else {
@@ -141,8 +153,6 @@ pub(super) fn assert_programs_are_installed(bin: &Path) {
 pub(super) fn run_demo(bin: &Path, folder: &Path) -> PathBuf {
     let mut demo = Command::new(bin.join("tributary"));
     demo.current_dir(folder).args(["demo", "--rounds", "4", "--out", "demo"]);
-    // Baselines for ten agencies are computed only under `cargo xtask test --all`; `demo.rs` covers those for five.
-    demo.args(std::env::var_os("TRIBUTARY_ALL").is_none().then_some("--no-comparisons"));
     let stdout = call_within(&mut demo, TIMEOUT).ok();
     let out = folder.join("demo");
     assert!(stdout.contains("report.html") && out.join("report.html").is_file(), "{stdout}");
@@ -164,7 +174,7 @@ pub(super) fn unpack_debian_packages(folder: &Path) -> [PathBuf; 2] {
 }
 
 #[test]
-fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
+fn debian_packages_hold_their_own_programs_and_documents() {
     if !has_tool("dpkg-deb", &["--version"]) {
         return;
     }
@@ -187,7 +197,16 @@ fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
         grep.status().unwrap().success()
     });
     assert_eq!(has_aggregator_code, [false, true]);
+}
 
+#[test]
+#[ignore = "slow: follows the operators' guides, and installs the packages three times"]
+fn debian_packages_follow_the_guides_and_keep_state_on_removal() {
+    if !has_tool("dpkg-deb", &["--version"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let roots = unpack_debian_packages(folder.path());
     let work_dir = tempfile::tempdir().unwrap();
     let port = tributary_launcher::free_address().unwrap().port();
     let mut guides = Command::new(tributary_tests::root().join("tests/guides/unpacked.sh"));

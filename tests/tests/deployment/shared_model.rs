@@ -66,6 +66,7 @@ fn read_tensor(folder: &Path, name: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow: builds both Debian packages and tunes two stages"]
 fn three_agencies_get_a_merged_model_from_twenty_commands() {
     let Some(parties) = follow_guide(&[]) else {
         return;

@@ -150,6 +150,7 @@ tributary node study list --data-dir usda --all --json
 "#;
 
 #[test]
+#[ignore = "slow: follows two guides at five agencies"]
 fn a_project_is_made_joined_used_and_closed() {
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("start/first-federation.md"));
     let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
@@ -208,6 +209,7 @@ done
 "#;
 
 #[test]
+#[ignore = "slow: repeats the tutorial in other file formats"]
 fn five_agencies_with_five_file_formats_train_and_answer_queries() {
     let Some(python) = python::interpreter() else { return };
     let folder = python.parent().filter(|folder| folder.is_dir());

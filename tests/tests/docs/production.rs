@@ -45,6 +45,7 @@ fn predictions(output: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow: trains two versions at real nodes"]
 fn a_batch_changes_only_by_a_promotion_a_rollback_or_a_recall() {
     let (dir, guide) = (tempfile::tempdir().unwrap(), page("train/production.md"));
     let set_up =

@@ -7,6 +7,7 @@ use std::fs;
 use super::guide::{assert_shown_output, chapter, page, run_script, script};
 
 #[test]
+#[ignore = "slow: fits every family on 20,000 rows"]
 fn guide_commands_fit_a_model_of_every_regression_family() {
     let dir = tempfile::tempdir().unwrap();
     let guide = page("analyse/regression.md") + &page("analyse/cohort.md");

@@ -11,6 +11,7 @@ const CHECKS: [(&str, &str); 2] =
     [("## Train version 2", "check_spent_period"), ("## A patient withdraws", "check_version_2")];
 
 #[test]
+#[ignore = "slow: trains two versions at real nodes"]
 fn a_spent_federation_trains_and_compares_version_2() {
     let (dir, guide) = (tempfile::tempdir().unwrap(), page("train/second-year.md"));
     let steps = script(guide.split_once("## Compare the versions").unwrap().0);

@@ -22,6 +22,7 @@ fn column((header, rows): &(Vec<String>, Vec<Vec<String>>), name: &str) -> Vec<f
 }
 
 #[test]
+#[ignore = "slow: trains until the model is accurate"]
 fn an_agency_learns_the_tasks_that_only_others_have_labelled() {
     let Some(python) = python::interpreter() else { return };
     let dir = tempfile::tempdir().unwrap();

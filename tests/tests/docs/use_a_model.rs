@@ -191,6 +191,7 @@ fn an_agency_predicts_through_its_mapping() {
 }
 
 #[test]
+#[ignore = "slow: trains a shared model and personalises it"]
 fn predictions_and_comparisons_use_the_agencys_personalised_tensors() {
     let agency = agency_with_mapping(|job| {
         format!(
@@ -236,6 +237,7 @@ fn predictions_and_comparisons_use_the_agencys_personalised_tensors() {
 }
 
 #[test]
+#[ignore = "slow: tunes, adapts and merges a language model"]
 fn an_agency_generates_adapts_and_merges_with_the_files_of_its_node() {
     if !trainer_is_built() {
         return;

@@ -92,6 +92,7 @@ fn whole_cohort_attempt_narrows_a_count_interval_at_equal_cost() {
 }
 
 #[test]
+#[ignore = "slow: calibrates many plans and recomputes them in Python"]
 fn a_default_job_has_at_least_15_percent_less_noise_at_the_same_epsilon() {
     // Trees are the default. The noise reduction is smaller for the neural network, because ten spare attempts are a
     // smaller share of its 350 rounds.

@@ -1,7 +1,6 @@
 //! Runs the Python package's tests and the example notebook against this test run's `simulate`.
 //!
-//! By default, notebook cells run sequentially in plain Python. With `TRIBUTARY_ALL` they run in a Jupyter kernel,
-//! with all their rounds and seeds.
+//! Where a file of tests is slow, a regular test runs a few of its cases by name.
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
@@ -17,19 +16,25 @@ use tributary_tests::{python, root};
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
+#[ignore = "slow: tries every verb on every kind of model"]
 fn every_verb_works_or_refuses_by_name_for_models_of_tables() {
     run_python_tests(&["scientific/test_model_verbs.py"]);
 }
 
 #[test]
 fn python_runs_simulations_and_sweeps() {
-    let scripts = [
+    run_python_tests(&[
         "test_run.py",
-        "test_sweep.py",
-        "test_predictions.py",
-        "test_fitting.py",
-        "scientific/test_coding.py",
-    ];
+        "test_sweep.Sweeps.test_each_run_is_a_line_and_means_have_intervals",
+        "test_fitting.Fitting.test_the_guide_prints_the_output_it_shows",
+    ]);
+}
+
+#[test]
+#[ignore = "slow: runs many simulations"]
+fn python_fits_predicts_and_sweeps_with_all_options() {
+    let scripts =
+        ["test_sweep.py", "test_predictions.py", "test_fitting.py", "scientific/test_coding.py"];
     run_python_tests(&scripts);
 }
 
@@ -41,6 +46,12 @@ fn shap_explains_released_trees() {
 
 #[test]
 fn fit_takes_the_tables_of_other_libraries() {
+    run_python_tests(&["test_frames.Tables.test_every_kind_of_table_gives_the_same_model"]);
+}
+
+#[test]
+#[ignore = "slow: fits a model for each kind of column"]
+fn fit_keeps_the_meaning_of_every_kind_of_column() {
     run_python_tests(&["test_frames.py"]);
 }
 
@@ -50,19 +61,27 @@ fn arrays_are_read_as_numpy_and_arrow_wrote_them() {
 }
 
 #[test]
+#[ignore = "slow: compares many files with pandas"]
 fn archives_workbooks_and_fixed_width_text_are_read_as_by_pandas() {
     run_python_tests(&["test_files.py"]);
 }
 
 #[test]
+#[ignore = "slow: compares many files with pyreadstat"]
 fn files_of_sas_stata_and_spss_are_converted_as_pyreadstat_reads_them() {
     run_python_tests(&["test_convert.py"]);
 }
 
 #[test]
 fn documents_are_converted_to_the_text_that_their_readers_see() {
-    run_python_tests(&["conversion/test_readers.py", "conversion/test_layout.py"]);
-    run_python_tests(&["conversion/test_numbers.py", "conversion/test_folders.py"]);
+    run_python_tests(&["conversion/test_readers.py"]);
+}
+
+#[test]
+#[ignore = "slow: converts many documents and folders"]
+fn conversion_keeps_layouts_and_numbers_and_follows_a_folder() {
+    run_python_tests(&["conversion/test_layout.py", "conversion/test_numbers.py"]);
+    run_python_tests(&["conversion/test_folders.py"]);
 }
 
 #[test]
@@ -73,6 +92,7 @@ fn documents_that_libreoffice_saves_keep_their_numbers() {
 
 /// A sample of `benchmarks/public_tables`, which fails if it misses a target.
 #[test]
+#[ignore = "slow: analyses 16 tables"]
 fn statistics_of_public_tables_are_those_of_pandas_and_statsmodels() {
     let Some(python) = python::interpreter() else { return };
     let simulate = binaries::path(Program::Simulate);
@@ -82,11 +102,20 @@ fn statistics_of_public_tables_are_those_of_pandas_and_statsmodels() {
 }
 
 #[test]
+#[ignore = "slow: tunes regressions in scikit-learn"]
 fn training_alone_matches_the_tuned_regression_of_scikit_learn() {
     run_python_tests(&["scientific/test_alone.py"]);
 }
 
 #[test]
+fn an_estimator_is_fitted_in_a_pipeline() {
+    run_python_tests(&[
+        "test_estimators.Estimators.test_sites_and_persons_reach_the_job_through_a_pipeline",
+    ]);
+}
+
+#[test]
+#[ignore = "slow: scikit-learn's checks fit many models"]
 fn estimators_conform_to_the_scikit_learn_api() {
     run_python_tests(&["test_estimators.py"]);
 }
@@ -100,6 +129,7 @@ fn dask_cluster_trains_the_same_model_as_one_machine() {
 }
 
 #[test]
+#[ignore = "slow: runs many simulations"]
 fn the_example_notebook_runs() {
     run_python_tests(&["test_notebook.py"]);
 }

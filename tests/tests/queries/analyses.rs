@@ -173,5 +173,7 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
 
     derived_variables_and_overlap_weights_run_at_the_nodes(&federation);
     rehearsal::local_files_with_the_cards_give_the_same_plans(&federation);
-    rehearsal::a_script_for_synthetic_tables_runs_unchanged(&federation);
+    if tributary_tests::tries_all_cases() {
+        rehearsal::a_script_for_synthetic_tables_runs_unchanged(&federation);
+    }
 }

@@ -96,10 +96,13 @@ fn published_dataset_card_is_found_in_the_catalogue() {
     let data = federation.root().join("data.json");
     let export = ["catalogue", "export", "--format", "dcat-us", "--out", data.to_str().unwrap()];
     assert!(aggregator.call(&export).ok().contains("no dataset card: south/toy, west/toy"));
-    assert_valid_dcat(&data);
     let croissant = federation.root().join("croissant.json");
     fs::write(&croissant, show("north/toy", "croissant").ok()).unwrap();
-    assert_valid_croissant(&croissant);
+    // The validators take longer than the rest of this test.
+    if tributary_tests::tries_all_cases() {
+        assert_valid_dcat(&data);
+        assert_valid_croissant(&croissant);
+    }
 
     // A withdrawn card disappears.
     card(&["--withdraw"]).ok();

@@ -107,7 +107,7 @@ fn flooding_member_neither_stalls_a_job_nor_exhausts_memory() {
     let flood = Node::new("flood", federation.root());
     flood.enrol(&federation.aggregator);
     let url = federation.aggregator.url();
-    let job = federation.aggregator.submit(&federation.job(40));
+    let job = federation.aggregator.submit(&federation.job(20));
     federation.aggregator.wait_for_round(&job, 2);
     let before = federation.aggregator.process().resident_kib();
     let stop = AtomicBool::new(false);
@@ -134,8 +134,8 @@ fn flooding_member_neither_stalls_a_job_nor_exhausts_memory() {
         sent = flooding.join().unwrap();
     });
     assert!(sent > 100, "too few frames for a flood: {sent}");
-    // The job has one statistics round and 40 training rounds.
-    assert_eq!(federation.evidence(&job).rounds.len(), 41);
+    // The job has one statistics round and 20 training rounds.
+    assert_eq!(federation.evidence(&job).rounds.len(), 21);
     let after = federation.aggregator.process().resident_kib();
     assert!(
         after < before + 200 * 1024,

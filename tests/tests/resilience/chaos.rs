@@ -41,6 +41,7 @@ fn repeated_kills_lose_no_round_and_keep_budget_charges_correct() {
 }
 
 #[test]
+#[ignore = "slow: takes a federation through 13 random events"]
 fn queries_are_answered_throughout_a_federations_life() {
     let summary = run_chaos(&["--steps", "13", "--seed", "1"]);
     assert!(summary["steps"] == 13 && summary["violation"].is_null(), "{summary}");
@@ -53,6 +54,7 @@ fn queries_are_answered_throughout_a_federations_life() {
 }
 
 #[test]
+#[ignore = "slow: restores both daemons during a long job"]
 fn a_job_finishes_despite_maintenance() {
     let summary = run_chaos(&["--jobs", "1", "--seed", "6"]);
     assert_eq!(summary["passed"], 1, "{summary}");
@@ -62,6 +64,7 @@ fn a_job_finishes_despite_maintenance() {
 }
 
 #[test]
+#[ignore = "slow: trains a long job on changing tables"]
 fn a_job_learns_from_tables_that_keep_changing() {
     let summary = run_chaos(&["--refreshes", "1", "--seed", "1"]);
     assert_eq!(summary["passed"], 1, "{summary}");

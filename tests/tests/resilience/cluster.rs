@@ -98,6 +98,7 @@ impl TestCluster {
 }
 
 #[test]
+#[ignore = "slow: hands jobs over between several processes"]
 fn jobs_are_spread_handed_over_and_taken_from_a_process_that_is_frozen() {
     let Some(mut cluster) = TestCluster::start() else { return };
     let (first_job, second_job) =

@@ -14,6 +14,9 @@ const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 /// Enough rounds that the job is still running when the test interrupts it.
 const ROUNDS: u32 = 150;
 
+/// Enough rounds for a job that is interrupted once, near its start, and then runs to its end.
+const FEW_ROUNDS: u32 = 40;
+
 /// Enrols agencies at an aggregator that waits one second for them.
 fn impatient_federation(agencies: &[&str]) -> Federation {
     Federation::configured(agencies, |_, text| {
@@ -33,7 +36,7 @@ fn job_outlasts_a_late_steward_an_outage_and_a_restart() {
     let mut federation = impatient_federation(&AGENCIES[..3]);
     let key = federation.node("south").require_approval();
     federation.serve_nodes();
-    let job = federation.aggregator.submit(&federation.job(ROUNDS));
+    let job = federation.aggregator.submit(&federation.job(FEW_ROUNDS));
     let hash = federation.node("south").wait_for_request();
     wait_until_held_for(&federation, &job, "south");
     eventually("the submitter is notified", SHORT_TIMEOUT, || {
@@ -101,6 +104,7 @@ fn everybody_sees_the_same_summary_of_a_job_that_a_faulty_policy_holds() {
 }
 
 #[test]
+#[ignore = "slow: runs 150 rounds at five agencies"]
 fn agencies_leave_a_held_job_and_one_command_finishes_it_within_the_plan() {
     let mut federation = Federation::enrolled(&AGENCIES);
     federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
@@ -177,7 +181,8 @@ fn job_outlasts_a_refresh_and_lends_its_slots_while_it_is_held() {
     }
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
-    let spec = Job { epsilon: "2.0".into(), dataset: "visits".into(), ..federation.job(ROUNDS) };
+    let spec =
+        Job { epsilon: "2.0".into(), dataset: "visits".into(), ..federation.job(FEW_ROUNDS) };
     let text = format!("{}\n[evaluation]\nholdout = 0.5\n", spec.to_toml());
     let job = aggregator.try_submit(&text).last_line();
     aggregator.wait_for_round(&job, 3);

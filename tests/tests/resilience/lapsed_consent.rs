@@ -39,6 +39,7 @@ fn approve(node: &Node, hash: &str) {
 }
 
 #[test]
+#[ignore = "slow: runs 150 rounds"]
 fn job_outlasts_a_revoked_study_a_departed_researcher_and_its_own_revocation() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let [card, file] = ["card.toml", "job.toml"].map(|name| federation.root().join(name));

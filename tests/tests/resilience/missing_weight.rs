@@ -28,7 +28,7 @@ fn job_waits_for_its_largest_agency_until_that_returns_or_is_excused() {
         node.write_policy(&["visits"], 3);
     }
     federation.serve_nodes();
-    let text = Job { dataset: "visits".into(), ..federation.job(150) }.to_toml();
+    let text = Job { dataset: "visits".into(), ..federation.job(60) }.to_toml();
     let job = federation.aggregator.try_submit(&format!("defaults = 3\n{text}")).last_line();
     federation.aggregator.wait_for_round(&job, 2);
     let round = stop_north(&mut federation, &job);

@@ -182,6 +182,7 @@ fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
 }
 
 #[test]
+#[ignore = "slow: archives jobs and restores a backup"]
 fn archives_keep_lineage_and_a_restore_reports_dropped_audit_events() {
     let mut federation = Federation::start(&AGENCIES);
     let (aggregator, root) = (&federation.aggregator, federation.root().to_owned());
@@ -307,7 +308,7 @@ fn a_process_whose_settings_differ_from_its_cluster_is_refused() {
     try_with("= 30", "= 31", "check-config").refused(&expected_words);
     // The next check is slow: `serve` first waits for the other process's lease to expire, in case that process was
     // killed.
-    if std::env::var_os("TRIBUTARY_ALL").is_some() {
+    if tributary_tests::tries_all_cases() {
         try_with("= 30", "= 31", "serve").refused(&expected_words);
     }
     federation.stop().unwrap();

@@ -15,6 +15,7 @@ fn features_are_computed_once_and_last_as_long_as_their_records() {
 }
 
 #[test]
+#[ignore = "slow: repeats a job under each fault"]
 fn a_kill_a_full_disk_or_a_deleted_store_does_not_change_the_model() {
     run_class("Faults");
 }

@@ -171,6 +171,7 @@ fn agencies_evaluate_a_base_its_tuned_model_and_a_classifier() {
 }
 
 #[test]
+#[ignore = "slow: runs several jobs"]
 fn results_warn_of_a_reused_job_without_revealing_a_change() {
     let federation = federation(false, "So.");
     let root = federation.root();

@@ -114,6 +114,7 @@ fn tensors_reach_the_nodes_the_release_and_later_stages() {
 }
 
 #[test]
+#[ignore = "slow: trains several stages"]
 fn a_checkpoint_of_an_archived_model_is_a_stage_under_any_origin() {
     if !trainer_is_built() {
         return;

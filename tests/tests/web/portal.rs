@@ -12,6 +12,7 @@ use tributary_tests::binaries::{self, Program};
 use super::walk;
 
 #[test]
+#[ignore = "slow: needs Chromium and trains on the flights data"]
 fn a_request_is_approved_and_answered_in_a_browser() {
     walk_through_showcase("web/request.py");
 }

@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const LOCK: &str = "package-lock.json";
 
 #[test]
+#[ignore = "slow: installs an identity provider with npm"]
 fn people_sign_in_by_a_real_provider_for_pages_and_commands() {
     let Some(python) = tool::find("python3") else { return };
     run_sign_in_script(&python, &[]);
