@@ -6,6 +6,10 @@ on:
   push:
     branches: [main]
   workflow_call:
+    inputs:
+      image:
+        description: An image with another version of Rust than the tested one
+        type: string
 
 permissions:
   contents: read
@@ -13,9 +17,10 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # As root on Debian, the run installs the databases, the browser and the other programs that tests start.
+    # As root on Debian, the run installs the databases and the other programs that tests start.
     container:
-      image: rust:bookworm
+      # The tested version, which Cargo.toml names too. Each new version has new lints, and warnings fail the suite.
+      image: ${{ inputs.image || 'rust:1.95.0-bookworm' }}
       # Tests wait for orphaned processes to disappear, which needs an init process.
       options: --init
       volumes:
@@ -32,4 +37,8 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends python3-pip python3-venv
       - run: rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: tests
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run

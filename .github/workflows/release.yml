@@ -14,13 +14,23 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  advisories:
+    uses: ./.github/workflows/advisories.yml
+
   package:
     runs-on: ubuntu-24.04
+    env:
+      RUSTUP_TOOLCHAIN: 1.95.0
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup update stable
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --no-self-update
+      - uses: Swatinem/rust-cache@v2
+        with:
+          # Only the downloaded crates are cached, so that a release contains nothing that another run has compiled.
+          cache-targets: false
+          cache-bin: false
       - name: Check that the tag names the workspace's version
         if: github.ref_type == 'tag'
         run: test "v$(cargo xtask --version | awk '{print $NF}')" = "$GITHUB_REF_NAME"
@@ -49,7 +59,7 @@ jobs:
 
   draft:
     if: github.ref_type == 'tag'
-    needs: [test, package]
+    needs: [test, advisories, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -65,7 +75,7 @@ jobs:
   pypi:
     # A maintainer sets this variable after registering the workflow as a trusted publisher.
     if: github.ref_type == 'tag' && vars.PYPI_TRUSTED_PUBLISHER == 'true'
-    needs: [test, package]
+    needs: [test, advisories, package]
     runs-on: ubuntu-24.04
     environment: pypi
     permissions:
@@ -78,7 +88,7 @@ jobs:
       - uses: pypa/gh-action-pypi-publish@release/v1
 
   images:
-    needs: [test, package]
+    needs: [test, advisories, package]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

@@ -1,4 +1,5 @@
-# Checks the dependencies' advisories and licences, and runs the parts of `cargo xtask test --all` that CI leaves out.
+# Checks the dependencies' advisories, tries the newest Rust, and runs the parts of
+# `cargo xtask test --all` that CI leaves out.
 name: weekly
 
 on:
@@ -11,14 +12,12 @@ permissions:
 
 jobs:
   advisories:
-    runs-on: ubuntu-24.04
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: rustup update stable
-      - run: cargo install --locked cargo-deny
-      - run: cargo deny --locked check
+    uses: ./.github/workflows/advisories.yml
+
+  newest-compiler:
+    uses: ./.github/workflows/ci.yml
+    with:
+      image: rust:bookworm
 
   part:
     # Each part has its own runner, because they do not fit one runner's disk together.
@@ -44,7 +43,7 @@ jobs:
     runs-on: ubuntu-24.04
     # As root on Debian, `cargo xtask test` installs the databases, the browser and the other programs that tests start.
     container:
-      image: rust:bookworm
+      image: rust:1.95.0-bookworm
       # Benchmarks create network namespaces, which Docker's default profile denies.
       options: --init --privileged
       volumes:
@@ -63,6 +62,11 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends iproute2 python3-pip python3-venv
       - run: rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
+      - uses: Swatinem/rust-cache@v2
+        with:
+          # The parts start from the dependencies that ci.yml has compiled.
+          shared-key: tests
+          save-if: false
       - run: cargo xtask test --part "$PART"
         env:
           PART: ${{ matrix.part }}

@@ -60,7 +60,7 @@ extra:
       - proto/secagg/PROTOCOL.md
       - CHANGELOG.md
       - changelogs/*
-    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, developers/*, benchmarks/*, tests/*]
+    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, SECURITY.md, developers/*, benchmarks/*, tests/*]
   # Markdown files that are test data.
   not_pages: ["*/tests/*/model-card.md"]
   # The packages whose exported names form the Python API reference.

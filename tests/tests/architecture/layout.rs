@@ -15,12 +15,12 @@ const ROOT_FOLDERS: &str = "agency-node aggregator benchmarks changelogs cli com
 
 /// The files of the root, apart from hidden ones.
 const ROOT_FILES: &str = "ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Cargo.lock Cargo.toml LICENSE README.md \
-                          clippy.toml deny.toml pyproject.toml rustfmt.toml";
+                          SECURITY.md clippy.toml deny.toml pyproject.toml rustfmt.toml";
 
 /// Folders that may exceed `MAX_ENTRIES`, with the reason.
 const LONG_FOLDERS: [(&str, &str); 6] = [
     ("", "its entries are listed above"),
-    ("agency-node/node/migrations", "a numbered sequence"),
+    ("agency-node/node-daemon/migrations", "a numbered sequence"),
     ("aggregator/store/migrations", "a numbered sequence"),
     ("proto/secagg/src", "the protocol stays in the form in which it was reviewed"),
     ("proto/secagg/tests", "the protocol stays in the form in which it was reviewed"),

@@ -9,6 +9,7 @@ use super::compile::{Compiler, Packages};
 use super::python;
 use super::timings::Timings;
 use crate::docs::SiteTools;
+use crate::setup::apt;
 use crate::support::command::{cargo, describe};
 use crate::support::repo::Repo;
 use crate::support::{interrupt, ui};
@@ -74,13 +75,13 @@ fn other_lints(repo: &Repo) -> Result<Vec<Step>> {
     let site = SiteTools::install(repo)?;
     steps.push(Step { title: "documentation site", command: site.build_command() });
     steps.push(Step { title: "documentation site tests", command: site.test_command() });
-    if is_installed(repo, "deny") {
-        steps.push(Step {
-            title: "licences and advisories",
-            command: cargo(repo, ["deny", "check"]),
-        });
+    if let Some(program) = apt::install_dependency_linter(repo.root()) {
+        // The advisories change without a commit, so a workflow of their own checks them.
+        let mut command = Command::new(program);
+        command.args(["--locked", "check", "licenses", "bans", "sources"]).current_dir(repo.root());
+        steps.push(Step { title: "licences and bans", command });
     } else {
-        ui::heading("licences and advisories: skipped (cargo-deny is not installed)");
+        ui::heading("licences and bans: skipped (install micromamba or cargo-deny)");
     }
     Ok(steps)
 }

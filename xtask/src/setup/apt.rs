@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -99,6 +99,18 @@ pub fn install_workflow_linter(root: &Path) {
         "--version",
         &["actionlint"],
     );
+}
+
+/// Installs cargo-deny, which checks the dependencies, into `target/tools/bin`. Returns the program, if there is one.
+pub fn install_dependency_linter(root: &Path) -> Option<PathBuf> {
+    const TOOL: &str = "cargo-deny";
+    let tools = root.join("target").join("tools");
+    install_from_conda(&tools, TOOL, "--version", &[TOOL]);
+    let installed = tools.join("bin").join(TOOL);
+    if installed.exists() {
+        return Some(installed);
+    }
+    runs(TOOL, &["--version"]).then(|| PathBuf::from(TOOL))
 }
 
 /// Installs SeaweedFS, a server that speaks S3, into `target/tools/bin`.
