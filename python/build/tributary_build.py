@@ -23,6 +23,7 @@ from typing import Mapping, Optional
 
 import maturin
 import tributary_notices
+import tributary_page
 from maturin import get_requires_for_build_sdist, get_requires_for_build_wheel
 
 __all__ = [
@@ -36,6 +37,8 @@ __all__ = [
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPTS = ROOT / "target" / "wheel.data" / "scripts"
 NOTICES = ROOT / "target" / "THIRD-PARTY-NOTICES"
+PAGE = ROOT / "target" / "README.md"
+REPOSITORY = tributary_page.find_repository(ROOT)
 ALIAS = "tributary-alias"
 OTHER_NAMES = ["simulate", "agency-node", "aggregator"]
 TRAINER = "tributary-trainer"
@@ -56,6 +59,9 @@ def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: S
     """Name, version and requirements, without building anything."""
     create_named_files()
     name: str = maturin.prepare_metadata_for_build_wheel(metadata_directory, config_settings)
+    if REPOSITORY:
+        metadata = Path(metadata_directory, name, "METADATA")
+        metadata.write_bytes(tributary_page.add_urls(metadata.read_bytes(), REPOSITORY))
     return name
 
 
@@ -84,7 +90,7 @@ def build_wheel(
     if not os.access(wrapper, os.X_OK):
         # A source distribution stores no file as executable, and cargo starts the compiler through this one.
         wrapper.chmod(0o755)
-    has_trainer = provide_libtorch()
+    has_trainer = provide_libtorch(profile)
     keep_programs_in_place()
     create_named_files()
     # Another build of the same checkout must not change the programs while they are packed.
@@ -92,19 +98,23 @@ def build_wheel(
         fcntl.flock(lock, fcntl.LOCK_EX)
         lay_scripts(profile, has_trainer)
         name: str = maturin.build_wheel(wheel_directory, config_settings, metadata_directory)
+    if REPOSITORY:
+        tributary_page.add_urls_to_wheel(Path(wheel_directory, name), REPOSITORY)
     return name
 
 
 def create_named_files() -> None:
-    """Creates what pyproject.toml names in `target`: the folder `data`, and the dependencies' licence notices."""
+    """Creates what pyproject.toml names in `target`: the folder `data`, the package's page and the licence notices."""
     SCRIPTS.mkdir(parents=True, exist_ok=True)
-    # Another build of the same checkout may be packing the file.
-    partial = NOTICES.with_suffix(f".{os.getpid()}")
-    partial.write_text(tributary_notices.render(), encoding="utf-8")
-    partial.replace(NOTICES)
+    page = tributary_page.render((ROOT / "README.md").read_text(encoding="utf-8"), REPOSITORY)
+    for path, text in [(PAGE, page), (NOTICES, tributary_notices.render())]:
+        # Another build of the same checkout may be packing the file.
+        partial = path.with_suffix(f".{os.getpid()}")
+        partial.write_text(text, encoding="utf-8")
+        partial.replace(path)
 
 
-def provide_libtorch() -> bool:
+def provide_libtorch(profile: str) -> bool:
     """Downloads libtorch unless it is there, and returns whether the trainer is to be built."""
     if os.environ.get("TRIBUTARY_NO_TRAINER"):
         return False
@@ -113,7 +123,8 @@ def provide_libtorch() -> bool:
     if platform.machine() != "x86_64" and not os.environ.get("LIBTORCH"):
         print(f"building the package without {TRAINER}, which needs LIBTORCH on this processor", file=sys.stderr)
         return False
-    command = ["cargo", "run", "--locked", "--package", "xtask", "--", "setup", "--libtorch-only"]
+    # In the programs' profile, xtask shares their compiled dependencies.
+    command = ["cargo", "run", "--locked", "--profile", profile, "--package", "xtask", "--", "setup", "--libtorch-only"]
     # The set-up starts `python3 -m pip`, and only this interpreter is certain to have pip.
     path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
     if subprocess.run(command, cwd=ROOT, env={**os.environ, "PATH": path}, check=False).returncode != 0:
