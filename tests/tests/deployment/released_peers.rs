@@ -1,4 +1,4 @@
-//! Runs federations in which a node, the aggregator or a client is the real program of release 0.6.0.
+//! Runs federations in which a node, the aggregator or a client is the real program of release 0.7.0.
 //! `cargo xtask test --part released` builds that program, and names its folder in `TRIBUTARY_RELEASED_BINARIES`.
 
 #![allow(clippy::unwrap_used)]
@@ -13,6 +13,10 @@ use crate::identity::setup::{free_port, shell};
 const OLD: &str = "\"$RELEASED/tributary\"";
 const NEW: &str = "tributary";
 
+/// The newest manifest version of each program.
+const OLD_MANIFEST: u32 = 16;
+const NEW_MANIFEST: u32 = 17;
+
 const CODEBOOK: &str = "key = 'stay'\ncolumns.x.number = { min = 0, max = 9 }\ncolumns.y.category.values = ['yes', 'no']\n";
 
 const JOB: &str = "name = 'mixed'\ndescription = 'd'\nagencies = ['a', 'b', 'c']\ndataset = 'visits'\n\
@@ -22,9 +26,10 @@ const JOB: &str = "name = 'mixed'\ndescription = 'd'\nagencies = ['a', 'b', 'c']
     privacy = { mode = 'record', epsilon = 0.5, delta = 1e-6 }\ncard.name_agencies = true\n\
     secure_aggregation = { min_survivors = 3, corrupt_fraction = 0.0, dropout_fraction = 0.0 }\n";
 
-const STUDY: &str = "purpose = 'p'\ndataset = 'visits'\nepsilon = 1.0\nuntil = '2099-01-01'\n";
+const STUDY: &str = "purpose = 'p'\ndataset = 'visits'\nepsilon = 1.0\nuntil = '2099-01-01'\n\
+    title = 'Stays'\nbases = ['made-up/tiny']\nextensions.later = 1\n";
 
-/// An aggregator with the agencies a, b and c, whose newer nodes have confirmed a key, and the researcher ada.
+/// An aggregator with the agencies a, b and c, whose nodes have confirmed a key, and the researcher ada.
 struct Mixed {
     daemons: Vec<Process>,
     roster: String,
@@ -35,44 +40,37 @@ struct Mixed {
 impl Mixed {
     fn start(aggregator: &str, nodes: [&str; 3]) -> Option<Self> {
         let Some(released) = std::env::var_os("TRIBUTARY_RELEASED_BINARIES") else {
-            eprintln!("skipped: TRIBUTARY_RELEASED_BINARIES names no folder with release 0.6.0");
+            eprintln!("skipped: TRIBUTARY_RELEASED_BINARIES names no folder with release 0.7.0");
             return None;
         };
         let (released, folder) =
             (tributary_tests::root().join(released), tempfile::tempdir().unwrap());
         let mut mixed = Self { daemons: Vec::new(), roster: String::new(), released, folder };
-        expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.6.0 "]);
+        expect_words("the released program", &mixed.run(OLD, "--version").ok(), &[" 0.7.0 "]);
         let rows: String = (0..300)
             .map(|row| format!("s{},{},{}\n", 7 * row, row % 9, ["yes", "no"][row % 2]))
             .collect();
         mixed.write("visits.csv", &format!("stay,x,y\n{rows}"));
         mixed.write("visits.card.toml", CODEBOOK);
-        mixed.write("job.toml", JOB);
-        // Only a newer aggregator can put a codebook with a key into its invitations.
-        let codebook = "--codebook visits.card.toml";
-        let (shared, own) = if aggregator == NEW { (codebook, "") } else { ("", codebook) };
+        mixed.write("job.toml", &format!("defaults = 3\n{JOB}"));
+        mixed.write("older.toml", &format!("defaults = 2\n{JOB}"));
+        // This setting needs manifest version 17, and has no fallback once it is stated.
+        mixed.write("newer.toml", &format!("defaults = 3\n{JOB}training.min_weight_share = 0.5\n"));
         mixed
             .run(
                 aggregator,
                 &format!("aggregator init --data-dir central --listen 127.0.0.1:{}", free_port()),
             )
             .ok();
-        mixed
-            .run(
-                aggregator,
-                &format!(
-                    "aggregator invite --data-dir central --out . a b c --researcher ada {shared}"
-                ),
-            )
-            .ok();
+        let invite = "aggregator invite --data-dir central --out . a b c --researcher ada --codebook visits.card.toml";
+        mixed.run(aggregator, invite).ok();
         mixed.serve(aggregator, "aggregator serve --data-dir central", "aggregator serves");
         let nodes = ["a", "b", "c"].into_iter().zip(nodes);
         for (agency, program) in nodes.clone() {
-            let confirm = if program == NEW { "--confirm-key" } else { "" };
             let setup = format!(
                 "node setup {agency}.invitation --data-dir {agency} --path visits.csv --preset trial --min-survivors 3 \
                  --steward jane --steward-key {agency}.key --no-passphrase --accept-mapping --permission GRU \
-                 --contact data@agency.example --no-serve {own} {confirm}"
+                 --contact data@agency.example --no-serve --confirm-key"
             );
             mixed.run(program, &setup).ok();
             let policy = format!("{agency}/policy.toml");
@@ -86,11 +84,7 @@ impl Mixed {
             mixed
                 .run(program, &format!("node peers pin {} --data-dir {agency}", mixed.roster))
                 .ok();
-            mixed.serve(
-                program,
-                &format!("node serve --data-dir {agency} --trainer reference"),
-                "session with the aggregator is open",
-            );
+            mixed.serve_node(program, agency);
         }
         mixed.run(OLD, "connect --invitation ada.invitation --identity ada").ok();
         Some(mixed)
@@ -125,41 +119,42 @@ impl Mixed {
         self.daemons.push(process);
     }
 
-    /// Waits until a client verifies the cards of three connected agencies, of which `keys` have a key.
-    fn wait_for_cards(&self, client: &str, keys: usize) {
+    fn serve_node(&mut self, program: &str, agency: &str) {
+        let arguments = format!("node serve --data-dir {agency} --trainer reference");
+        self.serve(program, &arguments, "session with the aggregator is open");
+    }
+
+    /// Waits until a client verifies the cards of three connected agencies, with their key.
+    fn wait_for_cards(&self, client: &str) {
         eventually("the client sees the cards", SHORT_TIMEOUT, || {
             let text = self.ask(client, "catalogue search --json").ok();
             let mut entries: Vec<Value> = serde_json::from_str(&text).unwrap();
-            entries.retain(|entry| entry["card"].is_object() && entry["connected"] == true);
-            let keyed = entries.iter().filter(|entry| entry["card"]["key"] == "stay").count();
-            ((entries.len(), keyed) == (3, keys)).then_some(()).ok_or(text)
+            entries.retain(|entry| entry["card"]["key"] == "stay" && entry["connected"] == true);
+            (entries.len() == 3).then_some(()).ok_or(text)
         });
     }
 
-    /// Runs the job, and checks its release with every program that knows its manifest. `older` is the party that must
-    /// keep it at version 15. Returns the job's identifier.
-    fn train(&self, client: &str, aggregator: &str, older: Option<&str>) -> String {
-        let submitted = self.ask(client, "job submit job.toml --wait");
+    /// Submits a job file, and returns the job's identifier and the notes for the submitter.
+    fn submit(&self, client: &str, file: &str) -> (String, String) {
+        let submitted = self.ask(client, &format!("job submit {file}"));
         let notes = format!("{}{}", submitted.stdout, submitted.stderr);
-        let id = submitted.ok().lines().next().unwrap().to_owned();
-        let warning = notes.lines().find(|line| line.contains("needs unchanged tables"));
-        assert_eq!(warning.is_some(), older.is_some(), "{notes}");
-        if let Some((warning, party)) = warning.zip(older) {
-            expect_words("the warning", warning, &[&format!("software of {party} is older")]);
-        }
+        (submitted.ok().lines().next().unwrap().to_owned(), notes)
+    }
+
+    /// Waits for a job, which must have this manifest version, and checks its release with every program that knows that
+    /// version.
+    fn finish(&self, id: &str, client: &str, aggregator: &str, version: u32) {
+        self.ask(client, &format!("job status {id} --wait")).ok();
         self.run(aggregator, &format!("job export {id} --out {id} --data-dir central")).ok();
         self.ask(client, &format!("model release {id} --out {id}-release")).ok();
         let manifest: Value =
             serde_json::from_str(&self.read(&format!("{id}/manifest.json"))).unwrap();
-        assert_eq!(manifest["version"], if older.is_some() { 15 } else { 16 });
-        assert_eq!(manifest["spec"]["data"]["key_column"] == "stay", older.is_none());
-        let sources = self.read(&format!("{id}/sources.jsonl"));
-        assert_eq!(sources.lines().count(), 3);
-        for line in sources.lines() {
-            let source: Value = serde_json::from_str(line).unwrap();
-            assert_eq!(source["card"].as_str().unwrap().contains("extensions"), older.is_none());
-        }
-        for verifier in [NEW].into_iter().chain(older.map(|_| OLD)) {
+        let is_downgraded = version == OLD_MANIFEST;
+        assert_eq!(manifest["version"], version);
+        assert_eq!(manifest["spec"]["training"]["min_weight_share"].is_null(), is_downgraded);
+        assert_eq!(manifest["spec"]["data"]["key_column"], "stay");
+        assert_eq!(self.read(&format!("{id}/sources.jsonl")).lines().count(), 3);
+        for verifier in [NEW].into_iter().chain(is_downgraded.then_some(OLD)) {
             self.run(
                 verifier,
                 &format!("model verify {id}-release --roster {} --evidence {id}", self.roster),
@@ -167,7 +162,24 @@ impl Mixed {
             .ok();
             self.ask(verifier, &format!("model lineage {id}")).ok();
         }
+    }
+
+    /// Runs the job with the newest defaults, and returns its identifier.
+    fn train(&self, version: u32) -> String {
+        let (id, _) = self.submit(NEW, "job.toml");
+        self.finish(&id, NEW, NEW, version);
         id
+    }
+
+    /// Waits until an agency's program exports the signed release of job `id` for the address `model`.
+    fn wait_for_model(&self, program: &str, agency: &str, model: &str, id: &str) {
+        eventually("the address names the job's release", SHORT_TIMEOUT, || {
+            let folder = tempfile::tempdir().unwrap();
+            let out = folder.path().join("held");
+            let export = format!("node model export {model} --data-dir {agency} --timeout 60s");
+            let said = self.run(program, &format!("{export} --out '{}/'", out.display())).ok();
+            said.contains(&format!("job {id},")).then_some(()).ok_or(said)
+        });
     }
 
     fn query(&self, client: &str) {
@@ -177,69 +189,91 @@ impl Mixed {
         expect_words("the answer", &answer, &["yes"]);
     }
 
-    /// Requests one study with `bases`, and returns its hash.
-    fn request_study(&self, title: &str, more: &str) -> String {
-        self.write(
-            "study.toml",
-            &format!("title = '{title}'\nbases = ['made-up/tiny']\n{STUDY}{more}"),
-        );
-        self.ask(NEW, "study request study.toml").last_line()
-    }
-}
-
-#[test]
-#[ignore = "slow: it needs the programs of release 0.6.0"]
-fn a_released_node_joins_from_a_codebook_with_a_key() {
-    let Some(mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
-    mixed.wait_for_cards(NEW, 2);
-    let id = mixed.train(NEW, NEW, Some("c"));
-    mixed.run(OLD, &format!("node model export {id} --data-dir c --out held/ --timeout 60s")).ok();
-    mixed.query(NEW);
-    for (more, outdated) in [("", 0), ("extensions.later = 1", 1)] {
-        let hash = mixed.request_study("Stays", more);
-        eventually("every agency has answered", SHORT_TIMEOUT, || {
-            let text = mixed.ask(NEW, &format!("study status {hash} --json")).ok();
-            let counts = ["\"outdated\"", "\"approved\""].map(|state| text.matches(state).count());
-            (counts == [outdated, 3 - outdated]).then_some(()).ok_or(text)
+    /// Requests a study with an extension that no program knows, and waits until all agencies have approved it.
+    fn request_study(&self) {
+        self.write("study.toml", STUDY);
+        let hash = self.ask(NEW, "study request study.toml").last_line();
+        eventually("every agency has approved", SHORT_TIMEOUT, || {
+            let text = self.ask(NEW, &format!("study status {hash} --json")).ok();
+            (text.matches("\"approved\"").count() == 3).then_some(()).ok_or(text)
         });
     }
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.6.0"]
-fn a_released_aggregator_gets_plain_cards_until_it_is_upgraded() {
-    let Some(mut mixed) = Mixed::start(OLD, [NEW; 3]) else { return };
-    mixed.wait_for_cards(NEW, 0);
-    let id = mixed.train(NEW, OLD, Some("the aggregator"));
-    mixed.run(NEW, &format!("node model export {id} --data-dir a --out held/ --timeout 60s")).ok();
+#[ignore = "slow: it needs the programs of release 0.7.0"]
+fn a_released_node_trains_downgraded_jobs_and_follows_promotions() {
+    let Some(mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
+    mixed.wait_for_cards(NEW);
+    let promote = |model: &str| {
+        mixed.run(NEW, &format!("model promote {model} --data-dir central")).ok();
+    };
+    let first = mixed.train(OLD_MANIFEST);
+    promote("mixed@1");
+    let candidate = mixed.train(OLD_MANIFEST);
+    mixed.wait_for_model(OLD, "c", "mixed@2", &candidate);
+    mixed.wait_for_model(OLD, "c", "mixed@current", &first);
+    // A promotion, and then a rollback.
+    for (model, id) in [("mixed@2", &candidate), ("mixed@1", &first)] {
+        promote(model);
+        mixed.wait_for_model(OLD, "c", "mixed@current", id);
+        mixed.wait_for_model(NEW, "a", "mixed@current", id);
+    }
     mixed.query(NEW);
-    mixed.request_study("Stays", "");
-
-    mixed.daemons.remove(0).terminate(SHORT_TIMEOUT);
-    mixed.serve(NEW, "aggregator serve --data-dir central", "aggregator serves");
-    mixed.wait_for_cards(NEW, 3);
-    mixed.train(NEW, NEW, None);
-    let said =
-        mixed.run(NEW, "node model export mixed@1 --data-dir a --out first/ --timeout 60s").ok();
-    expect_words("the model from before the upgrade", &said, &[&id]);
+    mixed.request_study();
 }
 
 #[test]
-#[ignore = "slow: it needs the programs of release 0.6.0"]
-fn a_released_client_works_beside_newer_cards_studies_and_jobs() {
+#[ignore = "slow: it needs the programs of release 0.7.0"]
+fn a_job_with_a_newer_setting_waits_until_a_released_node_is_upgraded() {
+    let Some(mut mixed) = Mixed::start(NEW, [NEW, NEW, OLD]) else { return };
+    mixed.wait_for_cards(NEW);
+    let (id, _) = mixed.submit(NEW, "newer.toml");
+    eventually("the status names the agency and the setting", SHORT_TIMEOUT, || {
+        let text = mixed.ask(NEW, &format!("job status {id}")).ok();
+        let words = ["newer agency-node at c", "training.min_weight_share"];
+        words.iter().all(|word| text.contains(word)).then_some(()).ok_or(text)
+    });
+    mixed.daemons.pop().unwrap().terminate(SHORT_TIMEOUT);
+    mixed.serve_node(NEW, "c");
+    mixed.finish(&id, NEW, NEW, NEW_MANIFEST);
+}
+
+#[test]
+#[ignore = "slow: it needs the programs of release 0.7.0"]
+fn a_released_aggregator_lacks_the_newer_features_until_it_is_upgraded() {
+    let Some(mut mixed) = Mixed::start(OLD, [NEW; 3]) else { return };
+    mixed.wait_for_cards(NEW);
+    let (first, notes) = mixed.submit(NEW, "job.toml");
+    expect_words("the notes", &notes, &["the aggregator predates release 0.8.0"]);
+    mixed.finish(&first, NEW, OLD, OLD_MANIFEST);
+    mixed.wait_for_model(NEW, "a", "mixed@current", &first);
+    mixed.ask(NEW, "job submit newer.toml").refused(&["too old", "min_weight_share"]);
+    mixed.ask(NEW, "model promote mixed@1").refused(&["cannot promote models", "older"]);
+    mixed.query(NEW);
+
+    mixed.daemons.remove(0).terminate(SHORT_TIMEOUT);
+    mixed.serve(NEW, "aggregator serve --data-dir central", "aggregator serves");
+    mixed.wait_for_cards(NEW);
+    let second = mixed.train(NEW_MANIFEST);
+    mixed.wait_for_model(NEW, "a", "mixed@current", &second);
+    mixed.wait_for_model(NEW, "a", "mixed@1", &first);
+}
+
+#[test]
+#[ignore = "slow: it needs the programs of release 0.7.0"]
+fn a_released_client_works_beside_newer_jobs() {
     let Some(mixed) = Mixed::start(NEW, [NEW; 3]) else { return };
-    mixed.wait_for_cards(NEW, 3);
-    mixed.wait_for_cards(OLD, 0);
-    let newer = mixed.train(NEW, NEW, None);
-    mixed.train(OLD, NEW, Some("this client"));
+    mixed.wait_for_cards(OLD);
+    let newer = mixed.train(NEW_MANIFEST);
+    let (own, _) = mixed.submit(OLD, "older.toml");
+    mixed.finish(&own, OLD, NEW, OLD_MANIFEST);
     mixed.query(OLD);
     for command in ["job list", &format!("job status {newer}"), "model lineage --dataset a/visits"]
     {
         expect_words(command, &mixed.ask(OLD, command).ok(), &[&newer]);
     }
-    mixed.ask(OLD, &format!("job submit job.toml --from-job {newer}")).refused(&["upgrade"]);
-    mixed.request_study("Plain", "");
-    mixed.request_study("Extended", "extensions.later = 1");
-    let listed = mixed.ask(OLD, "study list").ok();
-    assert!(listed.contains("Plain") && !listed.contains("Extended"), "{listed}");
+    mixed.ask(OLD, &format!("job submit older.toml --from-job {newer}")).refused(&["upgrade"]);
+    mixed.request_study();
+    expect_words("the studies", &mixed.ask(OLD, "study list").ok(), &["Stays"]);
 }

@@ -13,8 +13,8 @@ use crate::support::repo::Repo;
 /// The environment variable that names the folder of the released program.
 const VARIABLE: &str = "TRIBUTARY_RELEASED_BINARIES";
 
-/// The last commit of release 0.6.0.
-const COMMIT: &str = "527bcb0bc047c6a44fde722e8e58d77d3985d4ef";
+/// The last commit of release 0.7.0.
+const COMMIT: &str = "8ef88fc0ec0481b729d309baead093502c73aba6";
 
 /// Returns the variable for the tests. Unless the user has set it, the program is built if the cache lacks it.
 pub(super) fn install(repo: &Repo) -> Result<(&'static str, String)> {

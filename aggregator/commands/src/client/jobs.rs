@@ -82,7 +82,10 @@ impl Client {
                 let given = spec.outline();
                 let mut warnings = downgrade_for_aggregator(&mut spec, Version::OF_RELEASE_0_5);
                 if spec.outline() == given {
-                    return Err(error);
+                    return Err(error.context(
+                        "the aggregator's software is too old for a setting of this job: remove the setting, or ask \
+                         the central team to upgrade",
+                    ));
                 }
                 let (id, notes) = Box::pin(self.submit_to_any_version(spec, from_job)).await?;
                 warnings.retain(|warning| !notes.contains(warning));
