@@ -228,7 +228,7 @@ def print_table(title: str, results: dict[str, dict[str, list[Result]]], cell: C
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--files", type=Path, help="folder of the four tables that no package provides")
+    parser.add_argument("--files", type=Path, help="folder of the four tables that data/build_corpora.py builds")
     parser.add_argument("--half", choices=["held-out", "tuning"], default="held-out")
     parser.add_argument("--tables", nargs="+", help="names of tables of that half [default: all]")
     parser.add_argument("--epsilon", nargs="+", default=["none", "4", "1"])

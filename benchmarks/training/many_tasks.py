@@ -1,9 +1,9 @@
 """Measures what each site gains from one private model on words, before and after it adapts that model to its own records.
 
-    python benchmarks/training/many_tasks.py reports vaers.csv.xz --out target/tasks
+    python benchmarks/training/many_tasks.py reports vaers.csv.gz --out target/tasks
     python benchmarks/training/many_tasks.py occupations jobs.csv.gz --codes jobs.codes.csv --out target/tasks
 
-`docs/reference/results/tasks.md` describes both corpora. Tributary only writes predictions, and scikit-learn scores them. With
+`benchmarks/data/build_corpora.py` builds both corpora. Tributary only writes predictions, and scikit-learn scores them. With
 --validation, the scored records are those on which the defaults were chosen. A repeated command reuses finished runs. The script
 needs the package, matplotlib, pandas and scikit-learn, but no PyTorch.
 """

@@ -141,6 +141,18 @@ fn every_benchmark_has_a_tiny_run() {
 }
 
 #[test]
+fn the_corpora_are_built_from_their_sources_formats() {
+    let Some(python) = tributary_tests::python::interpreter() else { return };
+    Scripts::new(python).run("data/test_corpora.py", "");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn the_bird_strikes_are_the_measured_corpus() {
+    Scripts::for_statistics().run("data/build_corpora.py birds", "This is the measured table.");
+}
+
+#[test]
 #[ignore = "a benchmark"]
 fn default_settings_are_compared_with_xgboost() {
     let line = "accuracy/defaults.py --tables breast_cancer --epsilon 1 --seeds 1";

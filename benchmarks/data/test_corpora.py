@@ -1,0 +1,93 @@
+"""Builds the corpora from tiny made-up files in the sources' formats. Nothing is read from the network."""
+
+import contextlib
+import io
+import json
+import tempfile
+import unittest
+import zipfile
+from pathlib import Path
+
+import pandas
+from build_corpora import main
+from corpora import health_pages, occupations, vaers
+from corpora.sources import Files, Source
+
+
+class Corpora(unittest.TestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def write_zip(self, name: str, members: dict[str, str]) -> None:
+        with zipfile.ZipFile(self.folder / name, "w") as archive:
+            for member, text in members.items():
+                archive.writestr(member, text.encode("latin-1"))
+
+    def build(self, corpus: str, name: str = "") -> pandas.DataFrame:
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            main([corpus, "--out", str(self.folder / "out"), "--from", *map(str, self.folder.iterdir())])
+        self.assertNotIn("This is the measured table", output.getvalue())
+        return pandas.read_csv(self.folder / f"out/{name or corpus}.csv.gz", dtype=str, keep_default_na=False)
+
+    def test_osha_omits_repeated_texts_small_states_and_other_years(self) -> None:
+        rows = [f"1/2/2015,NEW YORK,Fall  {number}.,4330" for number in range(50)]
+        rows += ["1/3/2015,NEW YORK,FALL 1.,64", "1/3/2015,NEW YORK,,64", "1/3/2015,GUAM,Cut.,64", "1/3/2017,NEW YORK,Late.,64"]
+        rows += ["12/31/2016,NEW YORK,Oil at 300°.,533"]
+        self.write_zip("severeinjury.csv.zip", {"severeinjury.csv": "\n".join(["EventDate,State,Final Narrative,Event", *rows])})
+        table = self.build("osha").to_numpy().tolist()
+        self.assertEqual(len(table), 51)
+        self.assertIn(["new-york", "Fall 1.", "Falls to lower level", "train"], table)
+        self.assertIn(["new-york", "Oil at 300°.", "Exposure to temperature extremes", "validation"], table)
+
+    def test_msha_is_split_by_year(self) -> None:
+        dates = pandas.to_datetime(["2011-05-01"] * 50 + ["2012-05-01", "2013-05-01"])
+        raw = {"ACCIDENT_DT": dates, "FIPS_STATE_CD": 54, "INJ_BODY_PART": "ANKLE", "NARRATIVE": [f"Slip {row}" for row in range(52)]}
+        pandas.DataFrame(raw).to_excel(self.folder / "msha.xlsx", index=False)
+        table = self.build("msha")
+        self.assertEqual(table[table["split"] != "train"].to_numpy().tolist(), [["wv", "Slip 50", "ankle", "validation"]])
+
+    def test_vaers_joins_the_symptoms_and_keeps_unknown_outcomes_missing(self) -> None:
+        for year, source in vaers.SOURCES.items():
+            reports = "VAERS_ID,STATE,SYMPTOM_TEXT,DIED,L_THREAT,ER_VISIT,HOSPITAL,DISABLE,RECOVD,NUMDAYS\n"
+            reports += f"01,WI,Rash,,Y,,Y,,N,8\n02,TX,Fever {year},,,Y,,,U,\n03,PR,Cough,,,,,,Y,0\n"
+            symptoms = "VAERS_ID,SYMPTOM1,SYMPTOM2,SYMPTOM3,SYMPTOM4,SYMPTOM5\n01,F,B,C,D,E\n01,A,,,,\n"
+            self.write_zip(source.name, {f"{year}VAERSDATA.csv": reports, f"{year}VAERSSYMPTOMS.csv": symptoms})
+        rows = self.build("vaers").to_csv(index=False).splitlines()
+        self.assertEqual(rows[1:3], ["1,wi,1990,Rash,A|B|C|D|E|F,1,1,0,0,1,1", "2,tx,1990,Fever 1990,,0,0,0,1,,"])
+        self.assertEqual(len(rows), 2 + len(vaers.SOURCES))
+
+    def test_no_title_of_an_announcement_reveals_its_code(self) -> None:
+        job = {"position_title": "Nurse 0610 II", "agency": "Clinic", "subagency": None, "appointment_type": "Term"}
+        dated = [("2024-07-31", "0610 - Nurse"), ("2024-08-01", "0610"), ("2025-01-01", "0610"), ("2024-07-01", "0000")]
+        for source in occupations.SOURCES.values():
+            jobs = [{**job, "open_date": date, "occupation_series": [series]} for date, series in dated]
+            (self.folder / source.name).write_text(json.dumps(jobs))
+        (self.folder / occupations.CODES.name).write_text('{"0610": "NURSE ", "610": "NURSE"}')
+        table = self.build("occupations", "jobs")
+        self.assertEqual(table["split"].value_counts().to_dict(), {"train": 15, "validation": 15, "test": 15})
+        self.assertEqual(table[["title", "office", "series"]].drop_duplicates().to_numpy().tolist(), [["Nurse II", "", "0610"]])
+
+    def test_a_health_page_has_its_subject_and_distinct_answers(self) -> None:
+        answers = "".join(f"<QAPair><Answer>{text}</Answer></QAPair>" for text in ("Rest\n well.", "", "Rest well.", "Drink."))
+        page = f"<Document><Focus>Cold</Focus><QAPairs>{answers}</QAPairs></Document>"
+        pages = {"8_NHLBI_QA_XML/01.xml": page, "9_CDC_QA/01.xml": page, "10_MPlus_ADAM_QA/01.xml": page.replace("Cold", "Flu")}
+        self.write_zip(health_pages.SOURCE.name, {f"MedQuAD/{name}": text for name, text in pages.items()})
+        table = self.build("health-pages")
+        self.assertEqual(table[["document", "text"]].to_numpy().tolist(), [["NHLBI-01", "Cold\n\nRest well.\n\nDrink."]])
+
+    def test_a_download_is_cached_and_a_failed_one_is_not(self) -> None:
+        original, files = self.folder / "original.csv", Files(self.folder / "cache")
+        source = Source(original.as_uri(), "commit", "copy.csv")
+        with contextlib.redirect_stdout(io.StringIO()):
+            with self.assertRaisesRegex(SystemExit, "cannot download .* --from"):
+                files.find(source)
+            original.write_text("first")
+            files.find(source)
+        original.write_text("second")
+        self.assertEqual(files.find(source).read_text(), "first")
+        with self.assertRaisesRegex(SystemExit, "no existing file copy.csv"):
+            Files(files.cache, [original]).find(source)
+
+
+if __name__ == "__main__":
+    unittest.main()
