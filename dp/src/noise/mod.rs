@@ -15,7 +15,7 @@ mod sum;
 mod table;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rand_core::{CryptoRng, RngCore};
 
@@ -37,9 +37,9 @@ pub struct DiscreteGaussian {
     sum: Arc<TableSum>,
 }
 
-/// Cache of the tables in use, keyed by the bits of sigma. Building one takes milliseconds, and the nodes of a
-/// simulation, or a node that reloads a job, need the same ones.
-static IN_USE: Mutex<BTreeMap<u64, Weak<TableSum>>> = Mutex::new(BTreeMap::new());
+/// Cache of the tables, keyed by the bits of sigma. Building one takes milliseconds, and the nodes of a simulation, the
+/// calls of an audit, or a node that reloads a job, need the same ones. An unused table stays until another is built.
+static TABLES: Mutex<BTreeMap<u64, Arc<TableSum>>> = Mutex::new(BTreeMap::new());
 
 impl DiscreteGaussian {
     /// Creates a sampler whose actual sigma equals `sigma` or exceeds it by a few units in the last place (ULPs).
@@ -48,8 +48,8 @@ impl DiscreteGaussian {
     /// If `sigma` is outside [0.5, 2^28].
     pub fn new(sigma: f64) -> Result<Self, DpError> {
         let layout = Layout::new(sigma)?;
-        let in_use = || IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(sum) = in_use().get(&sigma.to_bits()).and_then(Weak::upgrade) {
+        let tables = || TABLES.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(sum) = tables().get(&sigma.to_bits()).cloned() {
             return Ok(Self { layout, sum });
         }
         let tail = cdf::lower_tail(&cdf::gaussian_weights(layout.table_sigma));
@@ -57,9 +57,9 @@ impl DiscreteGaussian {
         // A stride of 0 means that a sample is a single draw. Otherwise it is `x1 + stride * x2`.
         let factors = if layout.stride == 0 { vec![1] } else { vec![1, layout.stride] };
         let sum = Arc::new(TableSum::new(table, factors));
-        let mut cache = in_use();
-        cache.retain(|_, table| table.strong_count() > 0);
-        cache.insert(sigma.to_bits(), Arc::downgrade(&sum));
+        let mut cache = tables();
+        cache.retain(|_, table| Arc::strong_count(table) > 1);
+        cache.insert(sigma.to_bits(), Arc::clone(&sum));
         Ok(Self { layout, sum })
     }
 

@@ -81,14 +81,13 @@ impl Mutant {
 pub struct MutantPipeline {
     mutant: Mutant,
     pipeline: NodePipeline,
-    last_sampler: Option<DiscreteGaussian>,
 }
 
 impl MutantPipeline {
     /// Creates a pipeline with the given fault.
     #[must_use]
     pub fn new(mutant: Mutant) -> Self {
-        Self { mutant, pipeline: NodePipeline, last_sampler: None }
+        Self { mutant, pipeline: NodePipeline }
     }
 
     /// Returns the injected fault.
@@ -105,15 +104,9 @@ impl MutantPipeline {
     ) -> Result<Lanes, SimulationError> {
         let Some(planned) = call.noise else { return self.pipeline.vector(call, trainer) };
         // The sampler does not accept a standard deviation below 0.5.
-        let scaled_sampler = self.sampler((planned.sigma() * factor).max(0.5))?;
+        let scaled_sampler = DiscreteGaussian::new((planned.sigma() * factor).max(0.5))
+            .map_err(SimulationError::settings)?;
         self.pipeline.vector(&MechanismCall { noise: Some(&scaled_sampler), ..*call }, trainer)
-    }
-
-    /// Returns a noise sampler for one call. The most recent sampler is retained, so that its shared lookup table need
-    /// not be rebuilt for the next call.
-    pub(super) fn sampler(&mut self, sigma: f64) -> Result<DiscreteGaussian, SimulationError> {
-        let sampler = DiscreteGaussian::new(sigma).map_err(SimulationError::settings)?;
-        Ok(self.last_sampler.insert(sampler).clone())
     }
 
     /// Computes the noise-free vector from one seed and adds noise from another. With `repeat`, the same noise value is

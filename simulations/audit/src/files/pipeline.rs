@@ -100,7 +100,8 @@ impl FilePipeline for MutantPipeline {
                 vector(call, &all_held_out, work)
             }
             Mutant::HalfSigma => {
-                let half_sigma_sampler = self.sampler(call.noise.sigma() / 2.0)?;
+                let half_sigma_sampler = DiscreteGaussian::new(call.noise.sigma() / 2.0)
+                    .map_err(SimulationError::settings)?;
                 vector(&FileCall { noise: &half_sigma_sampler, ..*call }, operation, work)
             }
             _ => vector(call, operation, work),
