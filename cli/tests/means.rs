@@ -117,6 +117,7 @@ fn private_trees_estimate_the_means_of_skewed_costs() {
 }
 
 #[test]
+#[ignore = "slow: trains trees on 30,000 rows"]
 fn a_bias_that_is_small_only_against_the_standard_deviation_is_removed_or_reported() {
     let mut random = Random(5);
     let row = |index: usize| {
@@ -135,15 +136,24 @@ fn a_bias_that_is_small_only_against_the_standard_deviation_is_removed_or_report
     }
 }
 
-#[test]
-fn a_model_that_clips_a_long_tail_says_so_and_the_remedy_works() {
+fn assert_warns_of_a_long_tail(family: &str) {
     let (header, rows) = costs(8000, 12);
-    for family in ["linear", "mlp"] {
-        let model = train(&header, &rows, &format!("--epsilon 4 --family {family}"));
-        assert!(model.said.contains(WARNING) && model.said.contains("\"trees\""), "{}", model.said);
-        let card = fs::read_to_string(model.folder.path().join("out/model-card.md")).unwrap();
-        assert!(card.contains("Warning: the predictions are not means"), "{card}");
-    }
+    let model = train(&header, &rows, &format!("--epsilon 4 --family {family}"));
+    assert!(model.said.contains(WARNING) && model.said.contains("\"trees\""), "{}", model.said);
+    let card = fs::read_to_string(model.folder.path().join("out/model-card.md")).unwrap();
+    assert!(card.contains("Warning: the predictions are not means"), "{card}");
+}
+
+#[test]
+fn a_linear_model_that_clips_a_long_tail_says_so() {
+    assert_warns_of_a_long_tail("linear");
+}
+
+#[test]
+#[ignore = "slow: trains three models on 14 columns"]
+fn other_models_that_clip_a_long_tail_say_so_and_the_remedy_works() {
+    assert_warns_of_a_long_tail("mlp");
+    let (header, rows) = costs(8000, 12);
     let few = train(&header, &rows[..5000], "--epsilon 1");
     assert!(few.said.contains(WARNING) && few.said.contains("larger epsilon"), "{}", few.said);
     let trees = train(&header, &rows, "--epsilon 8");
@@ -163,6 +173,7 @@ fn normal_residuals_cause_no_warning_even_in_a_model_shorter_than_the_histogram(
 }
 
 #[test]
+#[ignore = "slow: trains trees on 12,000 rows, and a network"]
 fn private_trees_estimate_the_rates_of_small_exposures_and_networks_say_that_they_do_not() {
     let mut random = Random(3);
     let row = |index: usize| {
@@ -185,6 +196,7 @@ fn private_trees_estimate_the_rates_of_small_exposures_and_networks_say_that_the
 }
 
 #[test]
+#[ignore = "slow: trains four models"]
 fn many_categories_are_harmless_if_useless_and_help_if_useful() {
     for effect in [0.0, 2.0] {
         let mut random = Random(4);
@@ -230,6 +242,7 @@ fn visits() -> Vec<Row> {
 }
 
 #[test]
+#[ignore = "slow: trains two models on 9,000 rows"]
 fn persons_with_many_rows_count_fully_or_the_run_names_their_column() {
     const CLIPPED: &str = "The values of patient with about 32 or more rows";
     let (header, rows) = ("plan,patient,x", visits());

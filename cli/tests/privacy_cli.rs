@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use tributary_dp::{
     Identification, JobPrivacy, PrivacyStatement, Release, ReleaseParameters, Unit,
@@ -21,7 +22,8 @@ fn run_line(line: &str) -> (i32, String, String) {
     simulate(&line.split_whitespace().collect::<Vec<_>>())
 }
 
-fn statement() -> PrivacyStatement {
+/// The tests share one statement, because its estimates are costly.
+static STATEMENT: LazyLock<PrivacyStatement> = LazyLock::new(|| {
     let training = Release::derive(&ReleaseParameters {
         clip_norm: 1.0,
         dimension: 1000,
@@ -48,7 +50,7 @@ fn statement() -> PrivacyStatement {
         audit_lower_bound: None,
     };
     PrivacyStatement::for_job(&job, identification).unwrap().with_estimates().unwrap()
-}
+});
 
 fn write(dir: &Path, statement: &PrivacyStatement) -> PathBuf {
     let path = dir.join("statement.json");
@@ -99,7 +101,7 @@ fn invalid_arguments_are_refused_with_a_remedy() {
 #[test]
 fn verify_accepts_valid_and_rejects_tampered_statements() {
     let dir = tempfile::tempdir().unwrap();
-    let path = write(dir.path(), &statement());
+    let path = write(dir.path(), &STATEMENT);
     let file = path.to_str().unwrap();
     let (code, text, error) = simulate(&["verify", file]);
     assert_eq!(code, 0, "{error}");
@@ -114,7 +116,7 @@ fn verify_accepts_valid_and_rejects_tampered_statements() {
         |s| s.trust[0] = "nobody".to_owned(),
     ];
     for (i, forgery) in forgeries.into_iter().enumerate() {
-        let mut tampered = statement();
+        let mut tampered = STATEMENT.clone();
         forgery(&mut tampered);
         let path = write(dir.path(), &tampered);
         let (code, _, error) = simulate(&["verify", path.to_str().unwrap()]);
@@ -130,7 +132,7 @@ fn verify_accepts_valid_and_rejects_tampered_statements() {
 #[test]
 fn a_statement_is_shown_as_text_and_as_a_page() {
     let dir = tempfile::tempdir().unwrap();
-    let path = write(dir.path(), &statement());
+    let path = write(dir.path(), &STATEMENT);
     let file = path.to_str().unwrap();
     let (code, text, _) = simulate(&["show", file]);
     assert!(code == 0, "{text}");
@@ -147,7 +149,7 @@ fn a_statement_is_shown_as_text_and_as_a_page() {
     assert!(page.contains("&lt;b&gt;&amp;") && !page.contains("<b>&"), "text is escaped");
     assert!(!page.contains("<script") && !page.contains("http"), "self-contained");
     // A statement that fails verification is shown with a warning.
-    let mut forgery = statement();
+    let mut forgery = STATEMENT.clone();
     forgery.claims.as_mut().unwrap().epsilon = 0.1;
     let path = write(dir.path(), &forgery);
     let (code, _, error) = simulate(&["show", path.to_str().unwrap()]);

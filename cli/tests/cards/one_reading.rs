@@ -34,9 +34,14 @@ const COMMANDS: [&str; 8] = [
 ];
 
 /// Calls `check` with a description and a folder for each mixture of usual and odd cells, which are rare or frequent.
+/// Without `TRIBUTARY_ALL` it takes ten mixtures, which contain every kind of column and every odd cell.
 fn for_each_table(agencies: &[&str], check: impl Fn(&str, &Path)) {
+    let is_full_run = std::env::var_os("TRIBUTARY_ALL").is_some();
     for (at, kind) in KINDS.iter().enumerate() {
         for (odd_at, odd) in ODD_CELLS.into_iter().enumerate() {
+            if !is_full_run && !(at + odd_at).is_multiple_of(5) {
+                continue;
+            }
             let folder = tempfile::tempdir().unwrap();
             let period = [4, 120][(at + odd_at) % 2];
             for agency in agencies {

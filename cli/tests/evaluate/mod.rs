@@ -127,6 +127,7 @@ fn compare(folder: &Path, options: &str) -> (f64, Vec<String>) {
 }
 
 #[test]
+#[ignore = "slow: tunes three stages and evaluates up to four models six times"]
 fn a_base_and_its_stages_are_scored_on_the_same_records() {
     if !trainer_is_built() {
         return;

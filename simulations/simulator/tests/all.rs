@@ -15,3 +15,8 @@ mod stopping;
 mod tokenizer;
 mod toy;
 mod utility;
+
+/// Whether this is `cargo xtask test --all`, in which some tests try more cases.
+fn is_full_test_run() -> bool {
+    std::env::var_os("TRIBUTARY_ALL").is_some()
+}

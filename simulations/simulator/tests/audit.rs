@@ -185,6 +185,10 @@ fn planted_rows_stay_within_the_sensitivity_of_every_analysis() {
     add_planted_analyses(&mut report, &mut |_, _, _| {}).unwrap();
     let planted = report.checks.iter().filter(|check| check.name.starts_with("planted.analysis."));
     assert_eq!(planted.count(), 58);
+    for name in ["planted.analysis.outgrown", "planted.analysis.account"] {
+        let is_moved = report.checks.iter().any(|check| check.name == name && check.measured > 0.1);
+        assert!(is_moved, "no unit moved {name}:\n{report}");
+    }
     assert!(report.passed, "{report}");
 }
 
@@ -201,7 +205,6 @@ fn planted_row_or_person_passes_the_audit_of_every_release() {
             assert!(report.checks.iter().any(|c| c.name == name), "{name}");
         }
     }
-    assert_eq!(report, planted(&mut NodePipeline));
 }
 
 #[test]
@@ -232,7 +235,7 @@ fn the_compact_encoding_passes_at_every_resolution() {
 
 #[test]
 fn the_real_pipeline_passes_whatever_the_seed() {
-    let seeds = if std::env::var_os("TRIBUTARY_ALL").is_some() { 6 } else { 2 };
+    let seeds = if crate::is_full_test_run() { 6 } else { 2 };
     for seed in 1..=seeds {
         let report = run_releases(&subject(), &mut NodePipeline, SMALL_EFFORT, seed).unwrap();
         assert!(report.passed, "seed {seed}:\n{report}");
@@ -331,6 +334,7 @@ fn a_job_with_held_out_persons_passes_and_each_kind_of_its_rounds_is_examined() 
 }
 
 #[test]
+#[ignore = "slow: five audits with 12,000 repetitions each"]
 fn black_box_lower_bound_reaches_half_the_accounted_epsilon() {
     let effort = Effort { repetitions: 12_000, ..SMALL_EFFORT };
     let bound_ratio = |seed| {

@@ -21,6 +21,8 @@ use tributary_model_files::export::read_with_description;
 use tributary_results::finish::{FinishTask, finish};
 use tributary_results::summary::Summary;
 
+use crate::is_full_test_run;
+
 const SURVIVAL: &str = include_str!("../../scenarios/demo/survival.toml");
 const DIGITS: &str = include_str!("../../scenarios/demo/digits-cnn.toml");
 
@@ -154,7 +156,7 @@ fn times_to_an_event_are_learned_in_every_mode() {
         (job_in_mode(SURVIVAL, PrivacyMode::None, None, 25), 0.65),
         (with_local_steps(job_in_mode(SURVIVAL, PrivacyMode::None, None, 4), 0.05), 0.65),
     ];
-    for (job, min_quality) in jobs {
+    for (job, min_quality) in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), &job, (TrainerKind::Reference, true), claims).unwrap();
         let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
@@ -176,11 +178,6 @@ fn times_to_an_event_are_learned_in_every_mode() {
             assert!(parameters[2] > 0.15 && parameters[4] > 0.2, "{case}: {parameters:?}");
         }
     }
-}
-
-/// Whether this is `cargo xtask test --all`.
-fn is_full_test_run() -> bool {
-    std::env::var_os("TRIBUTARY_ALL").is_some()
 }
 
 /// Returns the first and last job, or all of them under `cargo xtask test --all`.

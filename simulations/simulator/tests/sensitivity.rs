@@ -6,8 +6,8 @@
 use tributary_audit::records::{Record, build_dataset};
 use tributary_audit::setting::audit_rng;
 use tributary_audit::{
-    Effort, NodePipeline, Shifts, Subject, add_calibration, add_planted, add_planted_analyses,
-    built_in_job, measure_rounds, run_releases,
+    Effort, NodePipeline, Shifts, Subject, add_calibration, add_planted, built_in_job,
+    measure_rounds, run_releases,
 };
 use tributary_data::{Assets, Dataset};
 use tributary_dp::sum::{Accumulator, Bound};
@@ -122,12 +122,8 @@ fn checks_of(operation: Operation) -> &'static [&'static str] {
             "drawn-windows.evaluation",
             "drawn-persons.evaluation",
         ],
-        Operation::Query => &[
-            "planted.mean",
-            "planted.person-count",
-            "planted.analysis.outgrown",
-            "planted.analysis.account",
-        ],
+        // `planted_rows_stay_within_the_sensitivity_of_every_analysis` covers the rounds of analyses.
+        Operation::Query => &["planted.mean", "planted.person-count"],
         Operation::Fairness => &["planted.fairness", "planted.person-fairness"],
         Operation::Direction => &["planted.direction", "planted.person-direction"],
         Operation::Attribution => &["planted.attribution", "planted.person-attribution"],
@@ -179,7 +175,6 @@ fn no_unit_moves_any_kind_of_round_beyond_its_sensitivity() {
         run_releases(&subject, &mut NodePipeline, crate::audit::SMALL_EFFORT, 1).unwrap();
     add_calibration(&mut report, &subject).unwrap();
     add_planted(&mut report, &mut NodePipeline, effort, &mut |_, _, _| ()).unwrap();
-    add_planted_analyses(&mut report, &mut |_, _, _| ()).unwrap();
     assert!(report.passed, "{report}");
     largest.extend(report.checks.into_iter().map(|check| (check.name, check.measured)));
     for name in Operation::ALL.into_iter().flat_map(checks_of) {

@@ -511,7 +511,8 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
 /// A final round evaluates the model on held-out records, and the privacy statement includes its cost.
 #[test]
 fn evaluation_round_agrees_with_the_test_table() {
-    for mode in [PrivacyMode::None, PrivacyMode::Record] {
+    let without_noise = crate::is_full_test_run().then_some(PrivacyMode::None);
+    for mode in without_noise.into_iter().chain([PrivacyMode::Record]) {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), |scenario| {
             let job = &mut scenario.job;
@@ -561,7 +562,8 @@ fn evaluation_round_agrees_with_the_test_table() {
 #[test]
 fn compact_encoding_trains_as_well_on_fewer_bytes() {
     let wide = Summary::read(&RESULTS.path().join("summary.json")).unwrap();
-    for adaptive in [false, true] {
+    let settings: &[bool] = if crate::is_full_test_run() { &[false, true] } else { &[true] };
+    for &adaptive in settings {
         let dir = tempfile::tempdir().unwrap();
         let compact = run(dir.path(), |scenario| {
             let privacy = &mut scenario.job.privacy;

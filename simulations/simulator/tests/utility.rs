@@ -292,6 +292,7 @@ fn the_public_files_give_the_published_numbers_of_records() {
 /// Both models are trained identically, without privacy, on 1600 digits by writers outside the test set. The
 /// convolutional one makes fewer than three quarters as many errors.
 #[test]
+#[ignore = "slow: trains a convolutional network for 12 epochs"]
 fn cnn_beats_softmax_regression_on_a_digit_subset() {
     let Some(dir) = public_data_dir().filter(|_| trainers::trainer_is_built()) else { return };
     let out = tempfile::tempdir().unwrap();

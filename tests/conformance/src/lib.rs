@@ -100,6 +100,11 @@ pub fn suite_for_labels(make: MakeTrainer<'_>, label_kind: LabelKind) {
     run(&SuiteConfig { make, models: &models, single_path: true, label_kind, has_oracle: true });
 }
 
+/// Whether this is `cargo xtask test --all`, in which the costly checks try all their cases.
+fn is_full_test_run() -> bool {
+    std::env::var_os("TRIBUTARY_ALL").is_some()
+}
+
 fn run(config: &SuiteConfig<'_>) {
     if config.has_oracle {
         gradients::match_finite_differences(config);

@@ -4,8 +4,8 @@ use tributary_training::batch::MICROBATCH;
 use tributary_training::float_error;
 use tributary_training::trainer::TrainerError;
 
-use super::SuiteConfig;
 use super::fixtures::{Random, cases, distance, norm};
+use super::{SuiteConfig, is_full_test_run};
 
 /// Relative tolerance by which one record's gradient norm may exceed the clip norm.
 const NORM_SLACK: f64 = 1e-9;
@@ -73,9 +73,7 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
         let records = case.random_records(3, 2.0, 6);
         let nan_records = case.constant_records(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
-        // Only the first record is checked unless `TRIBUTARY_ALL` is set, as it is by `cargo xtask test --all`.
-        let record_count =
-            if std::env::var_os("TRIBUTARY_ALL").is_some() { records.len() } else { 1 };
+        let record_count = if is_full_test_run() { records.len() } else { 1 };
         for i in 0..record_count {
             let single_record = records.select([i]);
             for clip in [1e-2, 1e3] {
@@ -114,13 +112,15 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
     }
 }
 
-/// Returns batch positions on both sides of every likely SIMD and tile boundary, and some in a second microbatch.
+/// Returns batch positions on both sides of every likely SIMD and tile boundary, and some in a second microbatch. A short
+/// run takes every third one.
 fn batch_positions() -> impl Iterator<Item = usize> {
     let borders = [0, 1, 2, 3, 4, 5, 7, 8, 11, 12, 15, 16, 23, 24, 31, 32, 47, 48, 63, 64];
     borders
         .into_iter()
         .chain([95, 100, 127, 128, 191, 192, 239, 240, 250, 251, 252, 253, 254, 255])
         .chain([256, 257, 279, 295])
+        .step_by(if is_full_test_run() { 1 } else { 3 })
 }
 
 /// Non-finite features, labels or parameters make a record contribute zeros. Such a record is counted in `non_finite`,

@@ -52,7 +52,8 @@ fn image_trainer_passes_the_conformance_suite() {
         let ModelSpec::Cnn(model) = model else { panic!("expected a convolutional network") };
         image_trainer(model, inputs, outputs, NonZeroUsize::MIN).unwrap()
     };
-    suite_for_models(&make, &models);
+    let count = if is_full_test_run() { models.len() } else { 1 };
+    suite_for_models(&make, &models[..count]);
 }
 
 #[test]

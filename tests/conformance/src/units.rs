@@ -135,6 +135,7 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 /// if only one of the unit's records has a nonzero gradient. Otherwise the result may differ by summation order, which
 /// the rounding error bound `unit_float_error` covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
+    let clip_norms: &[f64] = if super::is_full_test_run() { &[1e-2, 1e3] } else { &[1e-2] };
     for mut case in cases(config) {
         // The other units contribute exact zeros: units with NaN features are left out, and saturated records, which
         // the model predicts exactly, have a zero gradient.
@@ -147,7 +148,7 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
             let mut single_gradient_unit = saturated.select(0..length);
             single_gradient_unit.replace_record(length / 2, &random_unit, length / 2);
             for (unit, exact) in [(&single_gradient_unit, true), (&random_unit, length == 1)] {
-                for clip in [1e-2, 1e3] {
+                for &clip in clip_norms {
                     let expected = case.clipped_units(unit, &[length as u32], clip).sum;
                     assert!(norm(&expected) > 0.0, "the test unit must have a nonzero gradient");
                     let tolerance = if exact { 0.0 } else { 1e-12 * norm(&expected) };

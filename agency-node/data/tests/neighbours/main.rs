@@ -4,7 +4,7 @@
 //! differ by at most the sensitivity and the training records by at most one record. This must hold if both tables are
 //! registered, if the row is added after registration, and if the file has since been re-exported with column `x`
 //! written in another notation. The node must also answer for both tables. All random choices are seeded. Databases are
-//! covered by `agency-node/node/src/datasets/records/postgres/tests/neighbours.rs`.
+//! covered by `agency-node/node-daemon/src/datasets/records/postgres/tests/neighbours.rs`.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -34,6 +34,10 @@ use self::formats::{FORMATS, FileFormat};
 /// The initial table sizes. Each size crosses the thresholds of format inference after a different number of added
 /// rows.
 const SIZES: [usize; 4] = [1, 3, 19, 42];
+
+/// One format of each reader. The others join the test of every kind of column if `TRIBUTARY_ALL` is set.
+const MAIN_FORMATS: [&str; 5] =
+    ["commas.csv", "lines.jsonl", "file.parquet", "numbers.xlsx", "fixed.txt"];
 
 /// The number of rows that are added to each table, one at a time.
 const STEPS: usize = 5;
@@ -270,7 +274,9 @@ fn a_table_that_has_lost_its_last_row_is_still_read() {
 fn one_row_moves_every_vector_by_at_most_the_sensitivity() {
     let seed: u64 = std::env::var("TRIBUTARY_TEST_SEED").map_or(0, |seed| seed.parse().unwrap());
     let (mut random, mut report) = (CaseGenerator::new(seed), String::new());
-    for format in FORMATS {
+    let is_full_run = std::env::var_os("TRIBUTARY_ALL").is_some();
+    for format in FORMATS.iter().filter(|format| is_full_run || MAIN_FORMATS.contains(&format.file))
+    {
         let mut outcome = Outcome::default();
         for kind in &KINDS {
             SIZES.into_iter().for_each(|size| outcome.grow(format, kind, size, &mut random));

@@ -442,7 +442,9 @@ fn rust_and_libtorch_adapter_trainers_agree() {
         ([24, 3, 20], 2, Some(0), vec![Query]),
     ];
     let cases = cases.into_iter().flat_map(|case| [(case.clone(), false), (case, true)]);
-    for ((sizes, outputs, layers, targets), has_own_pooling) in cases {
+    // `cargo xtask test --all` runs the remaining cases.
+    let step = if std::env::var_os("TRIBUTARY_ALL").is_some() { 1 } else { 3 };
+    for ((sizes, outputs, layers, targets), has_own_pooling) in cases.step_by(step) {
         let folder = tempfile::tempdir().unwrap();
         let mut model = write_base_with_sizes(folder.path(), sizes, |name, _, values| {
             // Without larger weights, a block hardly changes its input.

@@ -102,8 +102,14 @@ fn run_random_queries(
     (0..query_count).map(generate).collect()
 }
 
-/// Calls `case` with a fresh generator and folder for each seed.
+/// Whether this is `cargo xtask test --all`, in which these tests try all their cases.
+fn is_full_test_run() -> bool {
+    std::env::var_os("TRIBUTARY_ALL").is_some()
+}
+
+/// Calls `case` with a fresh generator and folder for each seed. A short run takes the first fifth of the seeds.
 fn cases<T>(seeds: u64, case: impl Fn(&mut CaseGenerator, &Path) -> Vec<T>) -> Vec<T> {
+    let seeds = if is_full_test_run() { seeds } else { seeds.div_ceil(5) };
     let run_seed = |seed| {
         let folder = tempfile::Builder::new().prefix(&format!("seed-{seed}-")).tempdir().unwrap();
         case(&mut CaseGenerator(ChaCha20Rng::seed_from_u64(seed)), folder.path())
@@ -200,7 +206,7 @@ fn batches_match_rows_when_dictionaries_overflow() {
         files::write_long_table(&paths[0], &paths[1], 150_000);
         let mapping = "rows = \"c1 != 3\"\n[columns.m]\nexpr = \"c0 / 3 + c1\"\n";
         let mut answers = Vec::new();
-        for person in [None, Some(("c2", 2))] {
+        for person in [Some(("c2", 2))].into_iter().chain(is_full_test_run().then_some(None)) {
             let spec = queries::long_table_query(person);
             let grid = Grid::finest(1 << 49);
             answers.extend(paths.iter().map(|path| compare(path, mapping, &spec, grid).unwrap()));
@@ -209,7 +215,7 @@ fn batches_match_rows_when_dictionaries_overflow() {
     });
     assert!(answers.iter().all(|answer| answer.rows > 100_000));
     assert!(
-        answers[0] == answers[1] && answers[2] == answers[3],
+        answers.chunks(2).all(|pair| pair[0] == pair[1]),
         "Parquet and CSV give different sums"
     );
 }
