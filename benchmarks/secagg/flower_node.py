@@ -27,7 +27,7 @@ from numpy.typing import NDArray
 
 import measure
 
-# Defaults of SecAggPlusWorkflow in Flower 1.41.
+# Defaults of SecAggPlusWorkflow in Flower 1.42.
 CLIPPING_RANGE = 8.0
 TARGET_RANGE = 1 << 22
 MODULUS = 1 << 32
