@@ -1,5 +1,5 @@
 //! The node's commands as a program: `agency-node`, the subtree `tributary node`, and an agency's own `tributary`, which
-//! has only that subtree and so contains none of the aggregator's code.
+//! adds only `get-libtorch` and so contains none of the aggregator's code.
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -14,6 +14,7 @@ use tributary_daemon::process::ErrorCode;
 use tributary_daemon::{installed, process};
 
 pub use crate::commands::Cli;
+pub use crate::commands::setup::libtorch::LibtorchCommand;
 use crate::commands::support::help::SECTIONS;
 use crate::datasets::records::postgres;
 use crate::state::storage::StorageError;
@@ -62,7 +63,8 @@ fn classify_error(error: &(dyn Error + 'static)) -> Option<ErrorCode> {
 }
 
 fn tributary() -> Command {
-    ShellSupport::augment_subcommands(Command::new(TRIBUTARY).subcommand(subtree()))
+    let root = LibtorchCommand::augment_subcommands(Command::new(TRIBUTARY).subcommand(subtree()));
+    ShellSupport::augment_subcommands(root)
         .bin_name(TRIBUTARY)
         .version(tributary_daemon::fips::version())
         .about("Run an agency's node of a Tributary federation")
@@ -82,9 +84,12 @@ fn run_tributary(arguments: Vec<OsString>) -> ExitCode {
         }
         error.exit()
     });
-    let exit_code = match matches.subcommand_matches(SUBTREE) {
-        Some(node) => Cli::from_arg_matches(node).map(execute),
-        None => ShellSupport::from_arg_matches(&matches).map(|support| support.run(tributary())),
+    let exit_code = match matches.subcommand() {
+        Some((SUBTREE, node)) => Cli::from_arg_matches(node).map(execute),
+        Some((name, _)) if LibtorchCommand::has_subcommand(name) => {
+            LibtorchCommand::from_arg_matches(&matches).map(LibtorchCommand::run)
+        }
+        _ => ShellSupport::from_arg_matches(&matches).map(|support| support.run(tributary())),
     };
     exit_code.unwrap_or_else(|error| error.exit())
 }

@@ -44,6 +44,7 @@ pub fn run(default: Program, mut arguments: Vec<OsString>) -> ExitCode {
         }
         Invocation::Aggregator(cli) => tributary_server::program::execute(*cli),
         Invocation::Node(cli) => tributary_node::program::execute(*cli),
+        Invocation::Libtorch(command) => command.run(),
         Invocation::ShellSupport(support, tree) => support.run(*tree),
         Invocation::CommandReference => {
             tributary_process::exit_on_failed_output();

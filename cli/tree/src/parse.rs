@@ -27,6 +27,8 @@ pub enum Invocation {
     Aggregator(Box<tributary_commands::Cli>),
     /// A command of an agency's node.
     Node(Box<node::Cli>),
+    /// The installation of libtorch.
+    Libtorch(node::LibtorchCommand),
     /// The completion script or the manual pages of a command tree.
     ShellSupport(ShellSupport, Box<Command>),
     /// The list of all commands as Markdown.
@@ -110,6 +112,7 @@ fn parse_tree(
             Model::Local(command) => simulator(Task::Model(command)),
         },
         TopLevel::Simulator(command) => simulator(Task::TopLevel(command)),
+        TopLevel::Libtorch(command) => Invocation::Libtorch(command),
         TopLevel::CommandReference => Invocation::CommandReference,
         TopLevel::ShellSupport(support) => {
             Invocation::ShellSupport(support, Box::new(tree::visible_command()))

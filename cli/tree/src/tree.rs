@@ -25,6 +25,8 @@ pub(crate) enum TopLevel {
     #[command(flatten)]
     Simulator(simulator::Command),
     #[command(flatten)]
+    Libtorch(tributary_node::program::LibtorchCommand),
+    #[command(flatten)]
     ShellSupport(ShellSupport),
     /// Print the list of all commands as Markdown.
     #[command(hide = true)]

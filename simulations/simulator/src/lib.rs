@@ -5,7 +5,6 @@
 pub mod calculator;
 mod cli;
 mod commands;
-mod libtorch;
 mod pinning;
 pub mod plan_report;
 pub mod program;

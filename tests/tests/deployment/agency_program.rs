@@ -14,7 +14,13 @@ fn the_node_executable_called_tributary_has_only_the_node_subtree() {
     std::os::unix::fs::symlink(binaries::path(Program::AgencyNode), &link).unwrap();
     let run = |line: &str| call(Command::new(&link).args(line.split(' ')));
 
-    for line in ["--version", "node --help", "node dataset add --help", "node policy example"] {
+    for line in [
+        "--version",
+        "get-libtorch --help",
+        "node --help",
+        "node dataset add --help",
+        "node policy example",
+    ] {
         let full = call(Command::new(binaries::path(Program::Tributary)).args(line.split(' ')));
         assert_eq!(run(line).ok(), full.ok(), "{line}");
     }

@@ -87,15 +87,6 @@ pub enum Command {
     Predict(WithTraining<PredictOptions>),
     #[allow(missing_docs, reason = "a doc comment would replace the help of the arguments' type")]
     Contrast(Box<tributary_analysis_client::ContrastArgs>),
-    /// Install the libtorch that custom networks and some text models need, beside any PyTorch.
-    ///
-    /// The libtorch trainer works with one version of PyTorch's libraries. This command downloads them through pip (540 MB)
-    /// into lib/tributary beside the folder of the programs, and changes no Python package.
-    GetLibtorch {
-        /// Install the build for NVIDIA's GPUs with its CUDA libraries, which takes several gigabytes.
-        #[arg(long)]
-        gpu: bool,
-    },
     /// Regenerate report.html from summary.json and rounds.jsonl.
     Report {
         /// Results folder.

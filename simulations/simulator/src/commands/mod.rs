@@ -81,7 +81,6 @@ fn run_top_level(command: Command) -> Result<()> {
         Command::Predict(args) => predict::run(&args),
         Command::Contrast(args) => args.run(),
         Command::Convert(options) => Ok(tributary_convert::run(&options)?),
-        Command::GetLibtorch { gpu } => crate::libtorch::install(gpu),
         Command::Report { out } => {
             report::write(&out)?;
             RunFolder::open(&out)?.register_file(report::FILE)?;

@@ -9,6 +9,7 @@ pub(crate) mod doctor;
 mod documents;
 mod extension;
 mod interview;
+pub(crate) mod libtorch;
 mod options;
 mod periods;
 mod person;

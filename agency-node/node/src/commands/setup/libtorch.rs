@@ -1,16 +1,46 @@
 //! `tributary get-libtorch`: gives the libtorch trainer its own libtorch, and leaves the user's PyTorch as it is.
+//!
+//! It is a top-level command of every `tributary`, including an agency's, and needs no data directory.
 
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use tributary_flights::libtorch::{self, TORCH, Workspace};
 use tributary_flights::{files, pip};
+use tributary_messages::error;
+use tributary_process::format_error_chain;
 use tributary_training::Compute;
 use tributary_training::compute::Device;
 use tributary_training::remote::{self, Library, Program};
 
+/// The command that installs libtorch.
+#[derive(Debug, Clone, Copy, clap::Subcommand)]
+pub enum LibtorchCommand {
+    /// Install the libtorch that custom networks and some text models need, beside any PyTorch.
+    ///
+    /// The libtorch trainer works with one version of PyTorch's libraries. This command downloads them through pip (540 MB)
+    /// into lib/tributary beside the folder of the programs, and changes no Python package.
+    GetLibtorch {
+        /// Install the build for NVIDIA's GPUs with its CUDA libraries, which takes several gigabytes.
+        #[arg(long)]
+        gpu: bool,
+    },
+}
+
+impl LibtorchCommand {
+    /// Runs the command.
+    pub fn run(self) -> ExitCode {
+        let Self::GetLibtorch { gpu } = self;
+        tributary_process::exit_on_failed_output();
+        let Err(problem) = install(gpu) else { return ExitCode::SUCCESS };
+        error!("failed", "{}", format_error_chain(problem.as_ref())).emit();
+        ExitCode::FAILURE
+    }
+}
+
 /// Installs libtorch beside the trainer. An earlier copy is deleted only once the trainer has loaded the new one.
-pub(crate) fn install(for_gpu: bool) -> Result<()> {
+fn install(for_gpu: bool) -> Result<()> {
     ensure!(
         cfg!(all(target_os = "linux", target_arch = "x86_64")),
         "libtorch can be installed on x86-64 Linux only: set LIBTORCH to an unpacked libtorch {}",
