@@ -37,7 +37,7 @@ class Corpora(unittest.TestCase):
         table = self.build("osha").to_numpy().tolist()
         self.assertEqual(len(table), 51)
         self.assertIn(["new-york", "Fall 1.", "Falls to lower level", "train"], table)
-        self.assertIn(["new-york", "Oil at 300°.", "exposure to temperature extremes", "validation"], table)
+        self.assertIn(["new-york", "Oil at 300°.", "Exposure to temperature extremes", "validation"], table)
 
     def test_msha_is_split_by_year(self) -> None:
         dates = pandas.to_datetime(["2011-05-01"] * 50 + ["2012-05-01", "2013-05-01"])
