@@ -1,35 +1,20 @@
-//! The agency node: the daemon that runs beside an agency's data.
+//! The agency node's program: its commands, and the desk, which offers the data steward's commands as web pages.
 //!
-//! [`tributary_engine`] makes the decisions without I/O, [`state::storage`] persists them, and [`session`] exchanges
-//! frames over an outbound connection. `commands` is the command-line interface; `commands/desk` offers the data
-//! steward's commands as web pages.
+//! This crate is compiled without optimisation, so loops over records belong in [`tributary_node_daemon`] or below it.
+//! It must not depend on the aggregator's crates.
 
-pub mod approval;
-mod bases;
-mod clock;
 pub mod commands;
-pub mod config;
-pub mod data_dir;
-pub mod datasets;
 #[cfg(test)]
 mod fixtures;
-pub mod monitoring;
-mod prepared;
-mod problems;
 pub mod program;
-pub mod renewal;
-#[warn(clippy::indexing_slicing)]
-pub mod serve;
-#[warn(clippy::indexing_slicing)]
-pub mod session;
-pub mod state;
-pub mod stop;
 #[cfg(test)]
 mod tests;
-pub mod trainers;
-mod trial;
 
 use tributary_engine::{budget_ledger, consent, engine, policy};
+use tributary_node_daemon::{
+    approval, bases, clock, config, data_dir, datasets, monitoring, prepared, problems, serve,
+    session, state, stop, trainers, trial,
+};
 // The engine's fixtures, which this crate compiles too, import `crate::audit`.
 #[cfg(test)]
 use tributary_engine::audit;

@@ -161,7 +161,7 @@ class Folders(unittest.TestCase):
         self.assertIn(" ".join(f"'{each}'" for each in extra), self.convert(code=1, python=self.root / "bare/bin/python"))
 
     def test_the_programs_know_the_same_documents(self):
-        self.assertIn(f'"{output.CACHE}"', (ROOT / "agency-node/node/src/datasets/converted.rs").read_text())
+        self.assertIn(f'"{output.CACHE}"', (ROOT / "agency-node/node-daemon/src/datasets/converted.rs").read_text())
         self.assertIn(f'"{EXTENSIONS}"', (ROOT / "agency-node/data/src/source/format/folder/markup.rs").read_text())
 
     def test_python_converts_only_folders_of_documents(self):

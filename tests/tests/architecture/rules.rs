@@ -238,8 +238,18 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
 const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-wire",
-        &["tributary-transport", "tributary-coordinator", "tributary-node", "tributary-server"],
+        &[
+            "tributary-transport",
+            "tributary-coordinator",
+            "tributary-node-daemon",
+            "tributary-server",
+        ],
         "the wire format is independent of the transport and the daemons",
+    ),
+    (
+        "tributary-node-daemon",
+        &["tributary-node", "tributary-convert"],
+        "the daemon runs no command and converts no file",
     ),
     ("tributary-node", AGGREGATOR, "an agency installs none of the aggregator's code"),
     ("tributary-node", TRAINER, "only the separate trainer program links libtorch"),
@@ -322,7 +332,8 @@ const AGGREGATOR: &[&str] = &[
 ];
 
 /// The crates of the node and aggregator daemons.
-const DAEMONS: &[&str] = &["tributary-node", "tributary-control-plane", "tributary-server"];
+const DAEMONS: &[&str] =
+    &["tributary-node", "tributary-node-daemon", "tributary-control-plane", "tributary-server"];
 
 /// The crates that link libtorch.
 const TRAINER: &[&str] = &["tributary-torch"];
@@ -336,6 +347,7 @@ const AGENCY: &[&str] = &[
     "tributary-torch",
     "tributary-inference",
     "tributary-engine",
+    "tributary-node-daemon",
     "tributary-node",
 ];
 
@@ -376,10 +388,10 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "sqlx",
-        &["tributary-daemon", "tributary-node", "tributary-store"],
+        &["tributary-daemon", "tributary-node-daemon", "tributary-store"],
         "only node and aggregator have databases",
     ),
-    ("rusqlite", &["tributary-node"], "only a node stores prepared records"),
+    ("rusqlite", &["tributary-node-daemon"], "only a node stores prepared records"),
     ("sqlparser", &["tributary-sql"], "agencies receive compiled queries, never SQL text"),
     (
         "parquet",
@@ -395,6 +407,7 @@ const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
             "tributary-portal",
             "tributary-commands",
             "tributary-node",
+            "tributary-node-daemon",
             "tributary-federation",
             "tributary-results",
             "tributary-analysis-client",

@@ -7,8 +7,8 @@ use tributary_control_plane::config::Config as AggregatorConfig;
 use tributary_engine::policy::Policy;
 use tributary_job::JobSpec;
 use tributary_job::catalogue::{DatasetCard, RegistrationFacts, Study, StudyRequester};
-use tributary_node::config::Config as NodeConfig;
-use tributary_node::datasets::records::{Kind, Records, postgres};
+use tributary_node_daemon::config::Config as NodeConfig;
+use tributary_node_daemon::datasets::records::{Kind, Records, postgres};
 use tributary_scenario_loader::scenario::Scenario;
 
 fn read(path: &str) -> String {

@@ -95,8 +95,10 @@ fn every_file_of_python_tests_is_run() {
 /// An unlisted migration would never be applied.
 #[test]
 fn every_database_migration_is_listed() {
-    let crates =
-        [("agency-node/node", "src/state/schema.rs"), ("aggregator/store", "src/schema/mod.rs")];
+    let crates = [
+        ("agency-node/node-daemon", "src/state/schema.rs"),
+        ("aggregator/store", "src/schema/mod.rs"),
+    ];
     // rustfmt spreads a long entry over several lines and adds a trailing comma.
     let compact = |code: &str| code.split_whitespace().collect::<String>().replace(",)", ")");
     for (crate_dir, schema) in crates {

@@ -19,7 +19,7 @@ const EXEMPT: [(&str, &str); 4] = [
     ("tests/", "tests run the aliases, and hold the output of released versions"),
     ("tests.rs", "tests hold the output of released versions"),
     ("legacy.rs", "verification compares this text word for word"),
-    ("node/src/state/lock.rs", "released versions read the lock file"),
+    ("node-daemon/src/state/lock.rs", "released versions read the lock file"),
 ];
 
 #[test]

@@ -3,7 +3,7 @@
 #![cfg(unix)]
 
 #[cfg(test)]
-#[path = "../../../agency-node/node/src/datasets/records/postgres/tests/server.rs"]
+#[path = "../../../agency-node/node-daemon/src/datasets/records/postgres/tests/server.rs"]
 mod server;
 
 use std::fs;

@@ -12,7 +12,7 @@ use tonic::Code;
 use tributary_launcher::Person;
 use tributary_model_files::export::read_with_metadata;
 use tributary_model_files::provenance::sha256;
-use tributary_node::state::releases::{read_files, verify};
+use tributary_node_daemon::state::releases::{read_files, verify};
 use tributary_secagg::Identity;
 use tributary_store::{Commit, Store};
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually, table};

@@ -175,7 +175,9 @@ mod tests {
     #[test]
     fn only_listed_tests_run_twice_or_never() {
         assert_eq!(parts_that_run("tributary-conformance", "new", false), ["regular", "training"]);
-        assert!(parts_that_run("tributary-node", "state::storage::kill::child", true).is_empty());
+        assert!(
+            parts_that_run("tributary-node-daemon", "state::storage::kill::child", true).is_empty()
+        );
         assert_eq!(
             parts_that_run("tributary-tests", "training::latency::new", true),
             ["benchmarks"]

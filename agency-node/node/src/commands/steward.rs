@@ -342,7 +342,8 @@ mod tests {
     use super::*;
     use crate::commands::requests::decide::approve;
     use crate::consent::Verdict;
-    use crate::fixtures::steward::{node_with_pending_job, register};
+    use crate::fixtures::register;
+    use crate::fixtures::steward::node_with_pending_job;
 
     #[tokio::test]
     async fn failed_registration_removes_the_new_key_file() {

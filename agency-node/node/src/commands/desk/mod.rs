@@ -5,7 +5,6 @@
 //! `pages/` has one file per page, which calls the same functions as the `agency-node` commands. Only those shared
 //! functions decide whether an approval or a dataset card is valid.
 
-pub(crate) mod audit_verifier;
 pub(super) mod command;
 mod gate;
 mod link;
@@ -44,6 +43,7 @@ use crate::commands::requests::studies::texts::TextColumns;
 use crate::commands::requests::texts::TextFacts;
 use crate::config::DeskConfig;
 use crate::data_dir::DataDir;
+use crate::state::audit::verifier::AuditVerifier;
 
 /// Maximum size of a form in bytes, which is large enough for the largest dataset card after URL encoding.
 const MAX_FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
@@ -60,7 +60,7 @@ struct Desk {
     notice: Option<Notice>,
     authentication: Authentication,
     /// The verified prefix of the audit log.
-    audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
+    audit_verifier: tokio::sync::Mutex<AuditVerifier>,
     /// What jobs mean for the tables' texts, by the job's hash and the dataset's card.
     texts: TableCache<(String, Option<String>), TextFacts>,
     /// The sections on the texts that studies may read.

@@ -13,9 +13,8 @@ use crate::commands::requests::decide::record_refusal;
 use crate::commands::requests::studies;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
-use crate::fixtures::steward::{
-    POLICY, node_with_pending_job, node_with_pending_job_from, offer, register,
-};
+use crate::fixtures::register;
+use crate::fixtures::steward::{POLICY, node_with_pending_job, node_with_pending_job_from, offer};
 use crate::fixtures::{charge, cost, enrolled_data_dir, queries};
 use crate::state::audit;
 

@@ -4,7 +4,6 @@
 //! The report is only for the data steward. It is computed locally from the registered table and the published sums,
 //! and is neither stored nor sent.
 
-mod categories;
 mod report;
 
 use anyhow::{Context, bail, ensure};
@@ -14,12 +13,13 @@ use tributary_engine::{RecordInfluence, score_records};
 use tributary_job::fairness::{Attribution, Verdict};
 use tributary_job::{Job, ModelState};
 
-use self::categories::{Column, ColumnCategories};
-use self::report::{CategoryEffect, RecordEffect, Report};
+use self::report::Report;
 use super::{DataDirArg, lineage, model};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::names::{JobArgument, or_job_name};
 use crate::data_dir::DataDir;
+use crate::datasets::categories;
+use crate::datasets::categories::effects::{CategoryEffect, RecordEffect};
 use crate::datasets::version::VersionTracker;
 use crate::engine::AgencyModel;
 
@@ -83,19 +83,13 @@ async fn build_report(
         .records()
         .map_err(anyhow::Error::msg)?
         .for_job(periods.as_ref(), &storage.salt().await?)?;
-    let (mut columns, mut line_numbers) =
-        (group_columns.iter().map(|name| Column::new(name)).collect::<Vec<_>>(), Vec::new());
-    let loaded = table.load_with_extra_columns(&spec.data, group_columns, |row| {
-        line_numbers.push(row.line());
-        columns.iter_mut().enumerate().for_each(|(at, column)| column.push(row, at));
-    });
-    let (data, _) = loaded.with_context(|| registered.path.clone())?;
+    let (data, categories, line_numbers) = categories::load(&table, &spec.data, group_columns)
+        .with_context(|| registered.path.clone())?;
     let agency = dir.config()?.agency;
     let gap_change = estimate.agencies.iter().find(|agency_effect| agency_effect.agency == agency);
     let gap_change = gap_change.and_then(|agency_effect| agency_effect.change);
     let scores = score_records(&job, &state, &data).map_err(anyhow::Error::msg)?;
     let effects = record_effects((&job, &state), &scores, gap_change.is_some())?;
-    let categories: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
     let trained_version = lineage::last_dataset_version(&storage, &row.hash).await?;
     let current_version = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
     Ok(Report {

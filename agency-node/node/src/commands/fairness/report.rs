@@ -1,7 +1,6 @@
 //! The data steward's report of a fairness gap, the agency's effect on it, and the categories of records that cause
 //! that effect.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
@@ -9,7 +8,8 @@ use tributary_job::evaluation::Interval;
 use tributary_job::fairness::Attribution;
 use tributary_value::number::format_thousands;
 
-use super::categories::{ColumnCategories, display_text};
+use crate::datasets::categories::display_text;
+use crate::datasets::categories::effects::{CategoryEffect, RecordEffect};
 
 /// Maximum number of categories in the text output. JSON has all of them.
 const MAX_SHOWN_CATEGORIES: usize = 30;
@@ -50,26 +50,6 @@ pub(super) struct Gap {
     is_ranked_only: bool,
 }
 
-/// The effect of one category of records.
-#[derive(Debug, Serialize)]
-pub(super) struct CategoryEffect {
-    /// The category's description: the name and value of each grouping column.
-    pub(super) is: Vec<String>,
-    pub(super) records: u64,
-    pub(super) change: f64,
-    /// The change divided by the sum of all categories' absolute changes.
-    pub(super) share: f64,
-}
-
-/// The effect of one record. `is` lists the name and value of each grouping column.
-#[derive(Debug, Serialize)]
-pub(super) struct RecordEffect {
-    /// The record's line number in the table.
-    pub(super) line: u64,
-    pub(super) is: Vec<String>,
-    pub(super) change: f64,
-}
-
 impl From<Attribution> for Gap {
     fn from(attribution: Attribution) -> Self {
         let Attribution { by, groups, label, is_ranked_only, .. } = attribution;
@@ -79,53 +59,6 @@ impl From<Attribution> for Gap {
             label,
             is_ranked_only,
         }
-    }
-}
-
-impl CategoryEffect {
-    /// Sums the records' effects by category. `effects` has each record's index and its effect on the gap.
-    pub(super) fn aggregate(columns: &[ColumnCategories], effects: &[(u32, f64)]) -> Vec<Self> {
-        let mut by_category: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
-        for (record, effect) in effects {
-            let category = columns.iter().map(|column| column.category(*record)).collect();
-            let (records, change) = by_category.entry(category).or_default();
-            *records += 1;
-            *change += effect;
-        }
-        let total_absolute_change: f64 = by_category.values().map(|(_, change)| change.abs()).sum();
-        let category = |(category, (records, change)): (Vec<u32>, (u64, f64))| Self {
-            is: columns
-                .iter()
-                .zip(category)
-                .map(|(column, category)| column.label(category))
-                .collect(),
-            records,
-            change,
-            share: if total_absolute_change > 0.0 { change / total_absolute_change } else { 0.0 },
-        };
-        let mut categories: Vec<Self> = by_category.into_iter().map(category).collect();
-        categories.sort_by(|one, other| one.change.total_cmp(&other.change));
-        categories
-    }
-}
-
-impl RecordEffect {
-    /// Returns the `count` records that widen the gap most. `lines` gives each record's line number.
-    pub(super) fn top(
-        count: usize,
-        columns: &[ColumnCategories],
-        effects: &[(u32, f64)],
-        lines: &[u64],
-    ) -> Vec<Self> {
-        let mut effects: Vec<&(u32, f64)> =
-            if count == 0 { Vec::new() } else { effects.iter().collect() };
-        effects.sort_by(|one, other| one.1.total_cmp(&other.1));
-        let record_effect = |(record, change): &(u32, f64)| Self {
-            line: lines.get(*record as usize).copied().unwrap_or_default(),
-            is: columns.iter().map(|column| column.label(column.category(*record))).collect(),
-            change: *change,
-        };
-        effects.into_iter().take(count).map(record_effect).collect()
     }
 }
 

@@ -9,9 +9,8 @@ use super::*;
 use crate::consent::brief::JobBrief;
 use crate::data_dir::DataDir;
 use crate::engine::StateChange;
-use crate::fixtures::steward::{
-    POLICY, node_with_pending_job, node_with_pending_job_from, offer, register,
-};
+use crate::fixtures::register;
+use crate::fixtures::steward::{POLICY, node_with_pending_job, node_with_pending_job_from, offer};
 use crate::fixtures::{groups, queries, withdrawn};
 use crate::state::audit::Event;
 use crate::state::storage::{Change, DurableStore as _};

@@ -136,7 +136,8 @@ mod tests {
     use crate::commands::requests::approval::ApprovalTerms;
     use crate::commands::requests::decide::approve;
     use crate::data_dir::DataDir;
-    use crate::fixtures::steward::{node_with_pending_job, offer, register};
+    use crate::fixtures::register;
+    use crate::fixtures::steward::{node_with_pending_job, offer};
 
     async fn waiting_studies(dir: &DataDir) -> Vec<String> {
         let context = CommandContext::from_dir(dir.clone()).await.unwrap();

@@ -6,7 +6,8 @@ use crate::budget_ledger::BudgetLimit;
 use crate::clock::timestamp;
 use crate::commands::support::context::CommandContext;
 use crate::consent::{Approval, Decision};
-use crate::fixtures::steward::{node_with_pending_job, offer, register};
+use crate::fixtures::register;
+use crate::fixtures::steward::{node_with_pending_job, offer};
 use crate::state::storage::Source;
 
 const CARD: &str = "title = \"Visits\"\ndescription = \"Visits of patients\"\n\

@@ -275,7 +275,8 @@ mod tests {
     use crate::commands::requests::decide::{approve, record_refusal};
     use crate::commands::support::context::CommandContext;
     use crate::engine::StateChange;
-    use crate::fixtures::steward::{node_with_pending_job, offer, register};
+    use crate::fixtures::register;
+    use crate::fixtures::steward::{node_with_pending_job, offer};
     use crate::monitoring::status_file::DaemonStatus;
     use crate::state::storage::DurableStore as _;
 

@@ -11,8 +11,9 @@ use crate::data_dir::DataDir;
 use crate::engine::StateChange;
 use crate::fixtures::JOB;
 use crate::fixtures::queries::card;
+use crate::fixtures::register;
 use crate::fixtures::steward::{
-    node_with_pending_job, node_with_pending_job_from, node_with_text_study, offer, register,
+    node_with_pending_job, node_with_pending_job_from, node_with_text_study, offer,
 };
 use crate::fixtures::studies::{canonical, study};
 use crate::state::storage::DurableStore as _;

@@ -1,0 +1,115 @@
+//! The node's one list of open problems. Commands, the desk, metrics and notifications show it, and judge nothing
+//! themselves.
+//!
+//! `pass` reads a dataset's rows, and `stored` keeps its findings. `standing` adds the problems that need no row. The list
+//! holds exact facts about the records, so neither the engine nor the session may depend on this module.
+
+mod basis;
+pub mod calendar;
+mod copies;
+mod database;
+mod inputs;
+mod pass;
+pub(crate) mod problem;
+mod schedule;
+mod source;
+mod standing;
+mod stored;
+#[cfg(test)]
+mod tests;
+pub mod units;
+mod unstated;
+mod values;
+
+use std::collections::BTreeMap;
+
+use tributary_profile::conformance::Conformance;
+
+use self::basis::Basis;
+pub use self::inputs::Inputs;
+pub use self::problem::{
+    BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, Problem,
+    UNREADABLE_SOURCE,
+};
+pub(crate) use self::schedule::{Intervals, Schedule};
+pub use self::stored::{Findings, Remark, Stored};
+use crate::datasets::records::postgres;
+use crate::state::lock;
+use crate::state::storage::{DatasetRow, Storage, StorageError};
+
+/// The open problems of a node, with the findings that they come from.
+#[derive(Debug, Default)]
+pub struct OpenProblems {
+    /// The problems, the most serious first.
+    pub problems: Vec<Problem>,
+    /// The findings about each dataset that jobs may use.
+    pub datasets: BTreeMap<String, Findings>,
+}
+
+impl OpenProblems {
+    /// Returns the list for a view. It stores nothing, and reads no more than a small table.
+    pub async fn load(storage: &Storage) -> anyhow::Result<Self> {
+        let inputs = Inputs::load(storage).await?;
+        let mut stored = Stored::read(inputs.dir.path()).datasets;
+        let find = |row: &DatasetRow| {
+            (row.name.clone(), pass::bring_up_to_date(&inputs, row, stored.remove(&row.name)))
+        };
+        let datasets = inputs.offered().map(find).collect();
+        Ok(Self::from_findings(&inputs, storage, datasets).await?)
+    }
+
+    /// Runs the pass on every dataset that jobs may use, and stores its findings.
+    pub async fn refresh(inputs: &Inputs, storage: &Storage) -> Result<Self, StorageError> {
+        let datasets = inputs.offered().map(|row| (row.name.clone(), examine(inputs, row).0));
+        Self::from_findings(inputs, storage, datasets.collect()).await
+    }
+
+    /// Completes the datasets' findings with the problems that need no row.
+    pub async fn from_findings(
+        inputs: &Inputs,
+        storage: &Storage,
+        datasets: BTreeMap<String, Findings>,
+    ) -> Result<Self, StorageError> {
+        let mut problems = standing::find(inputs, storage, &datasets).await?;
+        problems.extend(datasets.values().flat_map(|findings| findings.problems.iter().cloned()));
+        problems.sort_by_key(|problem| problem.effect);
+        Ok(Self { problems, datasets })
+    }
+
+    /// Returns the problems of one dataset.
+    pub fn for_dataset<'a>(&'a self, dataset: &'a str) -> impl Iterator<Item = &'a Problem> {
+        self.problems.iter().filter(move |problem| problem.concerns(dataset))
+    }
+
+    /// Says, for each dataset, when its rows were read.
+    pub fn describe_ages(&self) -> impl Iterator<Item = String> {
+        self.datasets.iter().map(|(name, findings)| findings.describe_age(name))
+    }
+}
+
+/// Runs the pass for a command, and stores its findings unless `row` has a mapping that is only being tried.
+pub fn examine(inputs: &Inputs, row: &DatasetRow) -> (Findings, Option<Conformance>) {
+    let data_dir = inputs.dir.path();
+    if is_readable_only_by_daemon(inputs, row) {
+        let mut findings = Stored::read(data_dir).datasets.remove(&row.name).unwrap_or_default();
+        findings.remarks.push(Remark::Rows(format!(
+            "this command lacks the database's password, and shows the daemon's findings: {}",
+            findings.describe_age(&row.name)
+        )));
+        return (findings, None);
+    }
+    let (findings, conformance) = pass::run(inputs, row, Basis::new(inputs, row));
+    if inputs.datasets.contains(row) {
+        // The command shows the findings anyway, and other checks report a disk that cannot be written.
+        _ = Stored::save_findings(data_dir, &row.name, findings.clone());
+    }
+    (findings, conformance)
+}
+
+/// Whether a daemon runs, and this process lacks the password of the dataset's database.
+fn is_readable_only_by_daemon(inputs: &Inputs, row: &DatasetRow) -> bool {
+    let holder = || lock::held_by(inputs.dir.path()).ok().flatten();
+    source::is_database(row)
+        && postgres::Config::load(row.path.as_ref()).is_ok_and(|config| config.password().is_err())
+        && holder().is_some_and(|holder| lock::is_daemon(&holder))
+}
