@@ -10,6 +10,8 @@ from unittest import mock
 
 import torch
 from torch import Tensor, nn
+from torch._decomp import get_decompositions
+from torch.fx.experimental.proxy_tensor import decompose
 from torch.nn import functional
 from torch.overrides import TorchFunctionMode
 from torch.utils import _pytree as pytree
@@ -25,6 +27,8 @@ HOOK = (
 FACTORIES = ("tensor", "as_tensor", "arange", "linspace", "logspace", "zeros", "ones", "full", "eye", "tril_indices", "triu_indices")
 #: Functions whose result has a shape that depends on the values of their arguments.
 SHAPED_BY_VALUES = ("nonzero", "argwhere", "unique", "masked_select", "bincount")
+#: Common losses, which are taken apart while they are traced. A second pass for that would double the time of a small export.
+COMMON_LOSSES = (functional.cross_entropy, functional.mse_loss, functional.binary_cross_entropy_with_logits)
 
 
 @torch.library.custom_op("tributary::_stop_gradient", mutates_args=())  # type: ignore[untyped-decorator]
@@ -204,6 +208,10 @@ class Tracing(Substitutes):
         self._last_uniform = super().uniform(shape)
         return self._last_uniform
 
+    def call(self, func: Any, args: Any, kwargs: Any) -> Any:
+        with decompose(_loss_parts()) if self._marks_detach and func in COMMON_LOSSES else contextlib.nullcontext():
+            return func(*args, **kwargs)
+
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         kwargs, name = kwargs or {}, getattr(func, "__name__", "")
         if name == "lt" and args[0] is self._last_uniform and isinstance(args[-1], (int, float)) and args[-1] == 0:
@@ -249,6 +257,14 @@ class Tracing(Substitutes):
         args, kwargs = pytree.tree_map_only(Tensor, lambda tensor: self._constants[id(tensor)][1], (args, kwargs))
         with _disable_current_modes(), torch._C.DisableTorchFunction():
             return func(*args, **kwargs)
+
+
+def _loss_parts() -> dict[Any, Callable[..., Any]]:
+    """PyTorch's decompositions of the operators that the ``COMMON_LOSSES`` call."""
+    aten = torch.ops.aten
+    kernels = [aten.nll_loss_forward.default, aten.mse_loss.default, aten.binary_cross_entropy_with_logits.default]
+    composites = [aten.cross_entropy_loss.default, aten.nll_loss_nd.default, aten.nll_loss.default, aten.broadcast_tensors.default]
+    return {**get_decompositions(kernels), **{part: part.decompose for part in (*composites, aten.to.dtype, aten.to.device)}}
 
 
 def _buffers_and_attributes(module: nn.Module) -> dict[tuple[str, str], Tensor]:
