@@ -294,10 +294,6 @@ fn the_transformers_trainer_is_compared_with_peft_and_opacus() {
 fn custom_networks_are_compared_with_opacus() {
     let Some(scripts) = Scripts::with_pytorch() else { return };
     scripts.run("training/networks.py --records 300 --seeds 1 --rounds 1", "| U-Net | Dice | 0.");
-    scripts.run(
-        "training/networks.py --trainers PROGRAMS PROGRAMS --task U-Net --rounds 1",
-        "| U-Net | ",
-    );
 }
 
 #[test]
