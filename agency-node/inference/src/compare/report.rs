@@ -130,6 +130,7 @@ impl fmt::Display for Comparison {
         let verdict = match gain.map(|gain| gain.verdict) {
             Some(Verdict::Better) => &format!("the {name} model is better"),
             Some(Verdict::Worse) => "training alone is better",
+            None => "the test records lack the labels that this score needs",
             _ if interval.is_some() => "chance can explain the difference",
             _ => "the test records are too few to rule out chance",
         };
