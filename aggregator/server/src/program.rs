@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
 use tributary_commands::Cli;
+use tributary_store::Server;
 
 use crate::serve::serve;
 
@@ -17,5 +18,6 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
 
 /// Runs one of the aggregator's commands.
 pub fn execute(cli: Cli) -> ExitCode {
+    Server::ignore_host_address_variable();
     tributary_commands::run(cli, |dir| Box::pin(serve(dir)))
 }

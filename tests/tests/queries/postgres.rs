@@ -7,6 +7,8 @@
 mod server;
 
 use std::fs;
+use std::net::TcpListener;
+use std::sync::mpsc;
 
 use tributary_tests::Federation;
 use tributary_tests::call::call;
@@ -75,6 +77,30 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
         (1, 1),
         "{message}"
     );
+}
+
+#[test]
+fn no_variable_redirects_a_connection_to_another_address() {
+    let configured = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = configured.local_addr().unwrap().port();
+    let other = TcpListener::bind(("127.0.0.2", port)).unwrap();
+    let (sender, reached) = mpsc::channel();
+    for (name, listener) in [("configured", configured), ("other", other)] {
+        let sender = sender.clone();
+        // Each connection is reported before it is closed, which makes the command fail.
+        std::thread::spawn(move || listener.incoming().try_for_each(|_open| sender.send(name)));
+    }
+    let federation = Federation::enrolled(&["north"]);
+    let node = &federation.nodes[0];
+    let path = node.dir().join("a.toml");
+    let settings =
+        "host = '127.0.0.1'\ntls = 'off'\ndatabase = 'd'\nuser = 'u'\nquery = 'SELECT 1'";
+    fs::write(&path, format!("port = {port}\n{settings}")).unwrap();
+    let mut add = node.command(&["dataset", "add", "--name", "a", "--format", "postgres"]);
+    add.args(["--epsilon-limit", "2", "--path"]).arg(&path).env("PGHOSTADDR", "127.0.0.2");
+    call(&mut add).refused(&["PostgreSQL"]);
+    let reached: Vec<&str> = reached.try_iter().collect();
+    assert!(reached.contains(&"configured") && !reached.contains(&"other"), "{reached:?}");
 }
 
 #[test]

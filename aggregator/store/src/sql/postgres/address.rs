@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
@@ -15,6 +16,9 @@ pub(crate) const APPLICATION: &str = "tributary-aggregator";
 
 const ADDRESS_FORMAT: &str =
     "expected an address like postgres://USER@HOST:5432/DATABASE, with ?host=/FOLDER for a socket";
+
+/// Default connection options, created while `PGHOSTADDR` was unset.
+static BASE_OPTIONS: OnceLock<PgConnectOptions> = OnceLock::new();
 
 /// The address and TLS settings of a PostgreSQL database. A connection to another machine is encrypted, and the
 /// server's certificate and name are verified. This struct holds no secret, because secret files are read when a
@@ -35,6 +39,21 @@ pub struct Server {
 }
 
 impl Server {
+    /// Prevents `PGHOSTADDR` from redirecting connections, which for a local host would leave the machine without TLS.
+    /// The variable is restored for child processes.
+    ///
+    /// Call this first, while the program has only one thread.
+    #[expect(unsafe_code, reason = "sqlx cannot create options without reading the environment")]
+    pub fn ignore_host_address_variable() {
+        const VARIABLE: &str = "PGHOSTADDR";
+        let Some(value) = std::env::var_os(VARIABLE) else { return };
+        // SAFETY: no other thread reads or changes the environment, since there is none yet.
+        unsafe { std::env::remove_var(VARIABLE) };
+        BASE_OPTIONS.get_or_init(PgConnectOptions::new_without_pgpass);
+        // SAFETY: as above.
+        unsafe { std::env::set_var(VARIABLE, value) };
+    }
+
     /// Parses `postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE`.
     ///
     /// # Errors
@@ -116,14 +135,16 @@ impl Server {
     ) -> Result<Vec<PgConnectOptions>, tributary_files::FileError> {
         let password =
             self.password_file.as_deref().map(tributary_files::read_secret).transpose()?;
-        let mut options = PgConnectOptions::new_without_pgpass()
+        let mut options = BASE_OPTIONS
+            .get_or_init(PgConnectOptions::new_without_pgpass)
+            .clone()
             .username(&self.user)
             .database(&self.database)
             .password(password.as_ref().map_or("", |text| text.trim_end_matches(['\r', '\n'])))
             .application_name(application)
             .extra_float_digits(None)
             .disable_statement_logging();
-        // sqlx reads these files for each connection, but its errors do not name the missing file.
+        // sqlx reads these files for the first connection with these options, but its errors do not name the missing file.
         if let Some([certificate, key]) = &self.client_certificate {
             tributary_files::read_text(certificate)?;
             tributary_files::read_secret(key)?;

@@ -24,7 +24,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 static BASE_OPTIONS: OnceLock<PgConnectOptions> = OnceLock::new();
 
 /// Environment variables that sqlx turns into settings that cannot be unset.
-const STICKY_VARIABLES: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY"];
+const STICKY_VARIABLES: [&str; 5] =
+    ["PGHOSTADDR", "PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY"];
 
 /// What a dataset's query returns.
 pub(super) struct Description {
