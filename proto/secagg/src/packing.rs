@@ -3,7 +3,6 @@
 
 use std::iter::repeat;
 
-use pulp::Arch;
 use zeroize::Zeroizing;
 
 /// Lanes that are packed together: 32 lanes of `b` bits fill `b` 32-bit words.
@@ -100,15 +99,8 @@ pub(crate) fn pack_with_prefix<W: Word>(head: &[u8], bits: LaneBits, words: &[W]
 /// Adds the packed lanes in `bytes` to the unpacked lanes in `words`, element by element, stopping at the end of the
 /// shorter input.
 pub(crate) fn add<W: Word>(bits: LaneBits, bytes: &[u8], words: &mut [W]) {
-    // Compiled once per instruction set, with identical results. This makes unpacking 1.5 times as fast. Packing is a
-    // chain of shifts and would gain nothing.
-    Arch::new().dispatch(
-        #[inline(always)]
-        || {
-            for_width!(bits, add_width, W, bytes, words;
-                1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
-        },
-    );
+    for_width!(bits, add_width, W, bytes, words;
+        1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
 }
 
 /// Adds the packed lanes in `bytes` to the equally long `sum`, 64 bits at a time and without unpacking. The highest bit
@@ -192,47 +184,37 @@ fn pack_group<const BITS: usize, W: Word>(group: &[W; GROUP_LANES], out: &mut [u
     debug_assert_eq!(buffer, 0, "32 lanes must fill a whole number of words");
 }
 
-#[inline(always)]
 fn add_width<const BITS: usize, W: Word>(bytes: &[u8], words: &mut [W]) {
     let full_groups = words.len() / GROUP_LANES;
     let (bytes, last) = bytes.split_at(bytes.len().min(full_groups * BITS * 4));
     let (targets, tail_words) = words.as_chunks_mut::<GROUP_LANES>();
-    for (words, bytes) in targets.iter_mut().zip(bytes.chunks_exact(BITS * 4)) {
-        for (word, value) in words.iter_mut().zip(unpack_group::<BITS>(bytes)) {
-            *word = word.plus(value);
-        }
+    for (group, bytes) in targets.iter_mut().zip(bytes.chunks_exact(BITS * 4)) {
+        add_group::<BITS, W>(bytes, group);
     }
     // The remaining lanes form a partial group, which is padded with zeros.
     if !tail_words.is_empty() {
-        for (word, value) in tail_words.iter_mut().zip(unpack_group::<BITS>(last)) {
-            *word = word.plus(value);
-        }
+        let (mut padded, mut lanes) = ([0u8; GROUP_LANES * 4], [0u32; GROUP_LANES]);
+        padded.iter_mut().zip(last).for_each(|(slot, byte)| *slot = *byte);
+        add_group::<BITS, u32>(&padded, &mut lanes);
+        tail_words.iter_mut().zip(lanes).for_each(|(word, lane)| *word = word.plus(lane));
     }
 }
 
-/// Unpacks up to `BITS` words into 32 lanes. Missing bytes count as zero.
-#[inline(always)]
-fn unpack_group<const BITS: usize>(bytes: &[u8]) -> [u32; GROUP_LANES] {
-    let mut packed = [0u32; GROUP_LANES + 1];
-    let (full_words, rest) = bytes.as_chunks::<4>();
-    for (word, bytes) in packed.iter_mut().zip(full_words) {
-        *word = u32::from_le_bytes(*bytes);
+/// Unpacks the first `BITS` 32-bit words of `bytes` and adds their 32 lanes to `group`. The loop is unrolled as in
+/// [`pack_group`].
+#[inline]
+fn add_group<const BITS: usize, W: Word>(bytes: &[u8], group: &mut [W; GROUP_LANES]) {
+    let Some(words) = bytes.as_chunks::<4>().0.first_chunk::<BITS>() else { return };
+    let word = |at: usize| u64::from(words.get(at).map_or(0, |word| u32::from_le_bytes(*word)));
+    macro_rules! lanes {
+        ($($position:literal)*) => {$({
+            let (at, shift) = ($position * BITS / 32, $position * BITS % 32);
+            #[expect(clippy::cast_possible_truncation, reason = "masked to at most 32 bits")]
+            let lane = (((word(at) | word(at + 1) << 32) >> shift) & mask::<BITS>()) as u32;
+            group[$position] = group[$position].plus(lane);
+        })*};
     }
-    if let (false, Some(word)) = (rest.is_empty(), packed.get_mut(full_words.len())) {
-        let mut last = [0u8; 4];
-        last.iter_mut().zip(rest).for_each(|(slot, byte)| *slot = *byte);
-        *word = u32::from_le_bytes(last);
-    }
-    let mut lanes = [0u32; GROUP_LANES];
-    for (position, lane) in lanes.iter_mut().enumerate() {
-        let (at, shift) = (position * BITS / 32, position * BITS % 32);
-        #[expect(clippy::indexing_slicing, reason = "at most 31 * 32 / 32 + 1 = 32")]
-        let word_pair = u64::from(packed[at]) | u64::from(packed[at + 1]) << 32;
-        #[expect(clippy::cast_possible_truncation, reason = "masked to at most 32 bits")]
-        let value = ((word_pair >> shift) & mask::<BITS>()) as u32;
-        *lane = value;
-    }
-    lanes
+    lanes!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
 }
 
 const fn mask<const BITS: usize>() -> u64 {
