@@ -77,11 +77,7 @@ impl Workers {
         let active_workers = self.0.len().min(tasks.len().max(1));
         let workers = &mut self.0[..active_workers];
         for worker in workers.iter_mut() {
-            worker.sums.resize_with(groups, Vec::new);
-            for sum in &mut worker.sums {
-                sum.clear();
-                sum.resize(inputs.operation.vector_len as usize, 0);
-            }
+            worker.sums = vec![vec![0; inputs.operation.vector_len as usize]; groups];
         }
         let compute =
             |worker: &mut Worker, task: &Task| (task.agency, worker.compute(inputs, task));
@@ -116,7 +112,7 @@ impl Workers {
             workers.next().map(|first| std::mem::take(&mut first.sums)).unwrap_or_default();
         for worker in workers {
             for (total, sum) in total.iter_mut().zip(&worker.sums) {
-                add(total, sum);
+                unmasked::add(total, sum);
             }
         }
         Ok((total, client_states))
@@ -167,7 +163,7 @@ impl Worker {
                 &mut values,
             );
         }
-        add(&mut self.sums[task.group], &values);
+        unmasked::add(&mut self.sums[task.group], &values);
         Ok(client_state)
     }
 }
@@ -185,10 +181,6 @@ fn balanced_shares<T>(items: &[T], count: usize, size: impl Fn(&T) -> usize) -> 
         }
     }
     shares.into_iter().map(|(_, share)| share).collect()
-}
-
-fn add(total: &mut [i64], values: &[i64]) {
-    total.iter_mut().zip(values).for_each(|(total, value)| *total += value);
 }
 
 /// Loads the agencies' training tables in parallel, and returns them in roster order.
