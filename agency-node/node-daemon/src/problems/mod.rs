@@ -10,6 +10,7 @@ mod copies;
 mod database;
 mod inputs;
 mod pass;
+mod priority;
 pub(crate) mod problem;
 mod schedule;
 mod source;

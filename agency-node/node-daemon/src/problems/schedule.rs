@@ -10,7 +10,7 @@ use super::basis::Basis;
 use super::inputs::Inputs;
 use super::problem::UNREADABLE_SOURCE;
 use super::stored::{Findings, Stored};
-use super::{pass, source};
+use super::{pass, priority, source};
 use crate::datasets::sources::{ReadCounts, database_turn};
 use crate::state::storage::DatasetRow;
 
@@ -105,14 +105,20 @@ impl Schedule {
             self.probes =
                 if is_idle && basis.has_database { (self.probes + 1) % PROBES_PER_PASS } else { 0 };
             let (start, settings) = (Instant::now(), basis.settings.clone());
-            let findings = if self.probes == 0 && row.declared_records <= MAX_RECORDS_PER_NODE {
-                pass::run(inputs, row, basis).0
+            let is_full = self.probes == 0 && row.declared_records <= MAX_RECORDS_PER_NODE;
+            let run_pass = || pass::run(inputs, row, basis.clone()).0;
+            let (findings, idle) = if !is_full {
+                (probe(inputs, row, basis, stored), Duration::ZERO)
+            } else if is_quick || basis.has_database {
+                // A job may be waiting for the database's turn.
+                (run_pass(), Duration::ZERO)
             } else {
-                probe(inputs, row, basis, stored)
+                priority::run_at_lowest(run_pass)
             };
             drop(turn);
             let saved = Stored::save_findings(data_dir, &row.name, findings);
-            let mut rest = start.elapsed() * REST_RATIO;
+            // Otherwise a busy machine, which slows the pass down, would postpone the next one for hours.
+            let mut rest = start.elapsed().saturating_sub(idle) * REST_RATIO;
             if let Err(error) = saved {
                 tracing::warn!("cannot store the open problems of {}: {error}", row.name);
                 rest = rest.max(PATIENCE);
