@@ -167,10 +167,11 @@ impl Dictionary {
     }
 
     /// Loads into the cache the slots that [`Dictionary::code`] reads for these values. The slots of a column with many
-    /// distinct values, such as identifiers, do not stay in the cache.
+    /// distinct values, such as identifiers, do not stay in the cache. Small integers are looked up without a slot.
     #[inline]
     pub(crate) fn prefetch(&self, values: impl Iterator<Item = u128>) {
-        let slots = values.map(|bits| self.first_slot(hash_key(bits)));
+        let hashed = values.filter(|bits| *bits >= 2 * self.max_entries as u128);
+        let slots = hashed.map(|bits| self.first_slot(hash_key(bits)));
         prefetch(&self.slots, slots, |slot| (*slot).into());
     }
 

@@ -79,7 +79,12 @@ impl SqlAccount {
         // Newer instruction sets compare 64-bit vectors and count the bits of a word in one instruction.
         Arch::new().dispatch(
             #[inline(always)]
-            || self.count_batch(matches, changes),
+            move || {
+                // Consuming `self` makes this a `FnOnce`. Any other closure is called through a shim, which is too large to be
+                // inlined and is therefore compiled for the baseline instruction set.
+                let account = self;
+                account.count_batch(matches, changes);
+            },
         );
     }
 
