@@ -93,6 +93,9 @@ DRAWN = 100_000
 # Seconds in which one federation finishes its writes before the other is asked.
 PAUSE = 0.2
 
+# Seconds that the nodes may take to check their tables.
+CHECK_LIMIT = 1800
+
 # Lines of a log that an error shows.
 SHOWN = 15
 
@@ -249,6 +252,18 @@ class Federation:
         found = json.loads(self.call("aggregator", *search)[0])
         return sum(entry["signature"] is not None for entry in found) == len(self.names)
 
+    def await_checks(self) -> None:
+        """Waits until every node has checked its table, which it does once after its start."""
+        version, _ = self.call("agency-node", "--version")
+        # Earlier releases have no such check.
+        if (number(r" (\d+)\.", version), number(r" \d+\.(\d+)", version)) >= (0, 8):
+            self.wait("every node has checked its table", lambda: all(map(self.has_checked, self.names)), CHECK_LIMIT)
+
+    def has_checked(self, name: str) -> bool:
+        """Whether a node has stored its findings about the table."""
+        file = self.folder / name / "problems.json"
+        return file.exists() and "stays" in json.loads(file.read_text())["datasets"]
+
     def ask(self, question: str) -> tuple[float, list[Row]]:
         """Seconds until the answer, and its rows."""
         begun = time.perf_counter()
@@ -369,12 +384,14 @@ def measure(options: argparse.Namespace, rows: int, form: str) -> Result:
         answers, other_seconds = [], []
         try:
             federation.start(data)
+            federation.await_checks()
             other = None
             if options.against:
                 (folder / "against").mkdir()
                 other = Federation(options.against, folder / "against", options.agencies)
                 after.callback(other.stop)
                 other.start(data)
+                other.await_checks()
             before = {name: federation.sent(name) for name in federation.names}
             for question in questions:
                 answers.append(federation.ask(question))
