@@ -23,7 +23,7 @@ pub fn norm_upper(values: &[f64]) -> f64 {
     // The slack covers the rounding errors of one squaring and `values.len()` additions per term, in any order, then a
     // square root and a product.
     let slack = (values.len() as f64 + 16.0) * 2.0 * f64::EPSILON;
-    let unscaled_sum = Arch::new().dispatch(
+    let unscaled_sum = vectorised(
         #[inline(always)]
         || squared_sum(values),
     );
@@ -39,6 +39,12 @@ pub fn norm_upper(values: &[f64]) -> f64 {
     let sum: f64 = values.iter().map(|v| (v / largest) * (v / largest)).sum();
     // The slack also covers the additional division per term.
     (sum.sqrt() * largest * (1.0 + slack)).next_up()
+}
+
+/// Runs `work` with the processor's widest instruction set. Without the `FnOnce` bound, a closure would be called through
+/// a shim that is compiled only for the baseline.
+fn vectorised<T>(work: impl FnOnce() -> T) -> T {
+    Arch::new().dispatch(work)
 }
 
 /// Computes the sum of squares with sixteen accumulators, which map to vector registers.

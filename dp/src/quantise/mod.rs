@@ -61,11 +61,11 @@ pub fn quantise_in_place(
     for values in sum.chunks_mut(TILE) {
         let tile = &mut tile[..values.len()];
         tile.copy_from_slice(values);
-        // An f64 holds every integer up to `MAX_CLAMP` exactly.
-        rounder.round(tile, rng, values, |integer| integer as f64);
+        // Each f64 only stores an integer's bits, because a numeric conversion back would cost more than the rounding.
+        rounder.round(tile, rng, values, |integer| f64::from_bits(integer as u64));
     }
     // Collecting values of the same size reuses the allocation.
-    sum.into_iter().map(|integer| integer as i64).collect()
+    sum.into_iter().map(|integer| integer.to_bits() as i64).collect()
 }
 
 /// Computes [`to_lanes`](crate::to_lanes) of [`quantise`] in one pass, for releases without noise. `lanes` is

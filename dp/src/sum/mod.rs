@@ -64,7 +64,9 @@ impl BoundedSum {
     /// Multiplies the sum by a public factor.
     #[must_use]
     pub fn scaled(mut self, factor: f64) -> Self {
-        self.values.iter_mut().for_each(|value| *value *= factor);
+        if factor != 1.0 {
+            self.values.iter_mut().for_each(|value| *value *= factor);
+        }
         Self { bound: self.bound * factor.abs(), ..self }
     }
 
