@@ -29,6 +29,7 @@ use std::fmt;
 use std::num::NonZeroUsize;
 use std::ops::Range;
 
+use pulp::Arch;
 use tributary_data::Dataset;
 use tributary_data::sparse::SparseRows;
 use tributary_job::Normalisation;
@@ -338,11 +339,11 @@ impl Trainer for BuiltInTrainer {
         descent.run(&self.shape, batches, learning_rate, parameters)?;
         self.descent.0 = Some(descent);
         // A fold has no early exit, so the compiler can vectorise it.
-        if parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {
-            Ok(true)
-        } else {
-            Err(TrainerError::NonFinite)
-        }
+        let is_finite = vectorised(
+            #[inline(always)]
+            || parameters.iter().fold(true, |finite, value| finite & value.is_finite()),
+        );
+        if is_finite { Ok(true) } else { Err(TrainerError::NonFinite) }
     }
 
     fn predict(
@@ -375,6 +376,12 @@ impl Trainer for BuiltInTrainer {
         self.scratch.free_if_large(&self.shape);
         Ok(out)
     }
+}
+
+/// Runs `work` with the processor's widest instruction set. Without the `FnOnce` bound, a closure would be called through
+/// a shim that is compiled only for the baseline.
+fn vectorised<T>(work: impl FnOnce() -> T) -> T {
+    Arch::new().dispatch(work)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::ops::Range;
 use pulp::{Arch, Simd, WithSimd};
 
 use super::panels::{LANES, Lanes, Panels};
+use super::vectorised;
 use tributary_data::sparse::{SparseRow, SparseRows};
 
 /// A linear layer with sparse inputs.
@@ -90,20 +91,10 @@ impl SparseLayer {
 
     /// Writes the current weights as `[outputs, inputs]`.
     pub(super) fn write_weights(&self, weights: &mut [f32], inputs: usize) {
-        /// Number of weight rows that are transposed at a time, few enough to stay in the CPU cache.
-        const BLOCK: usize = 32;
-        let (width, outputs) = (self.width, weights.len() / inputs);
-        for first in (0..inputs).step_by(BLOCK) {
-            let rows = &self.weights[first * width..];
-            let count = BLOCK.min(inputs - first);
-            for output in 0..outputs {
-                let (panel, lane) = (output / LANES, output % LANES);
-                let weights = &mut weights[output * inputs + first..][..count];
-                for row in 0..count {
-                    weights[row] = rows[row * width + panel].0[lane];
-                }
-            }
-        }
+        vectorised(
+            #[inline(always)]
+            || write_transposed(&self.weights, self.width, weights, inputs),
+        );
     }
 
     /// Computes the layer's output for each record, with the given bias.
@@ -120,6 +111,45 @@ impl SparseLayer {
         let kernel = Step { weights, width: *width, deltas };
         Arch::new().dispatch(KernelLoop { inputs, width: *width, kernel });
     }
+}
+
+/// A square block of a matrix.
+type Tile = [[f32; LANES]; LANES];
+
+/// Writes the transpose of `inputs` rows of `width` panels to `out`, one tile at a time.
+#[inline(always)]
+fn write_transposed(rows: &[Lanes<f32>], width: usize, out: &mut [f32], inputs: usize) {
+    for (panel, out) in out.chunks_mut(LANES * inputs).enumerate() {
+        let mut tile = [[0.0; LANES]; LANES];
+        for (block, rows) in rows.chunks(LANES * width).enumerate() {
+            for (lanes, row) in tile.iter_mut().zip(rows.chunks_exact(width)) {
+                *lanes = row[panel].0;
+            }
+            // Each interleaving rotates the eight bits of a value's index by one, so four swap its row and column.
+            let columns = interleave(&interleave(&interleave(&interleave(&tile))));
+            for (out, column) in out.chunks_exact_mut(inputs).zip(&columns) {
+                let out = &mut out[block * LANES..];
+                match out.first_chunk_mut() {
+                    Some(out) => *out = *column,
+                    None => out.copy_from_slice(&column[..out.len()]),
+                }
+            }
+        }
+    }
+}
+
+/// Alternates the values of a tile's two halves, which compiles to shuffles of whole registers.
+#[inline(always)]
+fn interleave(tile: &Tile) -> Tile {
+    const HALF: usize = LANES * LANES / 2;
+    let mut result = [[0.0; LANES]; LANES];
+    let (first, second) = tile.as_flattened().split_at(HALF);
+    let values = result.as_flattened_mut();
+    for index in 0..HALF {
+        values[2 * index] = first[index];
+        values[2 * index + 1] = second[index];
+    }
+    result
 }
 
 /// A kernel over one record's inputs and a fixed number of output panels, which stay in registers. The const parameters
