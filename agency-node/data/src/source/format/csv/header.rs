@@ -19,6 +19,9 @@ const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 /// Maximum number of lines that are searched for the header.
 pub(super) const MAX_TITLE_LINES: usize = 20;
 
+/// Number of lines on which the detection of the header depends.
+const DETECTION_LINES: usize = 2 * MAX_TITLE_LINES;
+
 /// Maximum number of comment lines at the top of a file. They do not count as title lines.
 const MAX_COMMENT_LINES: usize = 10_000;
 
@@ -147,7 +150,7 @@ pub(super) fn without_years<'a>(cells: &[&'a [u8]]) -> Vec<&'a [u8]> {
 /// Detects the number of lines above the header, and the delimiter, from the file's first lines. `fixed` is the
 /// delimiter that the caller specified, if any.
 fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
-    let lines = lines.get(..2 * MAX_TITLE_LINES).unwrap_or(lines);
+    let lines = lines.get(..DETECTION_LINES).unwrap_or(lines);
     let found = find_header_candidate(lines, fixed);
     title::header_below(lines, found, fixed).unwrap_or(found)
 }
@@ -163,8 +166,8 @@ fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) 
     });
     let ends: Vec<usize> = ends.collect();
     // Skip a table with a single row: without that row it would be empty, and could not be registered.
-    let mut rows = ends.iter().zip(ends.iter().skip(1)).filter(|_| ends.len() > 2);
-    rows.find_map(|(start, end)| {
+    let rows = ends.iter().zip(ends.iter().skip(1)).filter(|_| ends.len() > 2);
+    rows.take_while(|(start, _)| **start < DETECTION_LINES).find_map(|(start, end)| {
         let blank = lines.get(*start..*end)?.iter().take_while(|line| line.is_empty()).count();
         let other = detect(&[lines.get(..start + blank)?, lines.get(*end..)?].concat(), fixed);
         (other != found).then_some(other.0)
@@ -275,7 +278,10 @@ pub(super) fn header_delimiter(lines: &[&[u8]]) -> u8 {
 
 /// Returns the delimiter that splits a line into the most cells.
 fn best_delimiter(line: &[u8]) -> u8 {
-    let count = |delimiter: &u8| split_cells(line, *delimiter).len();
+    let count = |delimiter: &u8| {
+        // Searching is much faster than splitting, and most lines contain only one of the candidates.
+        memchr::memchr(*delimiter, line).map_or(1, |_| split_cells(line, *delimiter).len())
+    };
     // `max_by_key` returns the last maximum, so reverse to prefer the most likely delimiter.
     DELIMITERS.into_iter().rev().max_by_key(count).unwrap_or(b',')
 }
