@@ -1,5 +1,5 @@
 //! Measures the duration of a secure aggregation round with a short vector between real daemons, with and without
-//! network latency. No duration is asserted; see "Short rounds" in `docs/reference/results/speed.md`.
+//! network latency. No duration is asserted; see "Short rounds and many jobs" in `benchmarks/README.md`.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
 //! Measures the rounds per second that one aggregator certifies, by number of concurrent jobs. No duration is asserted;
-//! see "Many jobs" in `docs/reference/results/speed.md`.
+//! see "Short rounds and many jobs" in `benchmarks/README.md`.
 
 #![allow(clippy::unwrap_used)]
 
