@@ -22,7 +22,7 @@ from .tuning import Tuned, tune
 BASE = "EleutherAI/pythia-14m"
 PROMPT = "{species}: "
 EPSILON = 8
-#: Short texts and a third of the default passes keep the demo within 15 processor minutes.
+#: Short texts and a third of the default passes keep the demo short.
 WORDS, CONTEXT, PASSES = 6, 32, 5
 
 AIRLINES = (
