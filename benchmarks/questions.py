@@ -94,7 +94,7 @@ DRAWN = 100_000
 PAUSE = 0.2
 
 # Seconds that the nodes may take to check their tables.
-CHECK_LIMIT = 1800
+MAX_CHECK_SECONDS = 1800
 
 # Lines of a log that an error shows.
 SHOWN = 15
@@ -257,7 +257,7 @@ class Federation:
         version, _ = self.call("agency-node", "--version")
         # Earlier releases have no such check.
         if (number(r" (\d+)\.", version), number(r" \d+\.(\d+)", version)) >= (0, 8):
-            self.wait("every node has checked its table", lambda: all(map(self.has_checked, self.names)), CHECK_LIMIT)
+            self.wait("every node has checked its table", lambda: all(map(self.has_checked, self.names)), MAX_CHECK_SECONDS)
 
     def has_checked(self, name: str) -> bool:
         """Whether a node has stored its findings about the table."""
