@@ -1,4 +1,5 @@
-//! Tests a PostgreSQL dataset behind PgBouncer through the node's `dataset add` command.
+//! Tests a PostgreSQL dataset behind PgBouncer through the node's `dataset add` command, and that neither daemon takes
+//! its database's address from the environment.
 
 #![cfg(unix)]
 
@@ -10,8 +11,8 @@ use std::fs;
 use std::net::TcpListener;
 use std::sync::mpsc;
 
-use tributary_tests::Federation;
 use tributary_tests::call::call;
+use tributary_tests::{Aggregator, Federation};
 
 use self::server::{POOL_PORT, Server};
 
@@ -40,7 +41,7 @@ fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
         for (variable, value) in [
             ("PGOPTIONS", "-c search_path=other"),
             ("PGHOST", "nowhere.invalid"),
-            ("PGHOSTADDR", "192.0.2.1"),
+            ("PGHOSTADDR", "127.0.0.2"),
             ("PGPORT", "1"),
             ("PGUSER", "nobody"),
             ("PGDATABASE", "none"),
@@ -90,6 +91,10 @@ fn no_variable_redirects_a_connection_to_another_address() {
         // Each connection is reported before it is closed, which makes the command fail.
         std::thread::spawn(move || listener.incoming().try_for_each(|_open| sender.send(name)));
     }
+    let assert_only_configured_is_reached = || {
+        let reached: Vec<&str> = reached.try_iter().collect();
+        assert!(reached.contains(&"configured") && !reached.contains(&"other"), "{reached:?}");
+    };
     let federation = Federation::enrolled(&["north"]);
     let node = &federation.nodes[0];
     let path = node.dir().join("a.toml");
@@ -99,8 +104,16 @@ fn no_variable_redirects_a_connection_to_another_address() {
     let mut add = node.command(&["dataset", "add", "--name", "a", "--format", "postgres"]);
     add.args(["--epsilon-limit", "2", "--path"]).arg(&path).env("PGHOSTADDR", "127.0.0.2");
     call(&mut add).refused(&["PostgreSQL"]);
-    let reached: Vec<&str> = reached.try_iter().collect();
-    assert!(reached.contains(&"configured") && !reached.contains(&"other"), "{reached:?}");
+    assert_only_configured_is_reached();
+
+    let folder = tempfile::tempdir().unwrap();
+    let aggregator = Aggregator::init(folder.path());
+    let path = aggregator.dir().join("aggregator.toml");
+    let store = format!("[store]\ndatabase = 'postgres://u@127.0.0.1:{port}/d'");
+    fs::write(&path, format!("{}\n{store}", fs::read_to_string(&path).unwrap())).unwrap();
+    call(aggregator.command(&["check-config"]).env("PGHOSTADDR", "127.0.0.2"))
+        .refused(&["PostgreSQL"]);
+    assert_only_configured_is_reached();
 }
 
 #[test]
