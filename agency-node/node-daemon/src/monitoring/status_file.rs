@@ -77,6 +77,8 @@ struct State {
     idle: Option<String>,
     /// The running or failed download of a pretrained model.
     download: Option<String>,
+    /// The last reason for waiting. It outlasts the rounds of queries, so that each of them does not log it again.
+    logged: Option<String>,
 }
 
 impl StatusFile {
@@ -100,7 +102,7 @@ impl StatusFile {
             if !state.paused.is_empty() {
                 state.previously_paused = std::mem::take(&mut state.paused);
             }
-            state.idle = None;
+            (state.idle, state.logged) = (None, None);
         });
     }
 
@@ -179,8 +181,12 @@ impl StatusFile {
                 }
                 (None, Some(_)) => (None, false),
             };
-            if should_log && idle_reason != state.status.waits {
+            if should_log && idle_reason != state.logged {
                 tracing::info!("waiting: {}", idle_reason.as_deref().unwrap_or_default());
+            }
+            let has_begun = most_advanced_job.is_some_and(|job| job.state().completed > 0);
+            if idle_reason.is_some() || has_begun {
+                state.logged.clone_from(&idle_reason);
             }
             state.status.waits = idle_reason;
             state.status.load_failures = engine.load_failures();
