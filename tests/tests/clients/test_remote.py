@@ -179,7 +179,9 @@ class Remote(unittest.TestCase):
         self.assertRaises(TimeoutError, job.wait, 0.2)
         self.assertIn(job.id, self.plain.jobs(state="open")["id"].tolist())
         job.hold()
-        self.assertEqual(job.status()["summary"]["waits"], [{"cause": "held", "agencies": []}])
+        # The second wait is listed once south has replied that its steward must review the job.
+        held, approval = {"cause": "held", "agencies": []}, {"cause": "approval", "agencies": ["south"]}
+        self.assertIn(job.status()["summary"]["waits"], [[held], [held, approval]])
         self.assertIn("who must act: the job's submitter", job.status()["summary_text"])
         self.assertRaisesRegex(tributary.FederationError, "has not ended", job.continue_, without=["a", "b"])
         job.resume()

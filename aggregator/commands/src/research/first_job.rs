@@ -303,7 +303,7 @@ pub(super) async fn draft(
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
     let (text, notes) =
-        draft.map_err(|text| drafting::failure_code(request, &entries).error(text))?;
+        draft.map_err(|text| drafting::failure_code(request, &scope).error(text))?;
     let is_classifier = request.options.tuning.base.is_some()
         && tributary_drafting::is_classifier(&request.options);
     tributary_messages::events::emit(

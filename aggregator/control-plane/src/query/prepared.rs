@@ -134,27 +134,18 @@ impl PreparedQuery {
         noise: Noise,
     ) -> anyhow::Result<Self> {
         let table = subject.table();
-        if let Some(project) = project {
-            ensure!(
-                !project.is_over,
-                "project {} has ended: {}",
-                project.name(),
-                project.summary()
-            );
-        }
-        if let Some(study) = study {
-            let (short_hash, study_dataset) = (study.short_hash(), &study.study.dataset);
-            ensure!(!study.is_over, "study {short_hash} has ended: {}", study.summary());
-            ensure!(
-                study_dataset.eq_ignore_ascii_case(table),
-                "study {short_hash} is about {study_dataset}, but the query reads {table}"
-            );
-        }
         let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
         let mut entries: Vec<&Entry> = catalogue.iter().filter(is_wanted).collect();
         entries.sort_by(|a, b| a.report.agency.as_str().cmp(b.report.agency.as_str()));
         let dataset = entries.first().map(|entry| entry.report.dataset.to_string());
         let dataset = dataset.ok_or_else(|| unknown_table_error(table, catalogue))?;
+        if let Some(project) = project.filter(|project| project.is_over) {
+            let problem = format!("project {} has ended: {}", project.name(), project.summary());
+            bail!(ErrorCode::Refused.error(problem));
+        }
+        if let Some(study) = study {
+            study.check_usable_for(table)?;
+        }
         let mut left_out = Vec::new();
         let mut cards: Vec<(&Entry, &DatasetCard)> = Vec::new();
         for entry in entries {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
 use tributary_job::query::{Column, Key, Person};
 use tributary_job::spec::LabelValues;
@@ -484,7 +485,8 @@ fn study_query_goes_only_to_approving_agencies() {
     study.is_over = true;
     assert!(prepare_under_study(&study).unwrap_err().to_string().contains("ended 2999-01-01"));
     (study.is_over, study.study.dataset) = (false, "trains".to_owned());
-    assert!(prepare_under_study(&study).unwrap_err().to_string().contains("is about trains"));
+    let error: CodedError = prepare_under_study(&study).unwrap_err().downcast().unwrap();
+    assert!(error.code == ErrorCode::Refused && error.text.contains("is about trains"), "{error}");
     let query_with_one_approval = prepare_under_study(&approved(&["aa"])).unwrap();
     assert!(
         query_with_one_approval

@@ -5,7 +5,7 @@
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_daemon::process::ErrorCode;
+use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_job::Operation;
 use tributary_job::catalogue::{Study, study_digest};
 use tributary_render::{Section, Table};
@@ -197,6 +197,22 @@ impl StudyStatus {
             }
             None => Some("the study was not sent to the agency".to_owned()),
         }
+    }
+
+    /// Checks that a job or query about `dataset` can be drafted under this study.
+    ///
+    /// # Errors
+    /// If the study has ended, or is about another dataset.
+    pub fn check_usable_for(&self, dataset: &str) -> Result<(), CodedError> {
+        let (short_hash, own_dataset) = (self.short_hash(), &self.study.dataset);
+        let problem = if self.is_over {
+            format!("study {short_hash} has ended: {}", self.summary())
+        } else if !own_dataset.eq_ignore_ascii_case(dataset) {
+            format!("study {short_hash} is about {own_dataset}, but this request uses {dataset}")
+        } else {
+            return Ok(());
+        };
+        Err(ErrorCode::Refused.error(problem))
     }
 
     /// Returns the error code that goes with [`Self::exclusion_reason`].

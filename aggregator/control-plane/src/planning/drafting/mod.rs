@@ -109,13 +109,19 @@ pub fn offered_columns(entries: &[Entry], name: &str) -> Result<Vec<String>, Cod
     Ok(cards.flat_map(|card| card.columns.keys().cloned()).collect())
 }
 
-/// Returns the code of a failed draft, which says whether the request names a dataset or a column that no agency offers.
-pub fn failure_code(request: &DraftRequest, entries: &[Entry]) -> ErrorCode {
-    let columns = match offered_columns(entries, &request.dataset) {
+/// Returns the code of a failed draft, which says whether the request names a dataset or a column that no agency offers,
+/// or a study that does not apply.
+pub fn failure_code(request: &DraftRequest, scope: &Scope<'_>) -> ErrorCode {
+    let columns = match offered_columns(scope.entries, &request.dataset) {
         Ok(columns) => columns,
         Err(error) => return error.code,
     };
-    let options = with_kind_from_cards(request, entries).options;
+    if let Some(Err(error)) =
+        scope.named_study().map(|study| study.check_usable_for(&request.dataset))
+    {
+        return error.code;
+    }
+    let options = with_kind_from_cards(request, scope.entries).options;
     let mut named = options
         .targets()
         .chain(&options.text)
@@ -225,7 +231,7 @@ fn admissible(
     }
     let mut refusal_reasons = BTreeMap::new();
     if let Some(status) = scope.named_study() {
-        check_study(status, &request.dataset)?;
+        status.check_usable_for(&request.dataset).map_err(|error| error.text)?;
         refusal_reasons.extend(dataset_entries(&entries, &request.dataset).filter_map(|entry| {
             let agency = entry.report.agency.as_str();
             Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
@@ -259,19 +265,6 @@ impl<'a> Scope<'a> {
     fn named_study(&self) -> Option<&'a StudyStatus> {
         self.study.filter(|_| !self.is_study_implied)
     }
-}
-
-fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
-    let (short_hash, study_dataset) = (status.short_hash(), &status.study.dataset);
-    if status.is_over {
-        return Err(format!("study {short_hash} has ended: {}", status.summary()));
-    }
-    if !study_dataset.eq_ignore_ascii_case(dataset) {
-        return Err(format!(
-            "study {short_hash} is about the dataset {study_dataset}, but the job uses {dataset}"
-        ));
-    }
-    Ok(())
 }
 
 /// Drafts the job without the agencies in `refusal_reasons`, which maps each excluded agency to the reason.
