@@ -161,6 +161,9 @@ fn an_agency_predicts_through_its_mapping() {
     agency.write("today.json", "[{\"quarters\": 1, \"x2\": 1, \"colour\": \"G\"}]");
     let from_json = agency.run("tributary node model predict JOB - --out - < today.json").ok();
     assert_eq!(from_json, format!("line,probability\n1,{}\n", expected[1]));
+    agency.write("titled.csv", "Today's cases\n\nquarters;x2;colour\n1;1;G\n0;0;R\n");
+    let titled = agency.run("tributary node model predict JOB titled.csv --out -").ok();
+    assert_eq!(titled, format!("line,probability\n4,{}\n5,{}\n", expected[1], expected[0]));
     agency.write("none.csv", "case;quarters;x2;colour\n");
     assert_eq!(
         agency.run("tributary node model predict JOB none.csv --out -").ok(),

@@ -34,8 +34,8 @@ const LAYOUT_KEYS: [&str; 10] = [
 /// The keys of `[found]` that hold for the same columns in any format.
 const COMMON_FOUND_KEYS: [&str; 2] = ["types", "database"];
 
-/// Returns the records at `path`. A source of the dataset's kind is read in the format that was stored at registration. That
-/// of any other is detected, and only the rules about columns and cells apply.
+/// Returns the records at `path`. A source of the dataset's kind is read in the format that was stored at registration, unless
+/// its header is elsewhere. The format of any other is detected, and only the rules about columns and cells apply.
 pub(super) fn open(
     dataset: &DatasetRow,
     path: &Path,
@@ -66,7 +66,11 @@ pub(super) fn open(
     } else {
         (kind_of_file(path, registered), None)
     };
-    let records = if kind == registered && pattern.is_none() {
+    let is_csv_file = kind == Kind::Format(Format::Csv) && path.is_file();
+    let has_same_layout = kind == registered
+        && pattern.is_none()
+        && !(is_csv_file && has_header_elsewhere(dataset, &as_registered));
+    let records = if has_same_layout {
         as_registered
     } else {
         let mapping = for_any_format(source.mapping.as_deref().unwrap_or_default(), pattern);
@@ -92,6 +96,15 @@ fn registered_kind(dataset: &DatasetRow) -> Result<Kind, String> {
     let implied = dataset.records()?.mapping().read_options(Path::new(&dataset.path)).format;
     let kind = Kind::parse(&dataset.source.kind)?;
     Ok(if kind == Kind::File { Kind::Format(implied) } else { kind })
+}
+
+/// Whether the line of `other` at which the dataset has its header names none of the dataset's columns, as happens when only
+/// one of the two files has title lines.
+fn has_header_elsewhere(dataset: &DatasetRow, other: &Records) -> bool {
+    let header = |records: &Records| records.open().ok()?.names();
+    let Some(own_names) = dataset.records().ok().as_ref().and_then(header) else { return false };
+    let names = header(other).unwrap_or_default();
+    !names.iter().any(|name| !name.is_empty() && own_names.contains(name))
 }
 
 fn kind_name(kind: Kind) -> &'static str {
