@@ -94,7 +94,8 @@ class Twins(unittest.TestCase):
         self.train_within_the_trials_memory(f"{AS_DOCUMENTS} --set model.microbatch=4")
         self.train_within_the_trials_memory(f"{TUNING} --set model.microbatch=4")
         digest, needed = self.train_within_the_trials_memory(AS_ANSWERS)
-        self.assertIn("by this node's trial", " ".join(federation.run(f"node study show {digest}", TWINS[0]).split()))
+        brief = " ".join(federation.run(f"node study show {digest}", TWINS[0]).split())
+        self.assertIn("at the speed of this node's last trial", brief)
         self.assertRegex(federation.run(f"node model try {digest}", TWINS[0]), "(?s)libtorch on CUDA.*relative L2 norm")
         self.assert_refused(AS_ANSWERS, needed - 1)
 
