@@ -125,8 +125,23 @@ impl Schedule {
             }
             self.record_pass(LastPass { ended: Instant::now(), rest, settings, reads });
         }
-        let ratio = if self.outdated_since.is_some() { SETTLING_RATIO } else { IDLE_RATIO };
-        self.next_inspection = Some(start + (inspection * ratio).min(intervals.folder_check));
+        let pause = self.pause_after(start, inspection);
+        self.next_inspection = Some(start + pause.min(intervals.folder_check));
+    }
+
+    /// Returns the time from the `start` of an inspection to the next. Frequent inspections show when a changed source has
+    /// settled, which is of no use while the next pass must wait anyway.
+    fn pause_after(&self, start: Instant, inspection: Duration) -> Duration {
+        let (settling, idle) = (inspection * SETTLING_RATIO, inspection * IDLE_RATIO);
+        if self.outdated_since.is_none() {
+            return idle;
+        }
+        let has_same_settings = |last: &&LastPass| {
+            self.seen.as_ref().is_some_and(|seen| seen.settings == last.settings)
+        };
+        let rest_end =
+            self.last_pass.as_ref().filter(has_same_settings).map(|last| last.ended + last.rest);
+        rest_end.map_or(settling, |end| end.saturating_duration_since(start).clamp(settling, idle))
     }
 
     fn is_pass_due(&mut self, observation: Observation<'_>, now: Instant) -> bool {
@@ -220,6 +235,25 @@ mod tests {
             second += 1;
         }
         passes
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn inspections_are_frequent_only_when_a_pass_may_follow() {
+        let (_root, dir, _) = node_with_pending_job().await;
+        let inputs = Inputs::load(&dir.storage().await.unwrap()).await.unwrap();
+        let (basis, ended) = (Basis::new(&inputs, &inputs.datasets[0]), Instant::now());
+        let pause = |rest, settings: &str| {
+            let (settings, reads) = (settings.to_owned(), ReadCounts::default());
+            let schedule = Schedule {
+                seen: Some(basis.clone()),
+                outdated_since: Some(ended),
+                last_pass: Some(LastPass { ended, rest: SECOND * rest, settings, reads }),
+                ..Schedule::default()
+            };
+            schedule.pause_after(ended, SECOND).as_secs()
+        };
+        assert_eq!([0, 50, 900].map(|rest| pause(rest, &basis.settings)), [10, 50, 200]);
+        assert_eq!(pause(900, "an earlier card"), 10);
     }
 
     #[tokio::test(flavor = "multi_thread")]
