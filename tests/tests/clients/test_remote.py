@@ -178,10 +178,12 @@ class Remote(unittest.TestCase):
         job = self.plain.fit("visits", target="back", epsilon=1, rounds=3)
         self.assertRaises(TimeoutError, job.wait, 0.2)
         self.assertIn(job.id, self.plain.jobs(state="open")["id"].tolist())
+        approval, deadline = {"cause": "approval", "agencies": ["south"]}, time.monotonic() + 120
+        while job.status()["summary"]["waits"] != [approval]:
+            self.assertLess(time.monotonic(), deadline, job.status())
+            time.sleep(0.2)
         job.hold()
-        # The second wait is listed once south has replied that its steward must review the job.
-        held, approval = {"cause": "held", "agencies": []}, {"cause": "approval", "agencies": ["south"]}
-        self.assertIn(job.status()["summary"]["waits"], [[held], [held, approval]])
+        self.assertEqual(job.status()["summary"]["waits"], [{"cause": "held", "agencies": []}, approval])
         self.assertIn("who must act: the job's submitter", job.status()["summary_text"])
         self.assertRaisesRegex(tributary.FederationError, "has not ended", job.continue_, without=["a", "b"])
         job.resume()
