@@ -126,10 +126,12 @@ def study_reports(options: argparse.Namespace, folder: Path) -> Any:
     table, shared, new = read_reports(options.corpus, last_year)
     train, test = (table[table["year"] <= last_year], table[table["year"].between(last_year + 1, 2004 if options.validation else 9999)])
     sites, archives = list(train["site"].value_counts().index[::-1]), {}
+    # With fewer sites than shares, some tasks would have no label at all.
+    shares = min(LABEL_SHARE, len(sites))
     for rank, site in enumerate(sites):
         reports = train[train["site"] == site]
         few = reports.tail(max(2 * FULLY_LABELLED, len(reports) // 3)).sample(min(FULLY_LABELLED, len(reports) // 2), random_state=0)
-        labelled = shared if options.control else shared[rank % LABEL_SHARE :: LABEL_SHARE]
+        labelled = shared if options.control else shared[rank % shares :: shares]
         archives[site] = (reports.drop(few.index)[["site", "text", *labelled]], few)
     pooled = pandas.concat([archive for archive, _ in archives.values()])[["site", "text", *shared]]
     models = dict(train_shared(folder, pooled, ["--text", "text", *(f"--target={task}" for task in shared)], options))
