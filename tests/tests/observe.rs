@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, python};
 
+use crate::training::first_job;
+
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 /// Sends an HTTP GET request and returns the status line and body.
@@ -345,4 +347,30 @@ fn closed_or_full_standard_output_does_not_cause_a_panic() {
     let mut command = Command::new(node_command.get_program());
     let output = command.args(["policy", "example"]).stdout(full).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
+}
+
+#[test]
+fn a_waiting_job_is_logged_once_although_queries_run() {
+    let mut federation = Federation::enrolled(&["north", "east", "south", "west"]);
+    let card = federation.root().join("card.toml");
+    for node in &federation.nodes {
+        node.write_policy(&["toy"], 3);
+        node.edit("policy.toml", |text| {
+            text.replace("\noperations = [", "\noperations = [\"query\", ")
+        });
+        first_job::publish(node, &card, first_job::CARD);
+    }
+    federation.node("west").require_approval();
+    federation.serve_nodes();
+    federation.aggregator.wait_for_catalogue(&federation.agencies());
+    federation.aggregator.submit(&federation.job(1));
+    let wait = "it begins when the other agencies have answered";
+    federation.node("north").process().wait_for_log(wait, SHORT_TIMEOUT);
+
+    for sql in ["SELECT COUNT(*) FROM toy", "SELECT AVG(x1) FROM toy"] {
+        federation.aggregator.call(&["query", sql, "--agencies", &AGENCIES.join(",")]).ok();
+    }
+    let log = federation.node("north").process().log();
+    let lines = log.lines().filter(|line| line.contains("job toy ") && line.contains(wait));
+    assert_eq!(lines.count(), 1, "{log}");
 }

@@ -11,7 +11,7 @@ use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 use crate::identity::helpers::{call_with_identity, person};
 
 /// The dataset card of the table that every test node has.
-pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\
+pub(crate) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For a test.\"\n\
                     contact = { name = \"Data office\", email = \"data@north.example\" }\n\
                     terms = { permission = \"GRU\" }\n\
                     [columns.x1]\nnumber = { min = -2, max = 2 }\n\
@@ -19,7 +19,7 @@ pub(super) const CARD: &str = "title = \"Made-up records\"\ndescription = \"For 
 /// The description of the target column, which can be appended to `CARD`.
 pub(super) const TARGET: &str = "[columns.y]\nnumber = { min = 0, max = 1 }\n";
 
-pub(super) fn publish(node: &Node, file: &PathBuf, card: &str) {
+pub(crate) fn publish(node: &Node, file: &PathBuf, card: &str) {
     fs::write(file, card).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
 }

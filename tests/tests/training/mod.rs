@@ -7,7 +7,7 @@ mod delivery;
 mod demo;
 mod end_to_end;
 mod evaluate;
-mod first_job;
+pub(crate) mod first_job;
 mod latency;
 mod limits;
 pub(crate) mod network;
