@@ -65,3 +65,30 @@ fn errors_on_which_a_caller_acts_have_their_own_codes() {
     federation.aggregator.kill();
     expect_code(ada.command(&["job", "list"]), "aggregator_unreachable");
 }
+
+#[test]
+fn a_request_under_an_ended_study_or_project_is_refused() {
+    let federation = Federation::start(&["a", "b", "c"]);
+    let aggregator = &federation.aggregator;
+    aggregator.wait_for_catalogue(&federation.agencies());
+    let send = |command: [&str; 2], own_keys: &str| {
+        let file = federation.root().join("request.toml");
+        let terms = "title = 'Toys'\npurpose = 'Find out.'\nepsilon = 1.0\nuntil = '2999-01-01'";
+        fs::write(&file, format!("{terms}\n{own_keys}")).unwrap();
+        aggregator.call(&[command[0], command[1], file.to_str().unwrap()]).last_line()
+    };
+    let study = send(["study", "request"], "dataset = 'toy'");
+    aggregator.call(&["study", "close", &study]).ok();
+    send(["project", "create"], "name = 'toys'\nmembers = ['researcher/ada']\ndatasets = ['toy']");
+    aggregator.call(&["project", "close", "toys"]).ok();
+
+    for scope in [["--study", &study], ["--project", "toys"]] {
+        for request in
+            [&["query", "SELECT COUNT(*) FROM toy"][..], &["job", "new", "toy", "--target", "y"]]
+        {
+            let words = [request, &scope].concat();
+            aggregator.call(&words).refused(&["has ended"]);
+            expect_code(aggregator.command(&words), "refused");
+        }
+    }
+}

@@ -108,8 +108,8 @@ impl Evaluate {
         let columns = drafting::offered_columns(&entries, dataset)?;
         let dataset = EvaluatedDataset { name: dataset, columns: &columns, is_simulated: false };
         let mut evaluation = Evaluation::plan(args, &candidates, dataset, &mut |base, args| {
-            let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None);
-            Ok(pin(&draft.map_err(anyhow::Error::msg)?.0)?.outline())
+            let draft = drafting::write(&self.request(args, Some(base)), &scope, &mut |_| None)?;
+            Ok(pin(&draft.0)?.outline())
         })?;
         let mut request = self.request(args, None);
         if let Some(data) = evaluation.jobs.first().map(|job| &job.data) {
@@ -126,7 +126,7 @@ impl Evaluate {
             request.options.person =
                 Some(data.person_column.as_deref().unwrap_or("none").to_owned());
         }
-        let frame = drafting::frame(&request, &scope).map_err(anyhow::Error::msg)?;
+        let frame = drafting::frame(&request, &scope)?;
         frame.notes.iter().for_each(|note| note!("participants", "{note}").emit());
         let is_participant = |entry: &&Entry| {
             entry.report.dataset.as_str().eq_ignore_ascii_case(dataset.name)

@@ -299,11 +299,9 @@ pub(super) async fn draft(
         spending: spending.as_ref(),
     };
     let request = &with_kind_of_base(request.clone())?;
-    let draft = drafting::write(request, &scope, &mut |question| {
+    let (text, notes) = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
-    });
-    let (text, notes) =
-        draft.map_err(|text| drafting::failure_code(request, &scope).error(text))?;
+    })?;
     let is_classifier = request.options.tuning.base.is_some()
         && tributary_drafting::is_classifier(&request.options);
     tributary_messages::events::emit(

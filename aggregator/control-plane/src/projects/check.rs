@@ -93,10 +93,7 @@ async fn covering_project(
 ) -> Result<ProjectStatus, OperationError> {
     let status = status(view, name).await?;
     let project = &status.project;
-    if status.is_over {
-        let problem = format!("project {name} has ended ({}): ask an operator", status.summary());
-        return Err(OperationError::Refused(problem));
-    }
+    status.check_open().map_err(|error| OperationError::Refused(error.text))?;
     if !project.datasets.iter().any(|covered| covered == dataset) {
         let covered = project.datasets.join(", ");
         let problem = format!("project {name} covers only {covered}");

@@ -5,7 +5,7 @@
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tributary_daemon::process::ErrorCode;
+use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_render::{Section, Table};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::format_utc_date;
@@ -35,6 +35,19 @@ impl ProjectStatus {
     /// Returns the name by which jobs refer to the project.
     pub fn name(&self) -> &str {
         &self.project.name
+    }
+
+    /// Checks that the project still accepts jobs and queries.
+    ///
+    /// # Errors
+    /// If the project has ended.
+    pub fn check_open(&self) -> Result<(), CodedError> {
+        if !self.is_over {
+            return Ok(());
+        }
+        let problem =
+            format!("project {} has ended ({}): ask an operator", self.name(), self.summary());
+        Err(ErrorCode::Refused.error(problem))
     }
 
     /// Returns why an agency does not participate in the project with a dataset, or `None` if it has joined.

@@ -139,9 +139,8 @@ impl PreparedQuery {
         entries.sort_by(|a, b| a.report.agency.as_str().cmp(b.report.agency.as_str()));
         let dataset = entries.first().map(|entry| entry.report.dataset.to_string());
         let dataset = dataset.ok_or_else(|| unknown_table_error(table, catalogue))?;
-        if let Some(project) = project.filter(|project| project.is_over) {
-            let problem = format!("project {} has ended: {}", project.name(), project.summary());
-            bail!(ErrorCode::Refused.error(problem));
+        if let Some(project) = project {
+            project.check_open()?;
         }
         if let Some(study) = study {
             study.check_usable_for(table)?;

@@ -109,19 +109,13 @@ pub fn offered_columns(entries: &[Entry], name: &str) -> Result<Vec<String>, Cod
     Ok(cards.flat_map(|card| card.columns.keys().cloned()).collect())
 }
 
-/// Returns the code of a failed draft, which says whether the request names a dataset or a column that no agency offers,
-/// or a study that does not apply.
-pub fn failure_code(request: &DraftRequest, scope: &Scope<'_>) -> ErrorCode {
-    let columns = match offered_columns(scope.entries, &request.dataset) {
+/// Returns the code of a failed draft, which says whether the request names a dataset or a column that no agency offers.
+fn failure_code(request: &DraftRequest, entries: &[Entry]) -> ErrorCode {
+    let columns = match offered_columns(entries, &request.dataset) {
         Ok(columns) => columns,
         Err(error) => return error.code,
     };
-    if let Some(Err(error)) =
-        scope.named_study().map(|study| study.check_usable_for(&request.dataset))
-    {
-        return error.code;
-    }
-    let options = with_kind_from_cards(request, scope.entries).options;
+    let options = with_kind_from_cards(request, entries).options;
     let mut named = options
         .targets()
         .chain(&options.text)
@@ -148,8 +142,13 @@ pub struct Frame {
 /// Chooses the agencies and thresholds for a job that reads the request's target, as [`write()`] does.
 ///
 /// # Errors
-/// No agency offers the dataset, or too few describe the target.
-pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String> {
+/// The study or project does not apply, no agency offers the dataset, or too few describe the target.
+pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, CodedError> {
+    scope.check_usable_for(&request.dataset)?;
+    choose_frame(request, scope).map_err(|text| failure_code(request, scope.entries).error(text))
+}
+
+fn choose_frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String> {
     let (entries, refusal_reasons) = admissible(request, scope)?;
     let scope = Scope { entries: &entries, ..*scope };
     let is_chosen = !request.agencies.only.is_empty();
@@ -179,9 +178,19 @@ pub fn frame(request: &DraftRequest, scope: &Scope<'_>) -> Result<Frame, String>
 /// target value marks a survival event.
 ///
 /// # Errors
-/// No agency offers the dataset, or too few describe the target and would accept the job. The message lists the reason
-/// for each excluded agency.
+/// The study or project does not apply, no agency offers the dataset, or too few describe the target and would accept
+/// the job. The message lists the reason for each excluded agency.
 pub fn write(
+    request: &DraftRequest,
+    scope: &Scope<'_>,
+    ask: Ask<'_>,
+) -> Result<(String, Vec<Diagnostic>), CodedError> {
+    scope.check_usable_for(&request.dataset)?;
+    draft_preferring_connected(request, scope, ask)
+        .map_err(|text| failure_code(request, scope.entries).error(text))
+}
+
+fn draft_preferring_connected(
     request: &DraftRequest,
     scope: &Scope<'_>,
     ask: Ask<'_>,
@@ -231,7 +240,6 @@ fn admissible(
     }
     let mut refusal_reasons = BTreeMap::new();
     if let Some(status) = scope.named_study() {
-        status.check_usable_for(&request.dataset).map_err(|error| error.text)?;
         refusal_reasons.extend(dataset_entries(&entries, &request.dataset).filter_map(|entry| {
             let agency = entry.report.agency.as_str();
             Some((agency.to_owned(), refusal_at(status, agency, entry.card.as_ref())?))
@@ -261,6 +269,15 @@ fn draft_until_accepted(
 }
 
 impl<'a> Scope<'a> {
+    /// Checks that an agency offers `dataset`, and that the project and the named study accept a job on it.
+    fn check_usable_for(&self, dataset: &str) -> Result<(), CodedError> {
+        offered_columns(self.entries, dataset)?;
+        if let Some(project) = self.project {
+            project.check_open()?;
+        }
+        self.named_study().map_or(Ok(()), |study| study.check_usable_for(dataset))
+    }
+
     /// The study that the job names.
     fn named_study(&self) -> Option<&'a StudyStatus> {
         self.study.filter(|_| !self.is_study_implied)

@@ -54,7 +54,8 @@ fn request_with(target: &str, options: JobOptions) -> DraftRequest {
 
 /// Drafts the job non-interactively, and returns the job file and the notes for the user.
 fn draft_job(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
-    let (text, notes) = write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)?;
+    let (text, notes) = write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
+        .map_err(|error| error.text)?;
     Ok((text, to_lines(&notes)))
 }
 
@@ -478,7 +479,9 @@ fn draft_stays_within_the_studys_epsilon_columns_and_agencies() {
     assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));
     let too_much =
         DraftRequest { epsilon: Some(EpsilonTarget(Some(2.0))), ..draft_request("late") };
-    assert!(write(&too_much, &scope, &mut |_| None).unwrap_err().contains("allows epsilon 1,"));
+    assert!(
+        write(&too_much, &scope, &mut |_| None).unwrap_err().text.contains("allows epsilon 1,")
+    );
 }
 
 #[test]

@@ -125,7 +125,7 @@ impl Choices {
         // The portal cannot prompt interactively, so a choice that needs a prompt becomes an error that lists the
         // options.
         let written = drafting::write(&request, &scope, &mut |_| None);
-        let (toml, notes) = written.map_err(|problem| FieldError::new("job", problem))?;
+        let (toml, notes) = written.map_err(|error| FieldError::new("job", error.text))?;
         let job = JobText {
             toml: self.with_purpose(toml)?,
             project: project.map_or(NO_PROJECT, |project| project.name()).to_owned(),
