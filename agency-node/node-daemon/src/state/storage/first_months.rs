@@ -71,7 +71,7 @@ impl FirstMonthList {
         self.change("REPLACE INTO first_month_event (name, is_gap) VALUES (?1, 0)", [&self.dataset])
     }
 
-    /// Records the statement of [`Self::is_unrelated_to`].
+    /// Records that the identifiers have nothing to do with those of another dataset.
     pub fn state_unrelated_to(&self, other: &str) -> Result<(), DataError> {
         let insert = "INSERT OR IGNORE INTO unrelated_identifiers (dataset, other) VALUES (?1, ?2), (?2, ?1)";
         self.change(insert, (&self.dataset, other))
