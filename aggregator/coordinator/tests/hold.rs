@@ -3,9 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
 use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
-use tributary_coordinator::{Event, TurnReadiness};
+use tributary_coordinator::{Event, Refusal, TurnReadiness};
 use tributary_secagg::{NodeIndex, NodeMessage};
 use tributary_wire::reasons::PauseReason;
+use tributary_wire::reasons::released::parse_refusal;
 use tributary_wire::session::ReportCode;
 
 use crate::common::{Federation, TIMEOUTS};
@@ -188,6 +189,28 @@ fn user_holds_an_offered_job_without_losing_an_absent_agency() {
     f.request_hold(false);
     assert_completes(&mut f);
     assert_eq!(f.entries(KIND_ROUND)[0]["survivors"].as_array().unwrap().len(), 5);
+}
+
+#[test]
+fn a_job_on_hold_lists_only_the_deferrals_that_would_still_stop_it() {
+    let deferring_on_hold = |mut f: Federation| -> Vec<String> {
+        f.queue_event(Event::Refused(NodeIndex(4), Refusal::NotYet, parse_refusal("not-approved")));
+        f.run(ALL_EVENTS);
+        let progress = f.coordinator.progress();
+        assert_eq!(progress.pause, Some(PauseReason::Held));
+        progress.deferrals.unwrap().into_iter().map(|deferral| deferral.agency).collect()
+    };
+    let mut offered = Federation::with_noise(8, "");
+    offered.request_hold(true);
+    offered.connect_all();
+    offered.run(ALL_EVENTS);
+    assert_eq!(deferring_on_hold(offered).len(), 1);
+
+    // Once the job has begun, four agencies are enough.
+    let mut begun = running();
+    begun.request_hold(true);
+    begun.run(ALL_EVENTS);
+    assert_eq!(deferring_on_hold(begun), [""; 0]);
 }
 
 #[test]

@@ -33,8 +33,11 @@ impl Coordinator {
                 ..
             }
         );
-        let waits_for_agencies =
-            awaited_agencies.is_some() || ended_by_agencies || self.lacks_consent();
+        let would_wait_if_resumed = self.hold.awaits_user() && self.lacks_agencies();
+        let waits_for_agencies = awaited_agencies.is_some()
+            || ended_by_agencies
+            || self.lacks_consent()
+            || would_wait_if_resumed;
         let (phase, step, waiting_for, attempt) = match &self.stage {
             Stage::Offering { .. } => {
                 (JobPhase::Offering, pause_text(), awaited_agencies.unwrap_or_default(), 0)
