@@ -67,7 +67,7 @@ fn errors_on_which_a_caller_acts_have_their_own_codes() {
 }
 
 #[test]
-fn a_request_under_an_ended_study_or_project_is_refused() {
+fn a_request_under_an_ended_or_unrelated_study_or_project_is_refused() {
     let federation = Federation::start(&["a", "b", "c"]);
     let aggregator = &federation.aggregator;
     aggregator.wait_for_catalogue(&federation.agencies());
@@ -81,13 +81,18 @@ fn a_request_under_an_ended_study_or_project_is_refused() {
     aggregator.call(&["study", "close", &study]).ok();
     send(["project", "create"], "name = 'toys'\nmembers = ['researcher/ada']\ndatasets = ['toy']");
     aggregator.call(&["project", "close", "toys"]).ok();
+    send(["project", "create"], "name = 'cars'\nmembers = ['researcher/ada']\ndatasets = ['car']");
 
-    for scope in [["--study", &study], ["--project", "toys"]] {
+    for (scope, cause) in [
+        (["--study", &study], "has ended"),
+        (["--project", "toys"], "has ended"),
+        (["--project", "cars"], "project cars"),
+    ] {
         for request in
             [&["query", "SELECT COUNT(*) FROM toy"][..], &["job", "new", "toy", "--target", "y"]]
         {
             let words = [request, &scope].concat();
-            aggregator.call(&words).refused(&["has ended"]);
+            aggregator.call(&words).refused(&[cause]);
             expect_code(aggregator.command(&words), "refused");
         }
     }

@@ -233,11 +233,8 @@ fn admissible(
     request: &DraftRequest,
     scope: &Scope<'_>,
 ) -> Result<(Vec<Entry>, BTreeMap<String, String>), String> {
-    let mut entries = scope.entries.to_vec();
-    if let Some(status) = scope.project {
-        entries
-            .retain(|e| status.project.covers(e.report.agency.as_str(), e.report.dataset.as_str()));
-    }
+    let entries: Vec<Entry> =
+        scope.entries.iter().filter(|entry| scope.covers(entry)).cloned().collect();
     let mut refusal_reasons = BTreeMap::new();
     if let Some(status) = scope.named_study() {
         refusal_reasons.extend(dataset_entries(&entries, &request.dataset).filter_map(|entry| {
@@ -274,8 +271,20 @@ impl<'a> Scope<'a> {
         offered_columns(self.entries, dataset)?;
         if let Some(project) = self.project {
             project.check_open()?;
+            if !dataset_entries(self.entries, dataset).any(|entry| self.covers(entry)) {
+                let name = project.name();
+                return Err(ErrorCode::Refused.error(format!(
+                    "project {name} does not cover {dataset} at any agency that offers it; `tributary project show {name}` lists its datasets and agencies"
+                )));
+            }
         }
         self.named_study().map_or(Ok(()), |study| study.check_usable_for(dataset))
+    }
+
+    /// Returns whether the project, if there is one, covers an agency's dataset.
+    fn covers(&self, entry: &Entry) -> bool {
+        let dataset = entry.report.dataset.as_str();
+        self.project.is_none_or(|status| status.project.covers(entry.agency(), dataset))
     }
 
     /// The study that the job names.
