@@ -95,7 +95,7 @@ impl JobStatus {
         })
     }
 
-    /// Also lists what would still stop the job if it were resumed.
+    /// Also lists the agencies that would still defer the job if it were resumed.
     fn waits_on_hold(&self) -> Vec<Wait> {
         let cause = match self.pause_reason {
             _ if is_detached(&self.submitter) => Cause::SubmitterLeft,

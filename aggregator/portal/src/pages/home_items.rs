@@ -70,6 +70,7 @@ impl Item {
             JobState::Waiting if job.held => ("on hold", "jobs"),
             JobState::Waiting => ("waiting", "jobs"),
             JobState::Training if job.stalled || job.summary().stands_still => ("stalled", "jobs"),
+            JobState::Training if job.held => ("on hold", "jobs"),
             JobState::Training if !job.deferrals.is_empty() => ("waiting", "jobs"),
             JobState::Training => ("running", "jobs"),
         };
@@ -118,7 +119,8 @@ fn delay_reason(job: &JobStatus) -> Option<String> {
         return Some(job.step.clone());
     }
     let waits = job.summary().waits;
-    if let Some(wait) = waits.iter().find(|wait| !wait.agencies.is_empty()) {
+    // A hold is the first cause, and names no agency.
+    if let Some(wait) = waits.iter().find(|wait| job.held || !wait.agencies.is_empty()) {
         return Some(format!("waiting for {}", wait.describe()));
     }
     let absent = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;

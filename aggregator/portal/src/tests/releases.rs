@@ -103,8 +103,10 @@ async fn submitter_can_hold_and_resume_a_running_job() {
     assert!(
         is_held().await && site.get("/jobs/runs", &ada).await.contains("Resume this job</button>")
     );
+    let has_badge = async || site.get("/", &ada).await.contains(">on hold<");
+    assert!(has_badge().await);
     assert_eq!(status(&site.post("/jobs/runs/resume", &ada, "").await), 303);
-    assert!(!is_held().await);
+    assert!(!is_held().await && !has_badge().await);
 }
 
 #[tokio::test]
