@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::inputs::Inputs;
 use super::source::is_database;
+use crate::datasets::codebooks;
 use crate::datasets::converted::Conversion;
 use crate::datasets::version::SourceStamp;
 use crate::state::storage::DatasetRow;
@@ -55,13 +56,14 @@ impl Basis {
         let budgets = inputs.datasets.iter().map(|other| {
             (ledger.account_name(&other.name), ledger.is_stated_separate(&other.name))
         });
+        let codebook = std::fs::read_to_string(codebooks::path(inputs.dir.path(), name)).ok();
         let settings = format!(
             "{:?}",
             (
                 (&row.path, row.declared_records, &row.source.kind, &row.source.mapping),
                 (inputs.cards.get(name), inputs.person_column(name), inputs.protects_persons(name)),
                 (ledger.date_rule(name), ledger.periods(name), Vec::from_iter(budgets)),
-                inputs.last_command,
+                (inputs.last_command, codebook),
             )
         );
         let settings = tributary_secagg::hash("tributary/problems/v1", &[settings.as_bytes()]);

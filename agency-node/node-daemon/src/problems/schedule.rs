@@ -86,6 +86,10 @@ impl Schedule {
         let (start, data_dir) = (Instant::now(), inputs.dir.path());
         let basis = Basis::new(inputs, row);
         let inspection = start.elapsed();
+        // A job's snapshot may show that a database has changed, and it updates the first months of a dataset with
+        // periods. The pass over any other dataset would only repeat its findings.
+        let follows_jobs = basis.has_database || inputs.ledger.date_rule(&row.name).is_some();
+        let reads = if follows_jobs { reads } else { ReadCounts { snapshots: 0, ..reads } };
         let stored = Stored::read(data_dir).datasets.remove(&row.name);
         let lifetime = if basis.has_database { intervals.database_reread } else { Duration::MAX };
         let observation = Observation { basis: &basis, stored: stored.as_ref(), reads, lifetime };
@@ -199,6 +203,8 @@ fn probe(inputs: &Inputs, row: &DatasetRow, basis: Basis, stored: Option<Finding
 mod tests {
     use super::super::problem::{Effect, Problem};
     use super::*;
+    use crate::datasets::codebooks;
+    use crate::fixtures::date_rule;
     use crate::fixtures::steward::node_with_pending_job;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -235,6 +241,34 @@ mod tests {
             second += 1;
         }
         passes
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_job_causes_a_pass_over_an_unchanged_file_only_if_it_has_periods() {
+        let (_root, dir, _) = node_with_pending_job().await;
+        let mut inputs = Inputs::load(&dir.storage().await.unwrap()).await.unwrap();
+        let intervals = Intervals { folder_check: SECOND, database_reread: SECOND };
+        let mut schedule = Schedule::default();
+        let mut runs_pass = |inputs: &Inputs, snapshots| {
+            schedule.last_pass.iter_mut().for_each(|last| last.rest = Duration::ZERO);
+            let start = Instant::now();
+            // The second inspection shows that a change has settled.
+            for _ in 0..2 {
+                let reads = ReadCounts { snapshots, failures: 0 };
+                schedule.advance(inputs, &inputs.datasets[0], reads, intervals);
+            }
+            schedule.last_pass.as_ref().is_some_and(|last| last.ended > start)
+        };
+        assert_eq!([0, 0, 1].map(|jobs| runs_pass(&inputs, jobs)), [true, false, false]);
+
+        let codebook = codebooks::path(dir.path(), "d");
+        std::fs::create_dir_all(codebook.parent().unwrap()).unwrap();
+        std::fs::write(codebook, "key = 'x'").unwrap();
+        assert!(runs_pass(&inputs, 1), "a received codebook may name a key");
+
+        let (at, identity) = ("2026-01-02T00:00:00Z", dir.identity().unwrap());
+        inputs.ledger.declare_date("d", date_rule("x"), "ada", at, &identity).unwrap();
+        assert_eq!([1, 1, 2].map(|jobs| runs_pass(&inputs, jobs)), [true, false, true]);
     }
 
     #[tokio::test(flavor = "multi_thread")]
