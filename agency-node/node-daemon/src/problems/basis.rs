@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use tributary_data::source::TransactionLog;
 
 use super::inputs::Inputs;
 use super::source::is_database;
@@ -56,26 +57,67 @@ impl Basis {
         let budgets = inputs.datasets.iter().map(|other| {
             (ledger.account_name(&other.name), ledger.is_stated_separate(&other.name))
         });
+        // Records that are stated to be new are compared with those of the other budgets.
+        let compared = inputs.with_other_budget(name).filter(|_| ledger.is_stated_separate(name));
+        let read = Vec::from_iter(compared.chain([row]));
+        let registrations = read.iter().map(|row| {
+            let (card, is_withdrawn) =
+                (inputs.cards.get(&row.name), inputs.withdrawn.contains(&row.name));
+            (&row.path, &row.source.kind, &row.source.mapping, card, is_withdrawn)
+        });
         let codebook = std::fs::read_to_string(codebooks::path(inputs.dir.path(), name)).ok();
         let settings = format!(
             "{:?}",
             (
-                (&row.path, row.declared_records, &row.source.kind, &row.source.mapping),
-                (inputs.cards.get(name), inputs.person_column(name), inputs.protects_persons(name)),
+                (Vec::from_iter(registrations), row.declared_records, codebook),
+                (inputs.person_column(name), inputs.protects_persons(name)),
                 (ledger.date_rule(name), ledger.periods(name), Vec::from_iter(budgets)),
-                (inputs.last_command, codebook),
+                inputs.last_command,
+                // The source's stamp does not cover the folders above it.
+                TransactionLog::find_enclosing(path),
             )
         );
         let settings = tributary_secagg::hash("tributary/problems/v1", &[settings.as_bytes()]);
         let mut source = SourceStamp::default();
-        // Records that are stated to be new are compared with those of the other budgets.
-        let compared = inputs.with_other_budget(name).filter(|_| ledger.is_stated_separate(name));
-        let read = Vec::from_iter(compared.chain([row]));
         read.iter().for_each(|row| source.add_tree(Path::new(&row.path), max_files));
         let has_database = read.into_iter().any(is_database);
         if let Some(documents) = Conversion::find_documents(path) {
             source.add_tree(&documents, max_files);
         }
         Self { settings: settings.to_string(), source, has_database }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::budget_ledger::BudgetLimit;
+    use crate::fixtures::steward::node_with_pending_job;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_basis_follows_a_compared_dataset_and_a_log_above_the_folder() {
+        let (root, dir, _) = node_with_pending_job().await;
+        let mut inputs = Inputs::load(&dir.storage().await.unwrap()).await.unwrap();
+        let folder = root.path().join("table/current");
+        std::fs::create_dir_all(&folder).unwrap();
+        let path = folder.to_str().unwrap().to_owned();
+        let new = DatasetRow { name: "new".into(), path, ..inputs.datasets[0].clone() };
+        let (at, identity) = ("2026-01-02T00:00:00Z", dir.identity().unwrap());
+        inputs.ledger.register("new", BudgetLimit::new(1.0, 1e-6).unwrap(), at, &identity).unwrap();
+        inputs.ledger.state_separate("new", "ada", at, &identity).unwrap();
+        inputs.datasets.push(new.clone());
+        let mut last = Basis::new(&inputs, &new);
+        let mut has_changed = |inputs: &Inputs| {
+            let earlier = std::mem::replace(&mut last, Basis::new(inputs, &new));
+            earlier != last
+        };
+        assert!(!has_changed(&inputs));
+
+        inputs.datasets[0].source.mapping = Some("[columns]".into());
+        assert!(has_changed(&inputs), "the other dataset's mapping");
+        inputs.withdrawn.insert("d".into());
+        assert!(has_changed(&inputs), "the other dataset's withdrawal");
+        std::fs::create_dir(root.path().join("table/_delta_log")).unwrap();
+        assert!(has_changed(&inputs), "a transaction log");
     }
 }

@@ -25,7 +25,7 @@ impl TransactionLog {
     /// Finds such a table in a folder, above it, or in a subfolder that is not excluded.
     pub fn find(folder: &Path, pattern: Option<&Pattern>) -> Option<Self> {
         let root = folder.canonicalize().ok().filter(|root| root.is_dir())?;
-        if let Some(log) = root.ancestors().find_map(Self::of_table) {
+        if let Some(log) = Self::find_enclosing(&root) {
             return Some(log);
         }
         let is_read = |path: &PathBuf| {
@@ -44,6 +44,16 @@ impl TransactionLog {
             }
         }
         None
+    }
+
+    /// Finds the table that a folder is or lies in, without listing that folder.
+    pub fn find_enclosing(folder: &Path) -> Option<Self> {
+        folder
+            .canonicalize()
+            .ok()
+            .filter(|root| root.is_dir())?
+            .ancestors()
+            .find_map(Self::of_table)
     }
 
     /// Refuses a folder in which [`Self::find`] finds a table.
