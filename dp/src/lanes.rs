@@ -29,6 +29,24 @@ pub fn from_narrow_lanes(lanes: &[u16], bits: u8) -> Vec<i64> {
     lanes.iter().map(|l| i64::from((*l << unused_bits) as i16 >> unused_bits)).collect()
 }
 
+/// Encodes each value as two lanes, `low` and then `high`, with `value = low + high * 2^low_bits` and
+/// `|low| <= 2^(low_bits - 1)`. Lanes are added without carries, so the sum of such pairs encodes the sum of the values.
+pub fn to_lane_pairs(values: &[i64], low_bits: u8) -> Vec<u32> {
+    let half = (1_i64 << low_bits) / 2;
+    let split = |value: &i64| {
+        let high = value.saturating_add(half) >> low_bits;
+        [value.wrapping_sub(high << low_bits) as u32, high as u32]
+    };
+    values.iter().map(split).collect::<Vec<_>>().into_flattened()
+}
+
+/// Decodes a sum of vectors from [`to_lane_pairs`]. `low_bits` must be below 32.
+pub fn from_lane_pairs(lanes: &[u32], low_bits: u8) -> Vec<i64> {
+    let join =
+        |[low, high]: &[u32; 2]| i64::from(*low as i32) + (i64::from(*high as i32) << low_bits);
+    lanes.as_chunks().0.iter().map(join).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

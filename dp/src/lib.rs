@@ -39,7 +39,9 @@ pub use budget::{
 };
 pub use clip::{clip_in_place, norm_upper, summation_error};
 pub use error::DpError;
-pub use lanes::{from_lanes, from_narrow_lanes, to_lanes, to_narrow_lanes};
+pub use lanes::{
+    from_lane_pairs, from_lanes, from_narrow_lanes, to_lane_pairs, to_lanes, to_narrow_lanes,
+};
 pub use mechanism::{
     Compact, Encoding, Grid, Mechanism, NoiseScope, Release, ReleaseParameters, discrete_sum_tau,
     sample_size_bound,

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tributary_coordinator::record::{
     AbortEntry, AgencyEntry, KIND_ABORT, KIND_AGENCY, KIND_END, KIND_ROUND, RoundEntry,
 };
-use tributary_job::{Job, ModelState, Predecessor, Summands};
+use tributary_job::{Job, ModelState, Predecessor};
 use tributary_ledger::{Entry, verify_lines};
 use tributary_model_files::tensor_file;
 use tributary_secagg::{ResultQc, VectorKind, vector_root};
@@ -117,7 +117,8 @@ fn replay_rounds(
         let root = vector_root(VectorKind::Sum, &qc.context, operation.lanes(), &modular_sum);
         assert_eq!(root, qc.sum_root, "round {number}: the sum is not the certified one");
         let integer_sum = operation.from_lanes(&modular_sum);
-        let summands = Summands { kind: entry.attempt_kind, survivors: qc.survivors.len() };
+        let summands =
+            job.summands(entry.attempt_kind, qc.survivors.iter().map(|node| node.0.into()));
         let next = job.apply(&state, &integer_sum, summands);
         state = next.expect("a sum of the planned length");
         assert_eq!(

@@ -287,6 +287,11 @@ pub trait Trainer: Send {
         Err(TrainerError::Unsupported { trainer: self.name(), what: "run a custom network" })
     }
 
+    /// Returns the number of metrics that follow the loss in [`NetworkValues::Scores`].
+    fn own_metric_count(&self) -> usize {
+        0
+    }
+
     /// Returns a decoder's next-token logits `[texts, outputs]` for texts of equal length.
     ///
     /// # Errors

@@ -71,7 +71,7 @@ impl RoundEntry {
     /// Returns the attempt kind and survivor count of the round's sum.
     #[must_use]
     pub fn summands(&self) -> Summands {
-        Summands { kind: self.attempt_kind, survivors: self.survivors.len() }
+        Summands::new(self.attempt_kind, self.survivors.len())
     }
 }
 

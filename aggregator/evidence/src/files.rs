@@ -19,6 +19,8 @@ pub const MANIFEST: &str = "manifest.json";
 pub const JOB_LOG_FILE: &str = "rounds.jsonl";
 /// Name of the folder of sums.
 pub const SUMS: &str = "sums";
+/// Name of the folder with the parameters after each step of a simulation's strategy, which no replay can compute.
+pub const STEPS: &str = "steps";
 
 /// Name of the folder with the files of the predecessor, the job whose model this job continues training.
 pub const START: &str = "start";
@@ -82,6 +84,20 @@ impl RunDir {
     /// Returns the path of a round's sum.
     pub fn sum(&self, round: u32) -> PathBuf {
         self.0.join(SUMS).join(format!("{round:04}.bin"))
+    }
+
+    /// Returns the path of the parameters that a strategy's step has produced in a round, as little-endian `f32`.
+    pub fn step(&self, round: u32) -> PathBuf {
+        self.0.join(STEPS).join(format!("{round:04}.bin"))
+    }
+
+    /// Reads the file of [`Self::step`].
+    ///
+    /// # Errors
+    /// If the file is missing.
+    pub fn read_step(&self, round: u32) -> Result<Vec<f32>, EvidenceError> {
+        let bytes = read(&self.step(round))?;
+        Ok(bytes.as_chunks().0.iter().copied().map(f32::from_le_bytes).collect())
     }
 
     /// Returns the path of an agency's personalised model. The file may not exist.

@@ -19,7 +19,7 @@ mod withdrawals;
 
 pub use error::EvidenceError;
 pub use files::{
-    COMPARED_STATE, JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, START_PARAMETERS, SUMS,
+    COMPARED_STATE, JOB_LOG_FILE, MANIFEST, MODELS, RunDir, START, START_PARAMETERS, STEPS, SUMS,
     StartFiles,
 };
 pub use sources::{SOURCES, agencies_without_statement, sources};

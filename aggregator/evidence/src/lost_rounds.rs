@@ -71,6 +71,6 @@ fn apply(job: &Job, state: &ModelState, sum: &[u8]) -> Result<ModelState, String
     let operation = job.plan().next(state).ok_or("the job had already ended")?;
     let lanes = operation.unpack(sum).ok_or("a sum has the wrong length")?;
     let survivors = usize::from(job.plan().thresholds.n);
-    let summands = Summands { kind: AttemptKind::Tolerant, survivors };
+    let summands = Summands::new(AttemptKind::Tolerant, survivors);
     job.apply(state, &operation.from_lanes(&lanes), summands).map_err(|e| e.to_string())
 }

@@ -3,7 +3,8 @@
 //! Only the manifest and the public keys that it lists are trusted; the user who verifies the run must compare the
 //! manifest's hash with the one that the agencies approved. The replay starts from the initial state that the manifest
 //! fixes, by a seed or by the hash of another job's certified state, and recomputes each state from the published sums,
-//! as every node did. Only rounds that a restore of the aggregator has lost are not recomputed.
+//! as every node did. Only rounds that a restore of the aggregator has lost are not recomputed. Nor are the steps of
+//! a simulation's strategy, whose results are read from the evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -147,7 +148,7 @@ pub fn replay_with<E: From<EvidenceError>>(
             continue;
         }
         let Some((number, round)) = rounds.next() else { break };
-        let step = RoundReplay { job: &job, indices: &indices, state: &state, round };
+        let step = RoundReplay { run, job: &job, indices: &indices, state: &state, round };
         let round_error = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
         };
@@ -239,6 +240,7 @@ fn first_state(run: &RunDir, job: &Job, has_rounds: bool) -> Result<ModelState, 
 
 /// One certified round with the state that precedes it.
 struct RoundReplay<'a> {
+    run: &'a RunDir,
     job: &'a Job,
     /// Each agency's index in the roster.
     indices: &'a BTreeMap<&'a str, u16>,
@@ -349,7 +351,22 @@ impl RoundReplay<'_> {
 
     fn apply_lanes(&self, lanes: &Lanes) -> Result<ModelState, String> {
         let sum = self.operation()?.from_lanes(lanes);
-        self.job.apply(self.state, &sum, self.round.entry.summands()).map_err(|e| e.to_string())
+        let (entry, (_, survivors)) = (&self.round.entry, self.members()?);
+        let summands =
+            self.job.summands(entry.attempt_kind, survivors.iter().map(|node| node.0.into()));
+        let strategy = self.job.spec().training.strategy.as_ref();
+        if !strategy.is_some_and(|strategy| strategy.server_step) {
+            return self.job.apply(self.state, &sum, summands).map_err(|e| e.to_string());
+        }
+        let applied = self.job.apply_without_step(self.state, &sum, summands);
+        let (mut next, gradient) = applied.map_err(|e| e.to_string())?;
+        if let Some(gradient) = gradient {
+            next.parameters = self.run.read_step(entry.round).map_err(|e| e.to_string())?;
+            if next.parameters.len() != gradient.len() {
+                return Err("the stored model does not have the job's number of parameters".into());
+            }
+        }
+        Ok(next)
     }
 
     /// Returns the plan of the logged attempt, or an error if the job's plan does not allow it.

@@ -10,6 +10,7 @@ mod hints;
 mod kind;
 mod left_out;
 mod options;
+mod summary;
 
 pub use self::codes::{Code, CodeList};
 pub use self::decision::{Ask, Decision, Question, Topic, split_words};
@@ -17,3 +18,4 @@ pub use self::hints::{ProposedColumn, TableHints};
 pub use self::kind::Kind;
 pub use self::left_out::{LeftOut, Reason};
 pub use self::options::{EarlierModel, JobOptions, Reading, TuningOptions, find_name};
+pub use self::summary::summarise;

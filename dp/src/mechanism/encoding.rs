@@ -13,6 +13,9 @@ use crate::error::{DpError, check_range};
 /// the relative error of any sum of 2^26 clipped contributions. No privacy guarantee depends on this value.
 const SUM_ROUNDING: f64 = 1.0 / 1024.0;
 
+/// An agency's integers stay below 2 to this power, so that scaling and rounding in f64 lose less than one unit.
+const MAX_VALUE_BITS: u32 = 50;
+
 /// How the sum of one kind of round is protected.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Mechanism {
@@ -117,6 +120,19 @@ impl Encoding {
         let lane_bits = lane_bits(cohort, clamp, 0.0);
         Ok(Self { sampling_rate, clip_norm, scale, count_scale: None, clamp, lane_bits })
     }
+
+    /// Refines a [plain](Self::plain) encoding for values that are sent in two lanes of 32 bits, as
+    /// `low + high * 2^low_bits` with `|low| <= 2^(low_bits - 1)`. Returns the encoding and `low_bits`.
+    ///
+    /// `high` has the range of the original encoding, so its sum fits. The sum of `low` over the `cohort` is at most 2^30.
+    #[must_use]
+    pub fn in_two_lanes(self, cohort: u16) -> (Self, u8) {
+        let cohort_bits = u32::from(cohort).next_power_of_two().ilog2();
+        let high_bits = self.clamp.max(1).ilog2() + 1;
+        let low_bits = (31 - cohort_bits).min(MAX_VALUE_BITS - high_bits);
+        let (scale, clamp) = (self.scale * f64::from(1_u32 << low_bits), self.clamp << low_bits);
+        (Self { scale, clamp, lane_bits: 32, ..self }, low_bits as u8)
+    }
 }
 
 #[cfg(test)]
@@ -145,6 +161,23 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn sums_of_lane_pairs_are_exact_for_any_cohort(
+            cohort in 1..=20_000_u16, share in -1.0..=1.0_f64,
+        ) {
+            let plain = Encoding::plain((1.0, 1e3), (4, cohort), 1, true).unwrap();
+            let (Encoding { clamp, scale, .. }, bits) = plain.in_two_lanes(cohort);
+            prop_assert!(clamp as f64 >= 1e3 * scale && clamp <= 1 << MAX_VALUE_BITS);
+            prop_assert!(scale > 5e6);
+            // Every agency sends the same values: both extremes, the largest low part, and any other.
+            let values = [clamp, -clamp, 1 << (bits - 1), (share * clamp as f64) as i64];
+            let lanes = crate::to_lane_pairs(&values, bits);
+            let sum: Vec<u32> = lanes.iter().map(|lane| lane.wrapping_mul(cohort.into())).collect();
+            let expected = values.map(|value| value * i64::from(cohort));
+            prop_assert_eq!(crate::from_lane_pairs(&sum, bits), expected);
+            prop_assert_eq!(crate::from_lane_pairs(&crate::to_lane_pairs(&expected, bits), bits), expected);
+        }
+
         #[test]
         fn lane_bits_are_minimal_and_sufficient(
             dimension in 1..1_000_000_usize, cohort in 1..=u16::MAX, log_units in 0..26_u32,

@@ -13,6 +13,8 @@ pub enum Simulation {
     Masked,
     /// The agencies' vectors were added without masks.
     Unmasked,
+    /// As [`Self::Unmasked`], and a researcher's own code has replaced parts of each round.
+    Strategy,
 }
 
 /// The first statement format with the field `simulation`.
@@ -27,6 +29,11 @@ const SIMULATED_WITHOUT_NOISE: &str =
 const SIMULATION_TRUST: &str =
     "this simulation: the machine that ran it had access to every agency's records and randomness";
 
+/// The further assumption of [`Simulation::Strategy`]. The wording must not change.
+const STRATEGY_TRUST: &str = "the strategy: its methods exchange nothing except through their arguments and return \
+    values; each agency and the server have a separate copy of the object, but nothing stops the copies from sharing \
+    class attributes, global variables or files";
+
 /// The entry in `cryptography`. "none" means no cryptographic assumptions. The wording must not change.
 const NO_MASKS: &str = "this simulation: none, because vectors were summed without masks";
 
@@ -36,7 +43,7 @@ impl PrivacyStatement {
     pub fn simulated(mut self, simulation: Simulation) -> Self {
         let wording = self.wording();
         let has_noise = self.claims.is_some();
-        let is_unmasked = simulation == Simulation::Unmasked;
+        let is_unmasked = simulation != Simulation::Masked;
         let label_as_real_job_only = |lines: &mut Vec<String>, simulation_line: &str| {
             // If the simulation has neither noise nor masks, no assumption carries over to a real job.
             if has_noise || !is_unmasked {
@@ -50,6 +57,9 @@ impl PrivacyStatement {
             &mut self.trust,
             wording.pick(SIMULATION_TRUST, legacy::SIMULATION_TRUST),
         );
+        if simulation == Simulation::Strategy && has_noise {
+            self.trust.push(STRATEGY_TRUST.to_owned());
+        }
         if let Some(claims) = &mut self.claims {
             // The sampling claim holds only for a real job, because a simulation's random generator has a public seed.
             claims.sampling = format!("a real job: {}", claims.sampling);
@@ -97,7 +107,7 @@ impl PrivacyStatement {
                  there is NO differential privacy."
                     .to_owned()
             }
-            (None, Some(Simulation::Unmasked)) => {
+            (None, Some(Simulation::Unmasked | Simulation::Strategy)) => {
                 "This is a SIMULATION in mode \"none\": vectors were added without noise and \
                  without masks. There is NO differential privacy, and nothing hides a vector."
                     .to_owned()

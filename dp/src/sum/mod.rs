@@ -51,6 +51,11 @@ impl BoundedSum {
         (Self { values, bound: clip_norm, centred_count }, norm.is_finite())
     }
 
+    /// Whether more of the sum's units have exceeded the clip norm than not. In a private job, this must not leave the agency.
+    pub fn is_mostly_clipped(&self) -> bool {
+        self.centred_count < 0.0
+    }
+
     /// Turns a sum over `records` into their mean, clipped as one contribution, for an agency that is itself the privacy
     /// unit.
     #[must_use]

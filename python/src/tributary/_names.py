@@ -36,6 +36,14 @@ RELATED_NAMES = {
     "eval_set validation_fraction train_size": "test_share",
     "groups group": "person",
     "epochs n_epochs": "rounds",
+    "clients num_clients n_clients num_partitions users": "agencies",
+    "clients_per_round cohort cohort_size fraction_fit fraction_train": "agencies_per_round",
+    "client_learning_rate client_lr local_lr": "local_learning_rate",
+    "server_learning_rate server_lr lr": "learning_rate",
+    "num_rounds": "rounds",
+    "mu proximal": "proximal_mu",
+    "dropout_rate drop_out": "agency_dropout",
+    "mode unit": "privacy_unit",
 }
 #: Advice for other libraries' arguments that have no similar argument here.
 ADVICE = {

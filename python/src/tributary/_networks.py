@@ -20,6 +20,7 @@ from collections.abc import (
     MutableMapping,
     Sequence,
 )
+from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -42,6 +43,8 @@ WRONG_TYPE = re.compile(r"\blong|bool|integer|scalar type|indices|target size", 
 NO_SUCH_CLASS = re.compile(r"out of bounds|class values must|target out of range", re.IGNORECASE)
 #: The combinations of types that are tried at most.
 MAX_TRIALS = 81
+#: The most metrics that a job's network may have.
+MAX_METRICS = 8
 #: The type of an array on a card, which does not say whether its elements are whole numbers.
 UNKNOWN_TYPE = "float"
 
@@ -216,7 +219,7 @@ class Program:
         errors: list[Exception] = []
         for example in itertools.islice(_examples(columns, self.targets, is_typed=loss is not self.loss), MAX_TRIALS):
             try:
-                return _export_with_classes(module, example, columns, options)
+                return _export_with_classes(module, example, columns, options, self.loss)
             except Exception as error:
                 if not WRONG_TYPE.search(str(error)):
                     raise
@@ -259,11 +262,15 @@ def _copied(module: nn.Module) -> nn.Module:
 
 
 def _export_with_classes(
-    module: nn.Module, example: dict[str, Tensor], columns: Mapping[str, ArrayColumn], options: Mapping[str, Any]
+    module: nn.Module, example: dict[str, Tensor], columns: Mapping[str, ArrayColumn], options: Mapping[str, Any], own_loss: Any
 ) -> Network:
-    """Exports with targets that the loss accepts. Their bounds may be an ignored class, far from the real ones."""
+    """Exports with targets that the loss accepts. Their bounds may be an ignored class, far from the real ones.
+
+    A single target of classes also gets an accuracy, unless the user's metrics have one or leave no room for it.
+    """
     import torch
 
+    from .export.accuracy import find_accuracy
     from .export.objective import Objective, returned_loss
     from .export.state import unchanged
 
@@ -290,7 +297,14 @@ def _export_with_classes(
             if not accepts({**valid, name: torch.full_like(valid[name], value)}):
                 example = {**example, name: first[name]}
                 impossible += [(name, value)] if value in (low, high) else []
-    network = export(module, example, **options)
+    metrics = dict(options["metrics"])
+    if len(targets) == len(options["target"]) == 1 and "accuracy" not in metrics and len(metrics) < MAX_METRICS:
+        objective, column = Objective.bind(module, example, targets, options["prediction"]), columns[targets[0]]
+        # The export reports a module that fails on the example.
+        with suppress(Exception):
+            accuracy = find_accuracy(objective, own_loss, column.min, column.max)
+            metrics.update({"accuracy": (accuracy, 0, 1)} if accuracy else {})
+    network = export(module, example, **{**options, "metrics": metrics})
     for name, value in impossible:
         problem = f"{name} goes {'up' if value > 0 else 'down'} to {value:g}, and the module has no output for that class"
         remedy = f"number the classes from 0, with an output each, and mark missing labels by NaN or with ignore_index={value:g}"

@@ -15,10 +15,13 @@ import tempfile
 from dataclasses import dataclass, field
 from importlib import metadata
 from pathlib import Path
-from typing import IO, Any, Iterable, Iterator, Mapping, Optional, Sequence, Union
+from typing import IO, TYPE_CHECKING, Any, Iterable, Iterator, Mapping, Optional, Sequence, Union
 
 from ._messages import Event, spell
 from ._progress import Display, without_progress
+
+if TYPE_CHECKING:
+    from ._experiment.server import Server
 
 NAME = "simulate"
 #: Names another program, for those who develop it.
@@ -141,11 +144,18 @@ def _libtorch() -> dict[str, str]:
 
 
 def watch(
-    command: str, options: Mapping[str, Any], arguments: Sequence[Any], shown: Display, output: Output, submits: bool = False
+    command: str,
+    options: Mapping[str, Any],
+    arguments: Sequence[Any],
+    shown: Display,
+    output: Output,
+    submits: bool = False,
+    server: Optional[Server] = None,
 ) -> None:
     """Runs a command to its end, shows its events, and collects all that it writes in ``output``.
 
     Whatever interrupts this ends the command too, unless it ``submits`` something whose identifier would be lost.
+    Meanwhile ``server`` answers the command's calls.
     """
     # In a session of its own a command does not get the terminal's Ctrl-C.
     with (
@@ -154,7 +164,7 @@ def watch(
     ):
         assert child.stderr is not None
         try:
-            for lines in _lines(child.stderr):
+            for lines in _lines(child.stderr, server):
                 output.take(lines, shown)
                 shown.draw()
             child.wait()
@@ -175,6 +185,7 @@ def call(
     options: Mapping[str, Any],
     shown: Display,
     output: Optional[Output] = None,
+    server: Optional[Server] = None,
 ) -> Output:
     """Runs a command over local files, and shows how far it is. A caller that needs the events of a failure gives ``output``.
 
@@ -183,7 +194,7 @@ def call(
     # Commands that take no time have no progress: their callers say None.
     options = {**options, "progress": options.get("progress", "json" if shown.shown else "none"), "out": out}
     output, files = output or Output(), file if isinstance(file, list) else [file]
-    watch(command, options, files, shown, output)
+    watch(command, {**options, **(server.options if server else {})}, files, shown, output, server=server)
     if output.code:
         advice = "; change other settings in the job or scenario" if output.code == MISUSED else ""
         raise SimulationError(output.problem(command) + advice, output.code, out or files[0], output.error_code)
@@ -219,13 +230,19 @@ def _missing_in(column: object, texts: Any) -> Optional[str]:
     return f"{name}={','.join(quoted)}" if quoted else None
 
 
-def _lines(stream: IO[bytes]) -> Iterator[list[str]]:
+def _lines(stream: IO[bytes], server: Optional[Server] = None) -> Iterator[list[str]]:
     """What a program writes, as it comes; no line whenever it was silent for a while."""
     rest = b""
     with selectors.DefaultSelector() as selector:
         selector.register(stream, selectors.EVENT_READ)
+        if server:
+            server.register(selector)
         while True:
-            if not selector.select(SILENCE):
+            ready = [key for key, _ in selector.select(SILENCE)]
+            for key in ready:
+                if key.data:
+                    key.data()
+            if all(key.data for key in ready):
                 yield []
                 continue
             new = os.read(stream.fileno(), 1 << 16)

@@ -68,10 +68,14 @@ def show_decisions(decisions: Sequence[Mapping[str, Any]]) -> tuple[dict[str, An
     The decision about privacy is left to the summary that follows the training.
     """
     spelled = tuple({**each, "option": each["option"] and as_argument(each["option"])} for each in decisions)
+    # Of several decisions with one reason, only the first has a summary, which names the others' columns.
+    summaries = [each.pop("summary", each["text"]) for each in spelled]
     printed: Counter[str] = Counter()
     hidden = 0
-    for decision in spelled:
-        text = decision["text"] + (f" [{decision['option']}]" if decision["option"] else "")
+    for decision, summary in zip(spelled, summaries):
+        if summary is None:
+            continue
+        text = summary + (f" [{decision['option']}]" if decision["option"] else "")
         if decision["warning"]:
             warn([Message.of({"code": decision["topic"]}, text)])
         elif decision["topic"] == "privacy":

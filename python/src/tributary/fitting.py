@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import numbers
-import os
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Mapping, Optional, Sequence, Union
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, Iterable, Mapping, Optional, Sequence, Union
 
-from . import _network_data, _scenario, _settings, _training
-from ._arrays import _is_dataset
-from ._frames import cell_text, is_missing
+from . import _scenario
+from ._draft import Draft
+from ._experiment.arguments import MODES, Method, Population, take
+from ._experiment.strategy import Callback, Strategy, list_callbacks
 from ._given import Given
 from ._models import scores
 from ._models.files import ModelFiles
 from ._models.verbs import ModelVerbs
-from ._networks import Program
 from ._scenario import GIVEN, AnyPath
 from .results import Run
 from .run import run_draft
@@ -86,6 +85,21 @@ def fit(
     site: Any = None,
     person: Any = None,
     epsilon: Optional[float] = 2.0,
+    privacy_unit: Optional[str] = None,
+    test: Any = None,
+    agencies: Optional[int] = None,
+    partition: Optional[str] = None,
+    alpha: Optional[float] = None,
+    shards_per_agency: Optional[int] = None,
+    agencies_per_round: Optional[int] = None,
+    agency_dropout: Optional[float] = None,
+    algorithm: Optional[str] = None,
+    local_epochs: Optional[int] = None,
+    batch_size: Union[int, str, None] = None,
+    local_learning_rate: Optional[float] = None,
+    proximal_mu: Optional[float] = None,
+    strategy: Any = None,
+    callbacks: Union[Callback, Iterable[Callback], None] = None,
     family: Optional[str] = None,
     hours: Optional[float] = None,
     kind: Optional[str] = None,
@@ -129,7 +143,8 @@ def fit(
         table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
             columns and strings such as ``"None"`` or ``"007"`` stay categories, and time differences become days. A file is CSV, JSON lines or
             fixed-width text (optionally compressed with gzip or zip), Parquet, Excel or, with pyreadstat installed, one
-            of SAS, Stata or SPSS.
+            of SAS, Stata or SPSS. Data that are already partitioned are a list or dictionary with one frame, dataset or pair
+            ``(inputs, targets)`` for each agency, or a ``FederatedDataset`` or partitioner of Flower Datasets.
         target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory,
             ``target``, ``duration``, ``site``, ``person`` and ``exposure`` may each be a sequence with one value per
             row instead of a column name. A list of names, or a frame, gives several targets, each of which holds classes,
@@ -144,14 +159,38 @@ def fit(
             then hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
             may be several columns or, for a self-supervised network, none. The further arguments are ``loss``, ``metrics``,
             ``loss_bounds``, ``microbatch``, ``base`` and ``origin``, as in ``export``; ``inputs``, the columns that ``forward`` reads, if
-            they are ambiguous; ``bounds``, such as ``{"scan": (0, 255)}``; and ``test``, the held-out records.
+            they are ambiguous; and ``bounds``, such as ``{"scan": (0, 255)}``. A target of classes gets the metric ``accuracy``.
         duration: The column with each row's follow-up time, if the target is an event indicator. The model then
             predicts the probability of the event.
         site: The column that identifies each row's agency. By default, rows are split randomly among five agencies.
         person: The column that identifies each row's person, if people have several rows.
-        epsilon: The simulated epsilon per record or person. ``None`` disables differential privacy. The noise is
+        epsilon: The simulated epsilon per privacy unit. ``None`` disables differential privacy. The noise is
             derived from the seed and gives no privacy: it shows the accuracy that a real federation would reach.
-        family: The model family, such as ``"trees"`` or ``"mlp"``. ``hidden`` implies ``"mlp"``.
+        privacy_unit: What epsilon protects: a ``"record"``, a ``"person"``, or a whole ``"agency"`` (client-level privacy).
+            The default is the person if ``person`` is given, and otherwise the record. Local training needs ``"agency"``.
+        test: A separate test set: a table with the target's column, or a pair ``(inputs, targets)``. All of ``table`` is
+            then used for training.
+        agencies: The number of agencies (clients) among which the rows are divided; five by default.
+        partition: How they are divided: ``"iid"``, ``"dirichlet"`` (label skew, as Flower defines it), ``"shards"`` (sorted by
+            label, as in McMahan et al. 2017) or ``"quantity"`` (unequal sizes).
+        alpha: The concentration of the partitions ``"dirichlet"`` and ``"quantity"``. Smaller values make agencies differ more.
+        shards_per_agency: The number of shards that each agency gets in the partition ``"shards"``; two by default.
+        agencies_per_round: The number of agencies that are sampled for each training round; all by default.
+        agency_dropout: The probability that a sampled agency drops out of a training round.
+        algorithm: ``"fedavg"``, ``"fedprox"``, ``"fedavgm"``, ``"fedadam"``, ``"fedyogi"``, ``"fedadagrad"``, ``"scaffold"`` or
+            ``"fedsgd"``, each as its paper defines it. ``learning_rate`` is then the server's rate. Without an algorithm, the
+            optimiser and its schedule are chosen for the model and epsilon.
+        local_epochs: The passes of an agency over its records in each round; five by default.
+        batch_size: The records in a local step, or ``"full"``; 32 by default.
+        local_learning_rate: The learning rate of an agency's local SGD; 0.3 by default.
+        proximal_mu: The weight of FedProx's proximal term; 0.01 by default.
+        strategy: Your own method: an object with one or more of ``train(model, records, state)``, ``aggregate(updates, counts)``
+            and ``server_step(model, update)``, which replace those parts of the ``algorithm`` (FedAvg by default). Models, updates
+            and records are dictionaries of NumPy arrays, and an update is added to a model. Such a run cannot be resumed,
+            verified or submitted to real agencies.
+        callbacks: A function, or several, to call after each training round with a dictionary of the ``round``, the test
+            ``loss``, the other test metrics and ``epsilon``. A callback that returns ``True`` ends the run.
+        family: The model family, such as ``"trees"`` or ``"mlp"``. ``hidden`` and ``algorithm`` imply ``"mlp"``.
         hours: The most time that the job may take on one processor core of the largest agency. A longer job is shortened,
             and a decision says how much noise that adds.
         kind: The type of the target, if it is ambiguous: ``"classes"``, ``"number"`` or ``"count"``.
@@ -193,50 +232,33 @@ def fit(
             such as ``rounds=200``. Other libraries' names for these work too, such as ``max_depth``, ``n_estimators``,
             ``num_boost_round`` or ``max_iter`` (rounds), ``eta``, ``hidden_layer_sizes`` and ``test_size``.
 
-    A fifth of the rows (``test_share``) is held out for evaluation. After an interruption the same call resumes the
+    Without ``test``, a fifth of the rows (``test_share``) is held out. After an interruption the same call resumes the
     run.
 
     Raises:
         SimulationError: If the simulator fails.
     """
-    if seed is not None and random_state is not None:
-        raise TypeError("seed and random_state are the same setting: give one of them")
-    roles = {"target": target, "duration": duration, "site": site, "person": person, "exposure": exposure}
-    part = {"sheet": sheet, "member": member, "layout": layout, "lines_above": lines_above, "positions": positions}
-    part.update(pattern=pattern, picture=picture)
-    formats = {"delimiter": delimiter, "decimal": decimal, "encoding": encoding, "skip_rows": skip_rows, **part}
-    formats.update(date=date, first_year=first_year)
-    folder, program, network = _scenario.folder(out), None, None
-    if model is not None:
-        if text is not None or codes is not None or multilabel is not None:
-            raise TypeError("text, codes and multilabel are for the built-in models: leave out either them or model")
-        program, table, network, held_out = _prepare_network(model, table, roles, more, folder / GIVEN, formats, missing)
-        settings, more = {**held_out, **(settings or {})}, {"no_comparisons": True, **more}
-    elif target is None:
-        raise TypeError("fit needs a target, unless model is a self-supervised network")
-    encoder = more.pop("base", None) if text is not None else None
-    given = Given(table, roles)
-    if given.columns and (delimiter or encoding):
-        raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
-    if given.columns and any(value is not None for value in part.values()):
-        raise TypeError(f"{', '.join(part)} describe a file, and this table is in memory: leave them out")
-    changes, more = _settings.split(more, settings)
-    if family is None and duration is None and changes.get("model.hidden") is not None:
-        family = "mlp"
-    changes = {**_settings.for_seed(random_state if seed is None else seed), **_weights(given, class_weight), **changes}
-    choices = {"keep": keep, "ignore": ignore, "category": category, "number": number, "text": text, "multilabel": multilabel}
-    options = {
-        **given.roles,
-        "target": given.targets, "codes": _training.codes_file(codes, folder / GIVEN),
-        **given.column_options(choices, infers_kind=kind is None and exposure is None),
-        **{name: given.label_text(value) for name, value in (("positive", positive), ("event", event))},
-        "kind": kind, "family": family, "keep_all": keep_all, "missing": missing if isinstance(missing, Mapping) else _texts(missing),
-        "timezone": timezone, "hours": hours,
-        "network": network, "base": None if encoder is None else os.path.expanduser(encoder), **formats,
-    }
-    file = given.file(folder / GIVEN / "table.csv", encoding, skip_rows, pattern)
-    decisions = _training.show_decisions(_training.draft(file, folder / GIVEN, epsilon, options, changes))
-    run = run_draft(folder, more, progress, fit)
+    arguments = {name: value for name, value in locals().items() if name != "more"} | more
+    method, population = take(Method, arguments), take(Population, arguments)
+    strategies = [] if strategy is None else [Strategy(strategy)]
+    listeners, has_strategy = list_callbacks(callbacks), strategy is not None
+    if has_strategy and more.get("cluster") is not None:
+        raise ValueError("a strategy runs in your own Python process, so it cannot be combined with a cluster: leave out one of them")
+    experiment = method.to_settings(epsilon, has_strategy)
+    draft = Draft(arguments, fit, "run", implies_network="training.algorithm" in experiment)
+    changes = {**experiment, **population.to_settings(draft.has_sites), **draft.changes}
+    population.check()
+    mode = changes.get("privacy.mode")
+    # A mode among the settings is the user's own choice, which the program checks.
+    budget = None if mode not in (None, *MODES.values()) else epsilon
+    unit = "agency" if mode == "silo" else privacy_unit
+    for each in strategies:
+        each.check(budget, unit, changes)
+        changes.update(each.to_settings())
+    replace(method, privacy_unit=unit, algorithm=experiment.get("training.algorithm")).check(budget, person is not None)
+    folder = _scenario.folder(out)
+    given, program, decisions = draft.write(folder, epsilon, changes)
+    run = run_draft(folder, draft.options, progress, fit, strategies, listeners)
     if program:
         module = program.load(folder)
         # Reading the model keeps copies of the files beside it, which a later run may replace.
@@ -250,52 +272,6 @@ def adapt_network(base: Any, data: Any, *, head: nn.Module, **options: Any) -> F
     # The run's headline recognises this description.
     options["settings"] = {"description": "Adapts a shared network at one agency", **(options.get("settings") or {})}
     return fit(data, model=head, base=base, epsilon=None, **options)
-
-
-def _prepare_network(
-    module: nn.Module, data: Any, roles: dict[str, Any], more: dict[str, Any], folder: Path, formats: Mapping[str, Any], missing: Any
-) -> tuple[Program, Path, Path, dict[str, Any]]:
-    """Returns the program, the files of its records and its network, and the setting for held-out records.
-
-    It removes the target from ``roles``, and the network's arguments from ``more``.
-    """
-    is_bare = _network_data.is_bare_array(data)
-    data = _network_data.name_roles(data, roles)
-    program, bounds, test = Program.take(module, roles.pop("target"), more), more.pop("bounds", None), more.pop("test", None)
-    if is_bare:
-        program.expect_bare_array()
-    table, columns = _network_data.as_file(data, folder / "table.parquet", bounds, formats, program.fill_values)
-    if _texts(missing) and any(column.shape for column in columns.values()):
-        raise TypeError("missing does not apply to arrays: replace their fill values by NaN, or list them in the file's card")
-    if _is_dataset(data) and [*columns] == ["x", "y"] and not program.inputs:
-        # A dataset of pairs holds inputs and targets.
-        program.targets = program.targets or ["y"]
-    columns = {name: column for name, column in columns.items() if name not in roles.values()}
-    network = program.write(columns, folder / "network.toml", is_ordered=not isinstance(data, (str, os.PathLike)))
-    if test is None:
-        return program, table, network, {}
-    if isinstance(test, (str, os.PathLike)) and os.path.isdir(test) and "picture" in columns:
-        # Held-out pictures are read in the size of the others.
-        return program, table, network, {"partition.test": os.path.abspath(test)}
-    held_out, _ = _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats, program.fill_values)
-    return program, table, network, {"partition.test": str(held_out.absolute())}
-
-
-def _texts(values: Any) -> list[str]:
-    """One value or several, as texts."""
-    is_one = isinstance(values, (str, bytes)) or not hasattr(values, "__iter__")
-    return [cell_text(value) for value in ([values] if is_one else values) if not is_missing(value)]
-
-
-def _weights(given: Given, class_weight: Union[Mapping[Any, float], str, None]) -> dict[str, Any]:
-    """The setting for class weights, if there are any."""
-    if class_weight is None:
-        return {}
-    if isinstance(class_weight, Mapping):
-        return {_training.CLASS_WEIGHTS: {given.label_text(label): weight for label, weight in class_weight.items()}}
-    if class_weight != "balanced" or given.labels is None:
-        raise ValueError('class_weight must be a dictionary of weights by label or, for a table in memory, "balanced"')
-    return {_training.CLASS_WEIGHTS: _training.balanced_weights(given.labels.values)}
 
 
 def _classes(run: Run, given: Given) -> Optional[NDArray[Any]]:

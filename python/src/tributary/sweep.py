@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 import hashlib
+import inspect
 import json
-import re
-import textwrap
+import os
+import tomllib
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Iterable, Mapping, Optional, Sequence, Union
 
 from . import _scenario
+from ._draft import Draft
+from ._experiment import plots
+from ._experiment.grid import Grid
+from ._experiment.server import serve
+from ._experiment.strategy import list_callbacks
+from ._names import with_own_names
 from ._program import SimulationError, call
 from ._progress import display
-from ._scenario import AnyPath, Scenario
+from ._scenario import AnyPath
+from .fitting import fit
 from .results import check_pandas
 
 if TYPE_CHECKING:
@@ -22,14 +30,18 @@ if TYPE_CHECKING:
 
 #: A line for each run, in the second with its learning curve; and the means over the seeds.
 RUNS, CURVES, MEANS = "results.csv", "results.jsonl", "means.csv"
-#: Characters in a line of a legend.
-WORDS = 48
+#: The mean learning curves.
+MEAN_CURVES = "curves.csv"
+#: The arguments that are top-level keys of a sweep file.
+FILE_KEYS = ("compare", "curve", "sites", "same_start")
+#: The points of a learning curve in a sweep of a table.
+CURVE_POINTS = 50
 #: What a run is measured by, as against its settings.
 FIGURES = ("accuracy", "auc", "bits", "explained", "squared_error", "loss", "backdoor_success", "epsilon", "seconds")
 
 
 def sweep(
-    scenario: Scenario,
+    scenario: Any = None,
     out: Optional[AnyPath] = None,
     seeds: Union[int, Iterable[int], None] = None,
     jobs: int = 1,
@@ -38,34 +50,51 @@ def sweep(
     progress: bool = True,
     **more: Any,
 ) -> Sweep:
-    """Runs every combination of the values that ``vary`` lists, each with several seeds.
+    """Trains a model for every combination of the listed values, each with several seeds.
 
+    >>> tributary.sweep(table=x, target=y, agencies=20, algorithm=["fedavg", "fedprox"], epsilon=None)
     >>> tributary.sweep("scenario.toml", "results", seeds=10, vary={"epsilon": [0.5, 1, 2, 4]})
 
     Args:
-        scenario: As for ``simulate``. It may define the grid itself, in ``[[vary]]``.
+        scenario: As for ``simulate``. It may define the grid itself, in ``[[vary]]``. Leave it out to sweep a ``table``
+            with the arguments of ``fit``.
         out: Results folder. Finished runs are kept there, and the same call resumes an interrupted sweep. The default
             is a temporary folder, which is removed when Python exits.
         seeds: The number of runs of each combination, or a list of their seeds; 3 runs unless the scenario says
             otherwise.
         jobs: The number of concurrent runs.
         vary: Settings with a value or a list of them, such as ``{"mode": "record", "training.rounds": 40}``; or several
-            such dictionaries, whose combinations are concatenated. This overrides the scenario's own lists.
+            such dictionaries, whose combinations are concatenated. This overrides the scenario's own lists. The keys may also be
+            the arguments of ``fit`` that can vary.
         progress: Whether to show progress.
-        more: Further options of ``tributary sweep``, such as ``quick=True``.
+        more: The arguments of ``fit``, such as ``table``, ``target``, ``model``, ``test`` and ``callbacks``. A list of values
+            varies ``epsilon`` (with ``None`` for no privacy), ``privacy_unit``, ``algorithm``, ``strategy``, ``rounds``, and the
+            numeric arguments of the agencies, the partition and the training. Each applies to the runs that have it, so
+            ``proximal_mu`` changes only FedProx. A dictionary of strategies names them. ``compare=["pooled", "alone"]`` adds
+            baselines, and ``curve`` is the number of points on a learning curve. Other arguments are options of
+            ``tributary sweep``, such as ``quick=True``.
 
-    Combinations that no federation can train, such as an epsilon that cannot be reached, are reported before the first
-    run and skipped.
+    Invalid combinations, such as FedAvg with record-level privacy or an epsilon that cannot be reached, are skipped before
+    the first run, with a warning that gives the reason. Runs with a strategy or callbacks are never cached.
 
     Raises:
         SimulationError: If the simulator fails. If only some runs failed, the others are in ``Sweep(error.folder)``.
     """
-    folder = _scenario.folder(out)
-    own: dict[str, Any] = {}
+    if not isinstance(out, (str, os.PathLike, type(None))):
+        raise TypeError("the second argument of sweep is the results folder: name the data, as in sweep(table=x, target=y)")
+    more = with_own_names(more)
+    callbacks = list_callbacks(more.pop("callbacks", None))
+    own: dict[str, Any] = {key: more.pop(key) for key in FILE_KEYS if key in more}
     if isinstance(seeds, Iterable):
         own["seeds"], seeds = list(seeds), None
-    if vary is not None:
-        own["vary"] = [vary] if isinstance(vary, Mapping) else vary
+    choices = [] if vary is None else [vary] if isinstance(vary, Mapping) else list(vary)
+    if scenario is None or any(name in more for name in ("table", "target", "model")):
+        grid, folder, own["vary"], more = _draft_sweep(scenario, out, choices, more)
+        scenario, own = folder / _scenario.GIVEN / "scenario.toml", {"curve": CURVE_POINTS, **own}
+    else:
+        grid, folder = Grid(more, choices, has_scenario=True), _scenario.folder(out)
+        entries = grid.entries(None, {})
+        own.update({"vary": entries} if entries != [{}] or vary is not None else {})
     if isinstance(scenario, Mapping):
         scenario = {**scenario, **own}
     file = _scenario.file(scenario, folder)
@@ -76,8 +105,8 @@ def sweep(
         file = _scenario.write(written, {"scenario": file.absolute(), **own})
     earlier_table = _file_version(folder / RUNS)
     try:
-        with _scenario.left_to_the_next(folder):
-            call("sweep", file, folder, {"seeds": seeds, "jobs": jobs, **more}, display(progress))
+        with _scenario.left_to_the_next(folder), serve(grid.strategies, callbacks) as server:
+            call("sweep", file, folder, {"seeds": seeds, "jobs": jobs, **more}, display(progress), server=server)
     except SimulationError as error:
         # The program writes the table of the other runs before it reports those that failed.
         if _file_version(folder / RUNS) not in (None, earlier_table):
@@ -88,6 +117,29 @@ def sweep(
         _forget_runs(folder)
         raise
     return Sweep(folder)
+
+
+def _draft_sweep(
+    table: Any, out: Optional[AnyPath], vary: Sequence[Mapping[str, Any]], arguments: dict[str, Any]
+) -> tuple[Grid, Path, list[dict[str, Any]], dict[str, Any]]:
+    """Drafts the job and the scenario of a table. Returns the grid, the folder, its entries, and the command's options."""
+    if (table is None) == (arguments.get("table") is None):
+        raise TypeError("sweep needs either a scenario, or one table with the arguments of fit, as in sweep(table=x, target=y)")
+    if any(name in arguments for name in ("seed", "random_state")):
+        raise TypeError("a sweep has several seeds: pass seeds=3 or seeds=[1, 2, 3]")
+    known = inspect.signature(fit).parameters
+    arguments = {"epsilon": known["epsilon"].default, **arguments, **({} if table is None else {"table": table})}
+    grid = Grid(arguments, vary, has_scenario=False)
+    implies_network = any("algorithm" in entry or "model.hidden" in entry for entry in grid.entries(None, {}))
+    draft = Draft(arguments, sweep, "sweep", implies_network, known)
+    grid.has_sites = draft.has_sites
+    # An algorithm replaces the job's own settings of the training, so the user's are stated in each entry instead.
+    stated = {key: value for key, value in draft.changes.items() if key.startswith(("training.", "privacy.")) and value is not None}
+    grid.entries(None, stated)
+    folder, private = _scenario.folder(out), [each for each in grid.epsilons if each is not None]
+    draft.write(folder, max(private, default=None), {key: value for key, value in draft.changes.items() if key not in stated})
+    job = tomllib.loads((folder / _scenario.GIVEN / "job.toml").read_text(encoding="utf-8"))
+    return grid, folder, grid.entries(job["privacy"]["mode"], stated), draft.options
 
 
 def _file_version(file: Path) -> Optional[tuple[int, int]]:
@@ -128,7 +180,7 @@ class Sweep:
         ``what`` is ``federated`` or the name of a baseline, ``mode`` the privacy mode or algorithm, ``target`` the
         requested epsilon, and ``epsilon`` the privacy cost of the planned rounds and noise.
 
-        ``run`` is the run's number in ``rounds.parquet``, and ``name`` is the name of its file in the folder ``cells``.
+        ``algorithm``, ``strategy`` and ``privacy_unit`` have columns of their own. ``run`` is the run's number in ``rounds.parquet``, and ``name`` is the name of its file in the folder ``cells``.
         """
         return self._read(RUNS)
 
@@ -140,50 +192,26 @@ class Sweep:
         """
         return self._read(MEANS)
 
-    def plot(self, x: str = "epsilon", y: Optional[str] = None, ax: Optional[Axes] = None) -> Axes:
-        """Plots a metric of ``table``, with its intervals, against a setting. Needs matplotlib.
+    @cached_property
+    def curves(self) -> pandas.DataFrame:
+        """The learning curves: the ``mean`` over the seeds of each ``metric`` after each evaluated training ``round``.
 
-        Name the setting as in ``vary``. The default metric is R squared or the explained deviance for a numeric or count
-        label, the squared error for other regressions, a network's own loss, and otherwise the accuracy.
-        A result without the setting, such as a model without privacy, is drawn as a horizontal line.
+        ``low`` and ``high`` are the 95 % interval. ``row`` is the position of the combination in ``table``.
         """
-        table, runs = self.table, self.runs
-        # The names of runs with one mean differ in the seed alone.
-        rows = [name.removesuffix(f"-{seed}") for name, seed in zip(runs["name"], runs["seed"])]
-        first = runs.assign(name=rows).drop_duplicates("name").reset_index(drop=True)
-        y = y or next((name for name in ("explained", "squared_error", "loss") if name in table), "accuracy")
-        # Tables have the settings of the usual sections without these.
-        x = x if x in first else re.sub(r"^(training|privacy)\.", "", x)
-        for name, there in ((x, first), (y, table)):
-            if name not in there:
-                raise KeyError(f"there is no column {name}; the columns are {', '.join(map(str, there))}")
-        if ax is None:
-            try:
-                from matplotlib import pyplot
-            except ImportError as missing:
-                raise ImportError('plots need matplotlib: pip install "tributary-federated[notebook]"') from missing
+        return self._read(MEAN_CURVES)
 
-            ax = pyplot.subplots()[1]
-        places = first["target"].fillna(first["epsilon"]) if x == "epsilon" else first[x]
-        table = table.assign(place=places.where(first["what"] == "federated"))
-        # The name of a line has the settings in which it differs from others, but for epsilon.
-        setting = re.compile(rf", {re.escape(x)} (\[.*?\]|[^,]*)")
-        names = table["label"].map(lambda name: setting.sub("", name))
-        if x != "epsilon":
-            # Without privacy it is not a number.
-            names += table["target"].map(lambda epsilon: f", epsilon {epsilon:g}" if epsilon == epsilon else "")
-        # What has many settings has a long name, and the legend would run out of the picture.
-        names = names.map(lambda name: textwrap.fill(name, WORDS, break_on_hyphens=False))
-        for number, (name, line) in enumerate(table.groupby(names, sort=False)):
-            line, colour = line.sort_values("place"), f"C{number}"
-            if line["place"].isna().all():
-                ax.axhline(line[y].mean(), label=name, color=colour, linestyle="--")
-            else:
-                around = [line[y] - line[f"{y}_low"], line[f"{y}_high"] - line[y]]
-                ax.errorbar(line["place"], line[y], around, label=name, color=colour, marker="o", capsize=3)
-        ax.set(xlabel=x, ylabel=f"{y}, mean over {table['seeds'].max()} seeds")
-        ax.legend()
-        return ax
+    def plot(
+        self, x: str = "epsilon", y: Optional[str] = None, ax: Optional[Axes] = None, *, epsilons: Optional[Sequence[Optional[float]]] = None
+    ) -> Axes:
+        """Plots a metric, with its intervals, against a setting or against the training ``"round"``. Needs matplotlib.
+
+        Name the setting as in the call of ``sweep``. The default metric is R squared or the explained deviance for a numeric or
+        count label, the squared error for other regressions, the accuracy for classes, and otherwise a network's own loss.
+        A result without the setting, such as a model without privacy, is drawn as a horizontal line. Each line's name states
+        its privacy unit, because epsilons of different units are not comparable. ``epsilons`` limits the plot to the runs with
+        these epsilons, where ``None`` selects those without privacy.
+        """
+        return plots.plot(self, x, y, ax, epsilons)
 
     def to_mlflow(self, experiment: Optional[str] = None) -> None:
         """Logs each run's settings, metrics and learning curve to MLflow. Needs mlflow.
@@ -199,11 +227,12 @@ class Sweep:
         lines = (self.folder / CURVES).read_text(encoding="utf-8").splitlines()
         for run, line in zip(self.runs.to_dict("records"), lines):
             known = {str(name): value for name, value in run.items() if value == value}  # What is missing is NaN.
-            figures = {name: known.pop(name) for name in FIGURES if name in known}
+            stored = json.loads(line)
+            figures = {name: known.pop(name) for name in (*FIGURES, *stored.get("metrics", ())) if name in known}
             with mlflow.start_run(experiment_id=identifier, run_name=run["name"], nested=True):
                 mlflow.log_params(known)
                 mlflow.log_metrics(figures)
-                for round_, quality in json.loads(line).get("curve", []):
+                for round_, quality in stored.get("curve", []):
                     mlflow.log_metric("learning_curve", quality, step=round_)
 
     def _read(self, name: str) -> pandas.DataFrame:

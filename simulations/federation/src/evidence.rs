@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub use tributary_evidence::{
-    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, SOURCES, START, START_PARAMETERS, SUMS, StartFiles,
+    JOB_LOG_FILE, MANIFEST, MODELS, RunDir, SOURCES, START, START_PARAMETERS, STEPS, SUMS,
+    StartFiles,
 };
 
 use crate::error::{SimulationError, make_folder, write_file};
@@ -32,6 +33,8 @@ pub struct Evidence {
     pub sources: Vec<String>,
     /// Each round's aggregated vector as little-endian integers, keyed by round.
     pub sums: BTreeMap<u32, Vec<u8>>,
+    /// The parameters after each step of a strategy, as little-endian `f32`, keyed by round.
+    pub steps: BTreeMap<u32, Vec<u8>>,
     /// The encoded model that the job starts from, if its base is a release.
     pub start: Option<Vec<u8>>,
     /// The tensor file that the job starts from.
@@ -60,6 +63,12 @@ impl Evidence {
         }
         for (round, lanes) in &self.sums {
             write_file(&run.sum(*round), lanes)?;
+        }
+        if !self.steps.is_empty() {
+            make_folder(&dir.join(STEPS))?;
+        }
+        for (round, parameters) in &self.steps {
+            write_file(&run.step(*round), parameters)?;
         }
         if let Some(model) = &self.start {
             make_folder(&dir.join(START))?;
@@ -93,6 +102,7 @@ mod tests {
             record: vec!["a".into(), "b".into()],
             sources: vec!["c".into()],
             sums: BTreeMap::from([(3, vec![1, 0, 0, 0, 255, 255, 255, 255]), (4, vec![1])]),
+            steps: BTreeMap::new(),
             start: None,
             tensors: None,
             models: BTreeMap::from([("a".to_owned(), vec![7])]),

@@ -63,7 +63,7 @@ pub fn load_models(
 /// Averages the evaluations of several models, weighted by the number of records in each evaluation.
 pub fn average_evaluations(evaluations: &[Evaluation]) -> Evaluation {
     let records: usize = evaluations.iter().map(|evaluation| evaluation.records).sum();
-    let mean = |value: fn(&Evaluation) -> Option<f64>| {
+    let mean = |value: &dyn Fn(&Evaluation) -> Option<f64>| {
         let weighted = evaluations
             .iter()
             .map(|evaluation| Some(value(evaluation)? * evaluation.records as f64));
@@ -71,14 +71,15 @@ pub fn average_evaluations(evaluations: &[Evaluation]) -> Evaluation {
     };
     Evaluation {
         records,
-        auc: mean(|evaluation| evaluation.auc),
-        accuracy: mean(|evaluation| evaluation.accuracy),
-        log_loss: mean(|evaluation| evaluation.log_loss),
-        errors: mean(|evaluation| Some(evaluation.errors?.absolute)).map(|absolute| {
+        auc: mean(&|evaluation| evaluation.auc),
+        accuracy: mean(&|evaluation| evaluation.accuracy),
+        log_loss: mean(&|evaluation| evaluation.log_loss),
+        own_metrics: std::array::from_fn(|at| mean(&|evaluation| evaluation.own_metrics[at])),
+        errors: mean(&|evaluation| Some(evaluation.errors?.absolute)).map(|absolute| {
             RegressionErrors {
                 absolute,
-                explained: mean(|evaluation| evaluation.errors?.explained),
-                constant_loss: mean(|evaluation| Some(evaluation.errors?.constant_loss))
+                explained: mean(&|evaluation| evaluation.errors?.explained),
+                constant_loss: mean(&|evaluation| Some(evaluation.errors?.constant_loss))
                     .unwrap_or(f64::NAN),
             }
         }),

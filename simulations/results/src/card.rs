@@ -34,6 +34,11 @@ fn build_with(replayed: &Replay, sources: &[SignedSource]) -> Result<ModelCard, 
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
     card.warning =
         replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
+    let strategy = replayed.job.spec().training.strategy.as_ref();
+    if let Some((warning, strategy)) = card.warning.as_mut().zip(strategy) {
+        *warning +=
+            &format!(" The Python strategy {:?} replaced parts of the training.", strategy.name);
+    }
     // A simulation without masks or noise may take sums over subsets of the agencies (a sampled cohort, or the groups
     // into which a defence divides them). The evidence does not record the minimum size of these subsets, so the card
     // claims no minimum.

@@ -39,6 +39,9 @@ pub fn build(Replay { job, job_log, .. }: &Replay) -> Result<PrivacyStatement, S
     Ok(match (job.manifest().is_simulated(), job_log.unmasked) {
         (false, _) => statement,
         (true, false) => statement.simulated(Simulation::Masked),
+        (true, true) if job.spec().training.strategy.is_some() => {
+            statement.simulated(Simulation::Strategy)
+        }
         (true, true) => statement.simulated(Simulation::Unmasked),
     })
 }

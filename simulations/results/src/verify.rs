@@ -70,6 +70,13 @@ pub fn verify_with_roster(
 ) -> Result<Verdict, SimulationError> {
     let run = RunDir::find(dir)?;
     let replay = Replay::verify(&run)?;
+    if let Some(strategy) = &replay.job.spec().training.strategy {
+        return Err(SimulationError::Settings(format!(
+            "this run cannot be verified, because its results depend on the Python strategy {:?}, whose code is not part \
+             of the evidence",
+            strategy.name
+        )));
+    }
     let has_real_keys = confirmed.is_some() || !replay.job.manifest().is_simulated();
     let roster = has_real_keys.then(|| roster::check(&run, &replay.job, confirmed)).transpose()?;
     let sources = tributary_evidence::sources(&run, &replay)?;

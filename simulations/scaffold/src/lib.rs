@@ -22,7 +22,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use tributary_data::source::Format;
-use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_classifier};
+use tributary_drafting::{
+    Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_classifier, summarise,
+};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{
     NumberColumns, PictureReader, TableFormat, with_options,
@@ -124,10 +126,11 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
             other => other,
         });
     }
-    write_file(
-        &out.join(DECISIONS_FILE),
-        format!("{:#}\n", serde_json::json!(drafted.decisions)).as_bytes(),
-    )?;
+    let mut listed = serde_json::json!(drafted.decisions);
+    for (index, line) in summarise(&drafted.decisions).into_iter().enumerate() {
+        listed[index]["summary"] = line.into();
+    }
+    write_file(&out.join(DECISIONS_FILE), format!("{listed:#}\n").as_bytes())?;
     Ok(DraftOutput {
         report_lines: report_lines(&drafted, &job, &scenario),
         scenario,
@@ -267,7 +270,7 @@ impl DraftContents {
 }
 
 fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<String> {
-    let decisions = &drafted.decisions;
+    let decisions = &Decision::one_per_reason(&drafted.decisions);
     let mut notes: HashMap<Topic, usize> = HashMap::new();
     let is_printed = |decision: &&Decision| {
         let count = notes.entry(decision.topic).or_default();

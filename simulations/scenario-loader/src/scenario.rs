@@ -330,7 +330,10 @@ impl Scenario {
             _ => None,
         };
         let others = Conditions { faults: Vec::new(), ..self.conditions.clone() };
-        partition.into_iter().chain(others.describe(&self.job)).collect()
+        let training = &self.job.training;
+        let algorithm =
+            training.exact_mean.then(|| format!("algorithm: {}", training.algorithm_name()));
+        partition.into_iter().chain(algorithm).chain(others.describe(&self.job)).collect()
     }
 
     /// Returns the folder of tables. Tables that are generated, partitioned, poisoned or converted are first written

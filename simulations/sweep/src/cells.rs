@@ -20,7 +20,7 @@ use tributary_model_files::provenance::sha256;
 use tributary_evidence::replay::{Replay, replay};
 use tributary_federation::error::{SimulationError, make_folder, replace_file, to_json_bytes};
 use tributary_federation::parallel;
-use tributary_federation::rounds::{self, SavedRounds, Setup};
+use tributary_federation::rounds::{self, Caller, SavedRounds, Setup};
 use tributary_model_assessment::personal;
 
 /// The folder in which a result is archived when a result with the same name and a different key replaces it.
@@ -58,6 +58,8 @@ pub struct TrainedFederation {
     pub epsilon: Option<f64>,
     /// Wall-clock milliseconds of each round.
     pub round_millis: Vec<f64>,
+    /// Warnings about gradients and updates that were skipped or cut.
+    pub warnings: Vec<String>,
 }
 
 impl ResultCache {
@@ -202,14 +204,23 @@ impl ResultCache {
     pub fn train(
         &self,
         name: &str,
-        setup: &Setup<'_>,
+        (setup, caller): (&Setup<'_>, &Caller),
         observe: &mut dyn FnMut(&RoundEntry),
         visit: impl FnMut(&Plan, &ModelState) -> Result<(), SimulationError>,
     ) -> Result<TrainedFederation, SimulationError> {
-        let mut saved =
-            SavedRounds::open(&self.0.join(format!("{name}.{ROUNDS_EXTENSION}")), setup)?;
-        let outcome =
-            rounds::run_resumable(setup, &mut saved, observe, &mut |_| {}, &mut |_, _| {})?;
+        let mut saved = SavedRounds::open_for(
+            &self.0.join(format!("{name}.{ROUNDS_EXTENSION}")),
+            setup,
+            caller,
+        )?;
+        let caller = Caller { run: Some(name.to_owned()), ..caller.clone() };
+        let outcome = rounds::run_resumable(
+            setup,
+            (&mut saved, &caller),
+            observe,
+            &mut |_| {},
+            &mut |_, _| {},
+        )?;
         // Use a unique name, because a compute cluster's task that was presumed lost may still be training the same
         // cell.
         let folder = tempfile::Builder::new().prefix(name).suffix(".run").tempdir_in(&self.0);
@@ -225,6 +236,7 @@ impl ResultCache {
             replay,
             personalised: personalised_models,
             epsilon,
+            warnings: outcome.warnings(),
             round_millis: outcome.round_millis,
         })
     }

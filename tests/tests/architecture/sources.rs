@@ -39,8 +39,9 @@ fn manifest_versions_are_reached_through_named_predicates() {
     let root = tributary_tests::root();
     let exempt =
         ["proto/job/src/version/", "proto/job/src/spec/version/", "tests/", "tests.rs", "fixtures"];
-    let numbered = ["TWELVE", "THIRTEEN", "FOURTEEN", "FIFTEEN", "SIXTEEN", "SEVENTEEN"]
-        .map(|n| format!("Version::{n}"));
+    let numbered =
+        ["TWELVE", "THIRTEEN", "FOURTEEN", "FIFTEEN", "SIXTEEN", "SEVENTEEN", "EIGHTEEN"]
+            .map(|n| format!("Version::{n}"));
     let mut found = files(&root, "rs");
     found.retain(|path| {
         let name = path.strip_prefix(&root).unwrap().display().to_string();

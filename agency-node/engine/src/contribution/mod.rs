@@ -38,6 +38,7 @@ pub(crate) use self::padding::{clipped_gradients, clipped_gradients_of_units};
 pub(crate) use self::personal::merge_parameters;
 pub(crate) use self::query::query_vector;
 pub(crate) use self::second_model::{base_parameters, with_pair};
+pub use self::vectors::CustomTraining;
 pub(crate) use self::vectors::{AttemptContext, LocalSum, MaskableVector, NoisyVector};
 
 /// The computation for one kind of release.
@@ -70,6 +71,7 @@ pub(crate) struct RoundInput<'a> {
     /// Number of leading table rows that the trainer has cached; see [`AttemptContext`].
     cached_rows: usize,
     is_padded: bool,
+    custom_training: Option<CustomTraining<'a>>,
     data: &'a Dataset,
     /// The grouping of records into privacy units, or `None` if each record is its own unit.
     persons: Option<&'a Persons>,
@@ -99,7 +101,7 @@ pub(crate) fn compute_lanes<'a>(
     rng: &mut SecretRng,
 ) -> Result<MaskableVector, ContributionError> {
     let attempt = attempt.into();
-    let NoisyVector { values, non_finite, rows, client_state } =
+    let NoisyVector { values, non_finite, rows, client_state, .. } =
         compute_vector(attempt, data, trainer, state, client_state, noise, rng)?;
     let lanes = attempt.operation.to_lanes(&values);
     Ok(MaskableVector { lanes, non_finite, rows, client_state })
@@ -152,6 +154,7 @@ pub(crate) fn compute_vector(
         job,
         cached_rows,
         is_padded: attempt.is_padded,
+        custom_training: attempt.custom_training,
         data,
         persons,
         unit_count: units,
@@ -165,18 +168,19 @@ pub(crate) fn compute_vector(
     let LocalSum { sum, non_finite, rows, client_state } =
         for_operation(operation.operation).sum(&mut input)?;
     let (scale, rotation) = (operation.scale_at(state), operation.rotation(state.completed));
+    let is_clipped = operation.local.is_some() && non_finite == 0 && sum.is_mostly_clipped();
     let quantised = sum.quantise(&operation.mechanism.encoding(), scale, rotation, rng);
     let integers = match noise {
         Some(noise) => noise.add_to(quantised)?,
         None => quantised.without_noise(),
     };
-    if integers.len() != operation.vector_len as usize {
+    if integers.len() != operation.value_count() {
         let (found, planned) = (integers.len(), operation.vector_len);
         return Err(ContributionError::VectorLength { found, planned });
     }
     let client_state =
         variates.map(|variates| variates.updated_variate(&integers, scale)).or(client_state);
-    Ok(NoisyVector { values: integers, non_finite, rows, client_state })
+    Ok(NoisyVector { values: integers, non_finite, is_clipped, rows, client_state })
 }
 
 impl<'a> RoundInput<'a> {

@@ -115,14 +115,18 @@ fn local_update(
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
     let (normalisation, full_parameters) = (&state.normalisation, full_parameters.to_vec());
-    let trained_parameters = match train_corrected(
-        input.trainer,
-        &sources,
-        normalisation,
-        full_parameters,
-        &settings,
-        correction,
-    ) {
+    let trained = match input.custom_training {
+        Some(train) => train(&full_parameters, Source { dataset: data, rows }),
+        None => train_corrected(
+            input.trainer,
+            &sources,
+            normalisation,
+            full_parameters,
+            &settings,
+            correction,
+        ),
+    };
+    let trained_parameters = match trained {
         Ok(trained_parameters) => trained_parameters,
         Err(TrainerError::NonFinite) => {
             let diverged = vec![f64::NAN; state.parameters.len()];

@@ -3,8 +3,14 @@
 use tributary_dp::sum::BoundedSum;
 use tributary_job::{Job, OperationPlan};
 use tributary_secagg::Lanes;
+use tributary_training::TrainerError;
+use tributary_training::local::Source;
 
 use super::padding::ComputedRows;
+
+/// Local training by a simulation's strategy: from the shared parameters and the agency's training records to the trained
+/// parameters. The result is untrusted, and is clipped like that of the built-in training.
+pub type CustomTraining<'a> = &'a dyn Fn(&[f32], Source<'_>) -> Result<Vec<f32>, TrainerError>;
 
 /// The attempt for which a vector is computed.
 #[derive(Clone, Copy)]
@@ -20,6 +26,8 @@ pub(crate) struct AttemptContext<'a> {
     pub(crate) cached_rows: usize,
     /// Whether the round is [padded](super::padding) to hide the sample's size.
     pub(crate) is_padded: bool,
+    /// Replaces the built-in local training. No daemon sets it.
+    pub(crate) custom_training: Option<CustomTraining<'a>>,
 }
 
 impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
@@ -31,6 +39,7 @@ impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
             job: None,
             cached_rows: usize::MAX,
             is_padded: false,
+            custom_training: None,
         }
     }
 }
@@ -74,6 +83,8 @@ impl From<Lanes> for MaskableVector {
 
 /// An agency's contribution to a round, including noise.
 pub(crate) struct NoisyVector {
+    /// Whether a model update has exceeded the clip norm. Only simulations read it.
+    pub(crate) is_clipped: bool,
     /// The quantised values, as fixed-point integers at the release's scale.
     pub(crate) values: Vec<i64>,
     /// Number of records (or persons) without a finite gradient. It is never sent.

@@ -15,6 +15,8 @@ use crate::contribution::ContributionError;
 use crate::contribution::{self, AttemptContext};
 use crate::policy::Refusal;
 
+pub use crate::contribution::CustomTraining;
+
 /// A job that is simulated without secure aggregation.
 pub struct UnmaskedJob {
     job: Job,
@@ -32,6 +34,8 @@ pub struct Agency<'a> {
     pub data: &'a Dataset,
     /// The values that the agency keeps privately between rounds: its SCAFFOLD control variate or personalised layers.
     pub client_state: Option<&'a [f32]>,
+    /// The strategy's method that replaces the agency's local training, if there is one.
+    pub custom_training: Option<CustomTraining<'a>>,
 }
 
 /// An agency's unmasked contribution.
@@ -40,6 +44,8 @@ pub struct Addend {
     pub values: Vec<i64>,
     /// Number of privacy units that had a non-finite gradient and added nothing.
     pub non_finite: usize,
+    /// Whether the agency's model update has reached the clip norm.
+    pub is_clipped: bool,
     /// The agency's client state for the next round, to be adopted only if this contribution is in the sum.
     pub client_state: Option<Vec<f32>>,
 }
@@ -106,6 +112,7 @@ impl UnmaskedJob {
         let training_rounds_before = plan.schedule.training_rounds_in(state.completed);
         let attempt = AttemptContext {
             job: Some((&self.job, agency.roster_index)),
+            custom_training: agency.custom_training,
             ..(operation, training_rounds_before).into()
         };
         let vector = contribution::compute_vector(
@@ -120,6 +127,7 @@ impl UnmaskedJob {
         Ok(Addend {
             values: vector.values,
             non_finite: vector.non_finite,
+            is_clipped: vector.is_clipped,
             client_state: vector.client_state,
         })
     }

@@ -490,6 +490,10 @@ impl Trainer for RemoteTrainer {
         self.request_outputs(Method::Predict, parameters, features)
     }
 
+    fn own_metric_count(&self) -> usize {
+        self.network.model.own_metric_names().count()
+    }
+
     fn network_values(
         &mut self,
         parameters: &[f32],

@@ -1,4 +1,4 @@
-//! Framing of the trainer protocol: the header's length in bytes, a short JSON header, then numeric arrays.
+//! Framing of the protocols with trainers and with Python strategies: the header's length in bytes, a short JSON header, then numeric arrays.
 //!
 //! Both ends run on one machine, so the byte order is native. The header gives the array lengths. This module is
 //! independent of the message types.
@@ -15,11 +15,7 @@ const MAX_HEADER_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// Fails on an I/O error, or if the header is too long.
-pub(super) fn write(
-    stream: &mut impl Write,
-    header: &impl Serialize,
-    arrays: &[&[u8]],
-) -> io::Result<()> {
+pub fn write(stream: &mut impl Write, header: &impl Serialize, arrays: &[&[u8]]) -> io::Result<()> {
     let header = serde_json::to_vec(header)?;
     if header.len() > MAX_HEADER_BYTES {
         return Err(io::Error::new(ErrorKind::InvalidInput, "the frame header is too long"));
@@ -34,7 +30,7 @@ pub(super) fn write(
 ///
 /// # Errors
 /// An I/O error, or a truncated or invalid header.
-pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Option<H>> {
+pub fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Option<H>> {
     let mut length = [0; 4];
     let bytes_read = loop {
         match stream.read(&mut length) {
@@ -59,10 +55,7 @@ pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Op
 ///
 /// # Errors
 /// Fails on an I/O error, or if the stream ends early.
-pub(super) fn read_numbers<T: bytemuck::Pod>(
-    stream: &mut impl Read,
-    count: usize,
-) -> io::Result<Vec<T>> {
+pub fn read_numbers<T: bytemuck::Pod>(stream: &mut impl Read, count: usize) -> io::Result<Vec<T>> {
     let mut values = vec![T::zeroed(); count];
     stream.read_exact(bytemuck::cast_slice_mut(&mut values))?;
     Ok(values)

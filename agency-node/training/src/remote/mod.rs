@@ -11,7 +11,7 @@ mod confinement;
 mod descent;
 mod environment;
 mod find;
-mod frame;
+pub mod frame;
 mod private_paths;
 mod program;
 mod progress;

@@ -186,6 +186,10 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         self.first.window_losses(parameters, windows)
     }
 
+    fn own_metric_count(&self) -> usize {
+        self.first.own_metric_count()
+    }
+
     fn network_values(
         &mut self,
         parameters: &[f32],

@@ -5,6 +5,7 @@
 use tributary_data::Dataset;
 use tributary_job::Normalisation;
 use tributary_job::evaluation::NetworkScoring;
+use tributary_job::family::graph::MAX_METRICS;
 use tributary_job::sum::{Accumulator, Bound, BoundedSum};
 
 use super::units::sum_scored_units;
@@ -97,6 +98,21 @@ impl AppliedNetwork<'_> {
         let output =
             self.trainer.network_values(self.parameters, record, NetworkValues::Outputs)?;
         Ok(scoring.candidates(&output))
+    }
+
+    /// Returns the mean of each of the network's own metrics over the `rows` that have a target. Other models have none.
+    pub(super) fn own_metrics(
+        &mut self,
+        rows: &[u32],
+    ) -> Result<[Option<f64>; MAX_METRICS], TrainerError> {
+        let count = self.trainer.own_metric_count();
+        if count == 0 || rows.is_empty() {
+            return Ok([None; MAX_METRICS]);
+        }
+        // A row's scores are its loss and then its metrics.
+        let scores = self.values(rows, self.data.input_width(), NetworkValues::Scores(&[]))?;
+        let means = column_means(&scores, 1 + count);
+        Ok(std::array::from_fn(|index| means.get(1 + index).copied()))
     }
 
     /// Returns the mean of each score over the rows where it is a number, without bounds or privacy. The model's own

@@ -11,6 +11,7 @@ use tributary_job::spec::{DataSpec, LabelValues};
 use super::classes::{Decision, decide, mark_uncodable};
 use super::evaluation::{CHUNK, Evaluation, evaluate, measure_windows, predict};
 use super::tasks;
+use crate::scoring::network::AppliedNetwork;
 use crate::selected_units::Source;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 
@@ -104,10 +105,14 @@ impl Scores {
             measure_windows(trainer, parameters, (dataset, rows), norm, (CHUNK, &mut |_| {}))?
                 .into_iter()
                 .collect();
-        Self::evaluate_parts(test, parts, |rows| {
+        let mut scores = Self::evaluate_parts(test, parts, |rows| {
             let own = rows.iter().filter_map(|row| losses.get(row));
             Ok(Evaluation::from_token_losses(dataset, own))
-        })
+        })?;
+        let mut network =
+            AppliedNetwork { trainer, parameters, data: dataset, normalisation: norm };
+        scores.whole.own_metrics = network.own_metrics(rows)?;
+        Ok(scores)
     }
 
     /// Scores a classifier by its probabilities for the test records, `[records, outputs]`.

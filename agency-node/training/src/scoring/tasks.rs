@@ -47,7 +47,7 @@ pub fn mean<'a>(tasks: impl Iterator<Item = &'a Evaluation> + Clone, records: us
         auc: mean(|task| task.auc),
         accuracy: mean(|task| task.accuracy),
         log_loss: mean(|task| task.log_loss),
-        errors: None,
+        ..Evaluation::default()
     }
 }
 

@@ -315,8 +315,8 @@ impl Coordinator {
     /// Handles the unmasked sum by computing the next model state, which every survivor must also compute.
     fn on_sum_unmasked(&mut self, now: Now, sum: PackedSum, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &self.stage else { return };
-        let Some(survivors) = attempt.round.survivors().map(NodeSet::len) else { return };
-        let summands = Summands { kind: attempt.kind, survivors };
+        let Some(survivors) = attempt.round.survivors() else { return };
+        let summands = self.job.summands(attempt.kind, survivors.iter().map(|node| node.0.into()));
         match self.job.apply_spooled(&self.state, &sum, summands, &self.scratch) {
             Ok(next) => {
                 let Stage::Running(attempt) = &mut self.stage else { return };
@@ -337,7 +337,7 @@ impl Coordinator {
         let round = self.state.completed;
         let Some(operation) = self.job.plan().operation(round) else { return };
         if operation.may_have_remarks() {
-            let summands = Summands { kind: attempt.kind, survivors: survivors.len() };
+            let summands = Summands::new(attempt.kind, survivors.len());
             let remarks = operation.remarks(self.job.spec(), &sum.unpack(), summands);
             effects.extend(remarks.into_iter().map(Effect::Note));
         }

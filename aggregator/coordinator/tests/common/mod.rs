@@ -676,7 +676,7 @@ impl Node {
                 NodeOutput::Opened { sum, survivors, .. } => {
                     let operation = plan.operation(self.state.completed).unwrap();
                     let sum = operation.from_lanes(&sum);
-                    let summands = Summands { kind: self.kind, survivors: survivors.len() };
+                    let summands = Summands::new(self.kind, survivors.len());
                     let next = job.apply(&self.state, &sum, summands).unwrap();
                     let hash = next.hash(&job.hash());
                     self.next_state = Some(next);

@@ -114,7 +114,7 @@ async fn every_role_sees_the_answers_to_other_users_queries() {
     let job = site.store.job(&site.answered_query).await.unwrap().unwrap();
     let planned = tributary_job::Job::from_canonical(&job.manifest.unwrap()).unwrap();
     let sum = site.store.sum(&site.answered_query, 0).await.unwrap().unwrap();
-    let summands = Summands { kind: AttemptKind::Tolerant, survivors: 6 };
+    let summands = Summands::new(AttemptKind::Tolerant, 6);
     let answer = planned.answer(&sum, summands).unwrap();
     let cells = show::cells(&answer);
     assert!(!cells.rows.is_empty(), "the answer must have rows");

@@ -11,6 +11,7 @@ mod spooled;
 pub(crate) mod start;
 mod states;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -176,6 +177,19 @@ impl Job {
         }
     }
 
+    /// Describes the sum of the agencies with these roster indices.
+    pub fn summands(&self, kind: AttemptKind, survivors: impl Iterator<Item = usize>) -> Summands {
+        let (roster, training) = (&self.manifest.roster, &self.spec().training);
+        let weight = |index: usize| {
+            roster.get(index).map_or(0.0, |entry| training.agency_weight(entry.declared_records))
+        };
+        // The weights are whole numbers, so their sums do not depend on the order.
+        let (survivors, answered) =
+            survivors.fold((0, 0.0), |(count, sum), index| (count + 1, sum + weight(index)));
+        let total: f64 = (0..roster.len()).map(weight).sum();
+        Summands { kind, survivors, weight_share: answered / total }
+    }
+
     /// Computes the next state from a round's sum, given as a vector of signed integers with the planned number of
     /// coordinates.
     ///
@@ -187,7 +201,24 @@ impl Job {
         sum: &[i64],
         summands: impl Into<Summands>,
     ) -> Result<ModelState, PlanError> {
-        self.apply_sum(state, sum, summands.into())
+        self.apply_sum(state, sum, summands.into(), None)
+    }
+
+    /// Like [`Job::apply`], for a simulation whose strategy replaces the server's optimiser. If the round takes an optimiser
+    /// step, the parameters stay unchanged, and the mean gradient is returned too. With local training, that gradient is the
+    /// mean of the old minus the new parameters. Rounds that only measure, such as statistics and calibration, return none.
+    ///
+    /// # Errors
+    /// As [`Job::apply`].
+    pub fn apply_without_step(
+        &self,
+        state: &ModelState,
+        sum: &[i64],
+        summands: Summands,
+    ) -> Result<(ModelState, Option<Vec<f32>>), PlanError> {
+        let gradient = Cell::new(None);
+        let next = self.apply_sum(state, sum, summands, Some(&gradient))?;
+        Ok((next, gradient.into_inner()))
     }
 
     /// Computes the same state as [`Job::apply`] from the sum's lanes. An optimiser step reads them in chunks, because
@@ -201,18 +232,18 @@ impl Job {
         sum: Lanes,
         summands: Summands,
     ) -> Result<ModelState, PlanError> {
-        let (plan, spec, Summands { kind, survivors }) = (&self.plan, self.spec(), summands);
+        let (plan, Summands { kind, survivors, .. }) = (&self.plan, summands);
         let operation = &self.next_operation(state, sum.len())?.for_attempt(kind, survivors);
         let trains = operation.operation.is_training() && kind != AttemptKind::Empty;
         if !(trains && training::is_optimiser_step(plan, state)) {
             let integers = operation.from_lanes(&sum);
             // Free the lanes before the state is copied.
             drop(sum);
-            return self.apply_sum(state, &integers, summands);
+            return self.apply_sum(state, &integers, summands, None);
         }
         // The counts of units and for adaptive clipping are the sum's last coordinates.
         let last = operation.decode_range(&sum, sum.len().saturating_sub(2)..sum.len());
-        let round = Round { plan, spec, operation, state, sum: &last, survivors };
+        let round = Round::new(self, operation, state, &last, summands);
         let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
         let unrotated = training::unrotate(&round, integers.clone());
         if recount::admit(&round, unrotated.as_deref(), &mut next) {
@@ -226,19 +257,22 @@ impl Job {
         &self,
         state: &ModelState,
         sum: &[i64],
-        Summands { kind, survivors }: Summands,
+        summands: Summands,
+        deferred_step: Option<&Cell<Option<Vec<f32>>>>,
     ) -> Result<ModelState, PlanError> {
-        let (plan, spec) = (&self.plan, self.spec());
-        let operation = &self.next_operation(state, sum.len())?.for_attempt(kind, survivors);
+        let (plan, Summands { kind, survivors, .. }) = (&self.plan, summands);
+        let lanes = sum.len() * plan.next(state).map_or(1, OperationPlan::lanes_per_value);
+        let operation = &self.next_operation(state, lanes)?.for_attempt(kind, survivors);
         if kind == AttemptKind::Empty {
             let mut next = state.clone();
             training::skip(plan, &mut next);
             return Ok(next);
         }
-        Ok(operation.operation.apply(&Round { plan, spec, operation, state, sum, survivors }))
+        let round = Round { deferred_step, ..Round::new(self, operation, state, sum, summands) };
+        Ok(operation.operation.apply(&round))
     }
 
-    /// Returns the plan of the next round, after checking that `length` is that round's planned vector length.
+    /// Returns the plan of the next round, after checking that `length` is that round's planned number of lanes.
     fn next_operation(
         &self,
         state: &ModelState,

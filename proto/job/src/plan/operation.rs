@@ -26,8 +26,12 @@ use crate::version::Version;
 pub struct OperationPlan {
     /// The operation that is planned.
     pub operation: Operation,
-    /// Length of the vector.
+    /// Length of the vector, in lanes.
     pub vector_len: u32,
+    /// If each value takes two neighbouring lanes, the number of its bits in the first; see
+    /// [`Encoding::in_two_lanes`](tributary_dp::Encoding::in_two_lanes).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub low_bits: Option<u8>,
     /// The parameters of sampling, clipping, fixed-point encoding and noise.
     #[serde(flatten)]
     pub mechanism: Mechanism,
@@ -119,10 +123,22 @@ impl OperationPlan {
         self.recount.as_ref().map_or(self.mechanism.encoding().clip_norm, |count| count.clip_norm)
     }
 
+    /// Returns the number of lanes that hold one value.
+    #[must_use]
+    pub fn lanes_per_value(&self) -> usize {
+        1 + usize::from(self.low_bits.is_some())
+    }
+
+    /// Returns the number of values in the vector.
+    #[must_use]
+    pub fn value_count(&self) -> usize {
+        self.vector_len as usize / self.lanes_per_value()
+    }
+
     /// Returns the length of the vector before the count of privacy units, or its whole length without that count.
     #[must_use]
     pub fn len_before_recount(&self) -> usize {
-        self.recount.as_ref().map_or(self.vector_len as usize, |count| count.index)
+        self.recount.as_ref().map_or(self.value_count(), |count| count.index)
     }
 
     /// Returns the fixed-point scale: the integer that represents 1.
@@ -211,7 +227,9 @@ impl OperationPlan {
     /// Encodes signed integers as lanes.
     #[must_use]
     pub fn to_lanes(&self, values: &[i64]) -> Lanes {
-        if self.lanes().is_narrow() {
+        if let Some(bits) = self.low_bits {
+            tributary_dp::to_lane_pairs(values, bits).into()
+        } else if self.lanes().is_narrow() {
             tributary_dp::to_narrow_lanes(values).into()
         } else {
             tributary_dp::to_lanes(values).into()
@@ -221,7 +239,7 @@ impl OperationPlan {
     /// A vector of zeros.
     #[must_use]
     pub fn zero_lanes(&self) -> Lanes {
-        self.to_lanes(&vec![0; self.vector_len as usize])
+        self.to_lanes(&vec![0; self.value_count()])
     }
 
     /// Decodes the lanes of a sum into signed integers.
@@ -236,13 +254,16 @@ impl OperationPlan {
         (0..sum.len()).step_by(CHUNK_LANES).flat_map(chunk)
     }
 
-    /// Decodes the lanes in `range`, which must lie within the sum.
+    /// Decodes the lanes in `range`, which must lie within the sum and must not split a value.
     pub(crate) fn decode_range(&self, sum: &Lanes, range: Range<usize>) -> Vec<i64> {
         match sum {
             Lanes::Narrow(words) => {
                 tributary_dp::from_narrow_lanes(&words[range], self.lane_bits())
             }
-            Lanes::Wide(words) => tributary_dp::from_lanes(&words[range], self.lane_bits()),
+            Lanes::Wide(words) => match self.low_bits {
+                Some(bits) => tributary_dp::from_lane_pairs(&words[range], bits),
+                None => tributary_dp::from_lanes(&words[range], self.lane_bits()),
+            },
         }
     }
 

@@ -24,8 +24,11 @@ pub(crate) use fairness::gate;
 pub(crate) use outline::{PlanInputs, Releases};
 pub use row_account::DeclaredCounts;
 
+use std::cell::Cell;
+
 use tributary_secagg::Lanes;
 
+use crate::job::Job;
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::attempt::Summands;
@@ -71,6 +74,23 @@ pub(crate) struct Round<'a> {
     pub(crate) sum: &'a [i64],
     /// The number of agencies whose vectors are in the sum.
     pub(crate) survivors: usize,
+    /// Their share of the weight of all agencies.
+    pub(crate) weight_share: f64,
+    /// If present, a training round leaves its mean gradient here instead of applying the job's optimiser.
+    pub(crate) deferred_step: Option<&'a Cell<Option<Vec<f32>>>>,
+}
+
+impl<'a> Round<'a> {
+    pub(crate) fn new(
+        job: &'a Job,
+        operation: &'a OperationPlan,
+        state: &'a ModelState,
+        sum: &'a [i64],
+        Summands { survivors, weight_share, .. }: Summands,
+    ) -> Self {
+        let (plan, spec) = (job.plan(), job.spec());
+        Self { plan, spec, operation, state, sum, survivors, weight_share, deferred_step: None }
+    }
 }
 
 impl Operation {
@@ -120,7 +140,7 @@ impl OperationPlan {
         sum: &Lanes,
         summands: impl Into<Summands>,
     ) -> Vec<String> {
-        let Summands { kind, survivors } = summands.into();
+        let Summands { kind, survivors, .. } = summands.into();
         let mut remarks = self.for_attempt(kind, survivors).variance_warnings(spec, sum, survivors);
         remarks.extend(self.clamping_warning(sum));
         remarks

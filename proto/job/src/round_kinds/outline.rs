@@ -209,6 +209,7 @@ impl PlanInputs<'_> {
         parameters: &ReleaseParameters,
         attempts: u32,
     ) -> PlanResult {
+        let mut low_bits = None;
         let (mechanism, unit) = if self.spec.privacy.mode.is_private() {
             (Mechanism::Private(Release::derive(parameters)?), self.spec.unit())
         } else {
@@ -243,11 +244,18 @@ impl PlanInputs<'_> {
                     encoding = finest;
                 }
             }
+            if operation.is_training() && self.spec.training.exact_mean {
+                let finest = Encoding::plain(rate_and_clip_norm, shape, units, true)?;
+                let (refined, bits) = finest.in_two_lanes(parameters.cohort);
+                (encoding, low_bits) = (refined, Some(bits));
+            }
             (Mechanism::Plain(Encoding { count_scale, ..encoding }), unit)
         };
+        let lanes = parameters.dimension.saturating_mul(1 + usize::from(low_bits.is_some()));
         Ok(OperationPlan {
             operation,
-            vector_len: u32::try_from(parameters.dimension).map_err(|_| {
+            low_bits,
+            vector_len: u32::try_from(lanes).map_err(|_| {
                 let d = parameters.dimension;
                 PlanError::Size(format!("a vector of {d} coordinates is too long"))
             })?,

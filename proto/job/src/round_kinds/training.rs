@@ -30,7 +30,7 @@ impl OperationKind for Training {
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
-        let Round { plan, spec, operation, state, sum, survivors } = *round;
+        let Round { plan, spec, operation, state, sum, survivors, .. } = *round;
         let unrotated = unrotate(round, sum.iter().copied());
         if !recount::admit(round, unrotated.as_deref(), next) {
             return;
@@ -200,7 +200,17 @@ pub(crate) fn step(
     }
     let scale = operation.scale_at(state);
     let sum_values = || sum.clone().map(|v| v as f64);
-    let (training, divisors) = (&spec.training, (scale, plan.batch));
+    let share = if spec.training.exact_mean { round.weight_share } else { 1.0 };
+    let (training, divisors) = (&spec.training, (scale, plan.batch * share));
+    if let Some(deferred) = round.deferred_step {
+        let mean = |sum: f64| (sum / (divisors.0 * divisors.1)) as f32;
+        deferred.set(Some(match mapped {
+            Some(mapped) => mapped.iter().copied().map(mean).collect(),
+            None => sum_values().take(next.parameters.len()).map(mean).collect(),
+        }));
+        next.completed += 1;
+        return;
+    }
     let pretrained = training.pretrained_ranges(&plan.layout, first);
     if let Some(mapped) = mapped {
         next.apply_training(

@@ -67,6 +67,8 @@ pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
 pub(crate) use reads::numbered;
 pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
+pub use training::algorithm::Preset;
+pub use training::strategy::StrategySpec;
 pub use training::{LocalSpec, OptimiserKind, TrainingSpec};
 pub use uses::FeatureUse;
 pub use version::{Party, describe_lost_defaults};
@@ -277,6 +279,7 @@ impl JobSpec {
                 remove this setting";
             return Err(SpecError::new("training.weighting", problem));
         }
+        training::strategy::check(self)?;
         training::agency_weight::check(self)?;
         training::scaffold::check(&self.training, self.privacy.mode)?;
         match (self.privacy.mode, &self.training.local) {
@@ -292,7 +295,9 @@ impl JobSpec {
             (mode, Some(_)) => Err(SpecError::new(
                 "training.local",
                 format!(
-                    "mode {:?} takes one gradient step per round and has no local training; remove training.local",
+                    "mode {:?} takes one gradient step per round and has no local training; remove training.local. Local \
+                     steps mix an agency's records into one update, so noise can protect only the whole agency: to keep them, \
+                     use agency-level privacy (mode \"silo\") or none",
                     mode.name()
                 ),
             )),

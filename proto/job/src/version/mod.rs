@@ -23,6 +23,7 @@
 //! - 16: the features in `spec/version/sixteen.rs`. The tables of such a job may change while it runs.
 //! - 17: the features in `spec/version/seventeen.rs`. Model cards state the share of the weight that took part.
 //!   Row accounts count the texts that become mostly unknown tokens.
+//! - 18: the features in `spec/version/eighteen.rs`.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].
@@ -31,7 +32,7 @@ pub(crate) mod legacy;
 mod predicates;
 
 /// The newest supported manifest version.
-pub const MANIFEST_VERSION: u32 = 17;
+pub const MANIFEST_VERSION: u32 = 18;
 
 /// The version number that [`Version::FRESH`] has in manifests.
 pub const FRESH_VERSION: u32 = 3;
@@ -121,6 +122,9 @@ impl Version {
 
     /// The version for jobs that use a feature in `spec/version/seventeen.rs`.
     pub const SEVENTEEN: Self = Self(17);
+
+    /// The version for jobs that use a feature in `spec/version/eighteen.rs`.
+    pub const EIGHTEEN: Self = Self(18);
 
     /// The message shown while a job waits for an agency whose software predates [`Self::WITH_CONTINUATION`].
     pub const LACKS_CONTINUATION: &'static str =

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Union, overload
 
 from .. import _settings
+from .._experiment.arguments import Method, take
 from .._networks import Program, columns_of_cards
 from .._scenario import AnyPath, temporary_folder
 from .._training import codes_file
@@ -402,10 +403,20 @@ class Federation(ABC):
             epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its privacy cost instead.
-            options: Those of ``tributary job new``, such as ``text``, ``codes``, ``multilabel``, ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
+            options: ``algorithm``, ``local_epochs``, ``batch_size``, ``local_learning_rate``, ``proximal_mu`` and ``privacy_unit``, as in
+                ``tributary.fit``; and those of ``tributary job new``, such as ``text``, ``codes``, ``multilabel``, ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
                 With ``base`` and no ``model``, the call is that of ``tune``.
         """
+        if any(options.get(name) is not None for name in ("strategy", "callbacks")):
+            raise TypeError("a strategy and callbacks exist only in simulations, because agencies run no submitted code: use tributary.fit")
+        method = take(Method, options)
+        own = method.to_settings(epsilon)
+        if "privacy.mode" not in (settings or {}):
+            method.check(epsilon, has_person=options.get("person") is not None)
+        if "training.algorithm" in own and model is None and options.get("base") is None and options.get("duration") is None:
+            options["family"] = options.get("family") or "mlp"
+        settings = {**own, **(settings or {})}
         if model is not None:
             origin = options.get("origin")
             if isinstance(origin, str) and origin not in ("untrained", "public") and not absolute(origin).exists():

@@ -123,6 +123,11 @@ impl Defence {
             );
         }
         if *self == (Self::BoundedNorm {}) {
+            if job.training.exact_mean && job.privacy.clip_norm >= job.encoding_range() {
+                return Err("defence: \"bounded-norm\" needs a bound, and a named algorithm clips nothing by itself: set \
+                    privacy.clip_norm"
+                    .into());
+            }
             return match (mode, local) {
                 (PrivacyMode::None, Some(_)) => Ok(()),
                 (PrivacyMode::None, None) => Err(
@@ -136,6 +141,9 @@ impl Defence {
                         .into(),
                 ),
             };
+        }
+        if job.training.strategy.as_ref().is_some_and(|strategy| strategy.aggregate) {
+            return Err("defence: both the groups and the strategy's `aggregate` would combine the updates: remove one".into());
         }
         let (groups, limit) = (self.groups(), cohort_size / MIN_GROUP_SIZE);
         if !(3..=limit).contains(&groups) {

@@ -6,7 +6,7 @@ use rand_chacha::ChaCha20Rng;
 use serde::Deserialize;
 use statrs::distribution::{Binomial, DiscreteCDF};
 use tributary_job::spec::{OptimiserKind, PrivacyMode};
-use tributary_job::{JobSpec, Plan};
+use tributary_job::{JobSpec, Operation, Plan};
 
 use crate::draws::{stream, uniform, uniform_below};
 
@@ -67,6 +67,17 @@ impl Participation {
             dropped.pop();
         }
         dropped
+    }
+
+    /// Returns the participation in a round of this kind. A named algorithm samples and loses agencies only in training, because
+    /// statistics from a few of them would standardise every agency's inputs wrongly.
+    #[must_use]
+    pub fn in_round(&self, job: &JobSpec, operation: Operation) -> Self {
+        if job.training.exact_mean && !operation.is_training() {
+            Self::default()
+        } else {
+            self.clone()
+        }
     }
 
     /// Returns whether every agency participates in every round.
@@ -145,10 +156,10 @@ impl Participation {
 
     /// Rescales the server's learning rates, or the `tau` of an adaptive server optimiser, so that the server's step
     /// uses the mean over the cohort. This is needed because the server divides the sum by the number of agencies in
-    /// the whole roster, or by their total record count.
+    /// the whole roster, or by their total record count, unless the job has `training.exact_mean`.
     pub(crate) fn average_over_cohort(&self, job: &mut JobSpec) {
         let (agencies, cohort_size) = (job.agencies.len(), self.cohort_size(job.agencies.len()));
-        if cohort_size == agencies {
+        if cohort_size == agencies || job.training.exact_mean {
             return;
         }
         let share = cohort_size as f32 / agencies as f32;

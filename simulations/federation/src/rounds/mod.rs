@@ -4,6 +4,7 @@
 //! the same sums, because the masks cancel. A run is deterministic for a scenario, whatever the number of cores:
 //! sampling, rounding, noise and signing keys all derive from the scenario's seed.
 
+mod caller;
 mod clock;
 mod disk;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use crate::tables::data::DataDir;
 use crate::trainers::TrainerKind;
 use node::derive_seed;
 
+pub use caller::Caller;
 pub use saved::SavedRounds;
 
 /// The inputs of a simulation.
@@ -55,20 +57,31 @@ pub struct Outcome {
     pub round_millis: Vec<f64>,
     /// Number of non-finite gradients, over all agencies and the rounds that this process computed.
     pub skipped_gradients: usize,
+    /// Number of model updates that were clipped although the job requests no clipping, because the encoding has no room
+    /// for them.
+    pub oversized_updates: usize,
 }
 
 impl Outcome {
-    /// Returns a warning if gradients were skipped.
+    /// Returns warnings about gradients and updates that were skipped or cut.
     #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        (self.skipped_gradients > 0).then(|| {
+    pub fn warnings(&self) -> Vec<String> {
+        let skipped = (self.skipped_gradients > 0).then(|| {
             format!(
                 "{} gradients or model updates were not finite and were skipped, so the model learned nothing from their \
                  records. Look for a root, logarithm, division or `std` of a value that can be 0, and add a small number to \
                  that value; or lower the learning rate",
                 self.skipped_gradients
             )
-        })
+        });
+        let oversized = (self.oversized_updates > 0).then(|| {
+            format!(
+                "{} model updates were too large to encode, and were scaled down. Training has probably diverged, so lower \
+                 the local learning rate; if the weights really are that large, scale the targets or raise `clip_norm`",
+                self.oversized_updates
+            )
+        });
+        skipped.into_iter().chain(oversized).collect()
     }
 }
 
@@ -80,12 +93,13 @@ pub fn run(
     setup: &Setup<'_>,
     observe: &mut dyn FnMut(&RoundEntry),
 ) -> Result<Outcome, SimulationError> {
-    run_resumable(setup, &mut SavedRounds::default(), observe, &mut |_| {}, &mut |_, _| {})
+    let (saved, caller) = (&mut SavedRounds::default(), &Caller::default());
+    run_resumable(setup, (saved, caller), observe, &mut |_| {}, &mut |_, _| {})
 }
 
 /// Like [`run`], but resumes from the rounds in `saved` and saves new ones. `observe` is not called for rounds loaded
 /// from `saved`. The full protocol always starts from the first round, because its certificates depend on fresh
-/// secrets.
+/// secrets. `caller` runs the job's strategy and any callbacks.
 ///
 /// `on_status` receives short progress messages even before the first round, because setup takes a while with many
 /// agencies. `on_state` receives the starting model state and every later model state at least once.
@@ -94,11 +108,12 @@ pub fn run(
 /// As [`run`], and from the file system.
 pub fn run_resumable(
     setup: &Setup<'_>,
-    saved: &mut SavedRounds,
+    (saved, caller): (&mut SavedRounds, &Caller),
     observe: &mut dyn FnMut(&RoundEntry),
     on_status: &mut dyn FnMut(&str),
     on_state: &mut dyn FnMut(&Plan, &ModelState),
 ) -> Result<Outcome, SimulationError> {
+    caller.check(setup.job, setup.conditions.protocol)?;
     on_status("planning the job");
     // Each agency computes its local sums for a query before the query's round starts. Only the node engine does that,
     // so queries always use the full protocol.
@@ -106,7 +121,7 @@ pub fn run_resumable(
     match setup.conditions.protocol {
         _ if is_query => protocol::run(setup, observe, on_status, on_state),
         Protocol::Full => protocol::run(setup, observe, on_status, on_state),
-        Protocol::Sums => unmasked::run(setup, saved, observe, on_status, on_state),
+        Protocol::Sums => unmasked::run(setup, (saved, caller), observe, on_status, on_state),
     }
 }
 

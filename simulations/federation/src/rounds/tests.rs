@@ -23,7 +23,7 @@ fn every_setup_step_reports_progress() {
     let on_status = &mut |text: &str| messages.push(text.to_owned());
     let outcome = run_resumable(
         &setup,
-        &mut SavedRounds::default(),
+        (&mut SavedRounds::default(), &Caller::default()),
         &mut |_| rounds += 1,
         on_status,
         &mut |_, _| (),

@@ -3,6 +3,7 @@
 pub mod checks;
 pub mod data;
 pub mod digest;
+pub(crate) mod label;
 pub mod partition;
 pub(crate) mod site_differences;
 pub mod synthetic;

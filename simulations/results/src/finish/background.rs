@@ -167,7 +167,7 @@ mod tests {
                 let parameters = state.parameters.iter().map(|value| value + 0.5).collect();
                 mismatched_evaluator.submit(plan, &ModelState { parameters, ..state.clone() });
             };
-            let saved_rounds = &mut SavedRounds::default();
+            let saved_rounds = (&mut SavedRounds::default(), &Default::default());
             let outcome =
                 run_resumable(&setup, saved_rounds, &mut |_| (), &mut |_| (), &mut on_state)
                     .unwrap();

@@ -217,6 +217,7 @@ fn compute_results(
             progress(&format!("evaluating the released model: {done} of {records} test records"));
         })?,
     };
+    evaluator.end_curve(&replayed)?;
     let calibration = evaluator.calibration(&replayed, &final_evaluation)?;
     // These are the test records that carry the trigger of a simulated backdoor attack, if there is one.
     let triggered = task.data.load_triggered(&task.job.data)?;
@@ -253,7 +254,7 @@ fn compute_results(
     let mut summary =
         summarise(task, &replayed, &evaluator.curve, (&final_evaluation, calibration), &baselines)?;
     (summary.backdoor_success, summary.effects) = (backdoor_success, effects);
-    (summary.canaries, summary.metrics) = (canaries, std::mem::take(&mut evaluator.own_metrics));
+    summary.canaries = canaries;
     let (plan, state) = (replayed.job.plan(), &replayed.state);
     summary.targets = match tables.test.tasks() {
         [] => std::mem::take(&mut evaluator.targets),
@@ -354,10 +355,12 @@ fn auc(data: &DataSpec, evaluation: &Evaluation) -> Result<Option<f64>, Simulati
     if is_binary { require_defined("AUC", evaluation.auc).map(Some) } else { Ok(evaluation.auc) }
 }
 
-/// Returns the accuracy, which must be defined unless the model predicts numbers or has several targets.
-fn accuracy(data: &DataSpec, evaluation: &Evaluation) -> Result<Option<f64>, SimulationError> {
+/// Returns the accuracy, which must be defined unless the model has several targets or predicts numbers, as a network with
+/// its own loss does.
+fn accuracy(job: &JobSpec, evaluation: &Evaluation) -> Result<Option<f64>, SimulationError> {
+    let data = &job.data;
     if data.has_numeric_predictions() {
-        Ok(None)
+        Ok(evaluation.accuracy_of(&job.model).filter(|_| job.model.has_own_loss()))
     } else if data.label.has_targets() {
         Ok(evaluation.accuracy)
     } else {

@@ -1,8 +1,6 @@
 //! Evaluates the model states that are recomputed from a run's evidence, on the test table: the learning curve, the
 //! released model, and its feature effects.
 
-use std::collections::BTreeMap;
-
 use tributary_data::Dataset;
 use tributary_evidence::replay::Replay;
 use tributary_federation::error::SimulationError;
@@ -30,13 +28,12 @@ use crate::summary::CurvePoint;
 pub(super) struct ReplayEvaluator<'a> {
     pub(super) model_evaluator: ModelEvaluator,
     pub(super) curve: Vec<CurvePoint>,
-    /// The means of a custom network's own metrics, once [`Self::calibration`] has measured them.
-    pub(super) own_metrics: BTreeMap<String, f64>,
-    /// Likewise, its scores for each target.
+    /// A custom network's scores for each target, once [`Self::calibration`] has measured them.
     pub(super) targets: Vec<TargetScores>,
     /// Likewise, a classifier's decisions on the test table.
     pub(super) decisions: Vec<Decision>,
     test: &'a Dataset,
+    job: &'a JobSpec,
     data: &'a DataSpec,
     schedule: CurveSchedule,
 }
@@ -51,10 +48,10 @@ impl<'a> ReplayEvaluator<'a> {
         Self {
             model_evaluator,
             curve: Vec::new(),
-            own_metrics: BTreeMap::new(),
             targets: Vec::new(),
             decisions: Vec::new(),
             test,
+            job,
             data: &job.data,
             schedule: CurveSchedule::for_model(&job.model),
         }
@@ -70,6 +67,19 @@ impl<'a> ReplayEvaluator<'a> {
     ) -> Result<(), SimulationError> {
         if self.schedule.includes(plan, state.completed) {
             let metrics = self.measure(state, on_progress)?;
+            self.add_curve_point(state.completed, &metrics)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the learning curve of a run that a callback has stopped at its last model, which the schedule may have omitted.
+    pub(super) fn end_curve(
+        &mut self,
+        Replay { job, state, .. }: &Replay,
+    ) -> Result<(), SimulationError> {
+        let is_missing = self.curve.last().is_none_or(|point| point.round < state.completed);
+        if is_missing && job.plan().next(state).is_some() {
+            let metrics = self.measure(state, &mut |_| {})?;
             self.add_curve_point(state.completed, &metrics)?;
         }
         Ok(())
@@ -91,7 +101,7 @@ impl<'a> ReplayEvaluator<'a> {
         self.curve.push(CurvePoint {
             round,
             test_auc: auc(self.data, metrics)?,
-            test_accuracy: accuracy(self.data, metrics)?,
+            test_accuracy: accuracy(self.job, metrics)?,
             test_explained: if self.data.label.is_number() {
                 Some(explained_fraction(metrics)?)
             } else {
@@ -158,8 +168,6 @@ impl<'a> ReplayEvaluator<'a> {
             let (trainer, data) = (self.model_evaluator.trainer.as_mut(), self.test);
             let mut network = AppliedNetwork { trainer, parameters, data, normalisation };
             let means = trainers::with_all_cores(|| network.mean_scores(&scoring))?;
-            let metrics = scoring.metrics(&means).into_iter();
-            self.own_metrics = metrics.filter(|(_, mean)| mean.is_finite()).collect();
             let targets = NetworkTarget::list(replayed.job.spec());
             self.targets = trainers::with_all_cores(|| network.score_targets(&targets))?;
             let constant = Some(scoring.constant_loss(&means))

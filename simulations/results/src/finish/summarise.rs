@@ -22,7 +22,7 @@ use crate::summary::{
 };
 
 /// Builds the summary of a verified run. The caller adds the `finish` and `total` timings, the backdoor success rate,
-/// the feature effects, own metrics, the canaries and the tree comparison.
+/// the feature effects, the canaries and the tree comparison.
 pub(super) fn summarise(
     task: &FinishTask<'_>,
     replayed: &Replay,
@@ -49,7 +49,7 @@ pub(super) fn summarise(
     let best_baselines = (pooled, &silos[..]);
     let (pooled_test_auc, silo_test_auc) = metric_for_baselines(best_baselines, |e| auc(data, e))?;
     let (pooled_test_accuracy, silo_test_accuracy) =
-        metric_for_baselines(best_baselines, |e| accuracy(data, e))?;
+        metric_for_baselines(best_baselines, |e| accuracy(spec, e))?;
     let finite_loss = |e: &Evaluation| Ok(e.log_loss.filter(|loss| loss.is_finite()));
     let (pooled_test_log_loss, silo_test_log_loss) =
         metric_for_baselines(best_baselines, finite_loss)?;
@@ -58,7 +58,7 @@ pub(super) fn summarise(
         .filter_map(|(name, ranked)| Some((name.clone(), baseline_metrics(ranked)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
     let defaults = default_training(job);
-    let summary = Summary {
+    let mut summary = Summary {
         job: spec.name.clone(),
         description: spec.description.clone(),
         job_hash: job.hash().to_string(),
@@ -81,7 +81,7 @@ pub(super) fn summarise(
         colluders: plan.thresholds.corrupt,
         times_to_event: spec.data.label.duration.is_some(),
         test_auc: auc(data, final_evaluation)?,
-        test_accuracy: accuracy(data, final_evaluation)?,
+        test_accuracy: accuracy(spec, final_evaluation)?,
         test_log_loss: require_defined("log-loss", final_evaluation.log_loss)?,
         test_records: final_evaluation.records as u64,
         learning_curve: curve.to_vec(),
@@ -106,7 +106,7 @@ pub(super) fn summarise(
             .is_language_model()
             .then(|| losses(final_evaluation, best_baselines, LN_2))
             .transpose()?,
-        metrics: BTreeMap::new(),
+        metrics: final_evaluation.own_metrics_by_name(&spec.model),
         targets: Vec::new(),
         own_loss: spec
             .model
@@ -148,6 +148,8 @@ pub(super) fn summarise(
         scenario: task.scenario.map(Scenario::describe).unwrap_or_default(),
         bytes_up_per_parameter: bytes_up_per_parameter(replayed),
         round_millis: RoundMillis::from_durations(task.round_millis.clone().unwrap_or(millis)),
+        strategy: spec.training.strategy.clone(),
+        stopped_by_callback: job.manifest().is_simulated() && plan.next(&replayed.state).is_some(),
         trainer: trainers::trainer_name(&spec.model).into(),
         seconds: task.timings.clone(),
         record_head: RecordHead { length: job_log.head.length, hash: job_log.head.hash.clone() },
@@ -164,6 +166,7 @@ pub(super) fn summarise(
         calibration,
         software_version: env!("CARGO_PKG_VERSION").into(),
     };
+    summary.scenario.extend(summary.describe_strategy().map(|text| format!("strategy: {text}")));
     Ok(Summary { remarks: remarks(replayed, &summary, defaults.as_ref()), ..summary })
 }
 

@@ -21,15 +21,16 @@ pub fn learning_curve(summary: &Summary) -> Chart {
     let final_and_baselines =
         || baseline_marks.iter().filter_map(|level| level.value).chain([summary.quality()]);
     let (min_reference, max_reference) = min_max(final_and_baselines());
-    let (lowest, highest) =
-        min_max(summary.learning_curve.iter().map(|p| p.quality()).chain(final_and_baselines()));
+    let (lowest, highest) = min_max(
+        summary.learning_curve.iter().map(|p| summary.quality_at(p)).chain(final_and_baselines()),
+    );
     let range = if summary.less_is_better() {
         (lowest, highest.min(ERROR_AXIS_FACTOR * max_reference))
     } else {
         (lowest.max(min_reference - AXIS_MARGIN_BELOW), highest)
     };
     let (metric_name, last, count) = (summary.metric_name(), summary.quality(), summary.rounds);
-    let first = summary.learning_curve.first().map_or(last, |p| p.quality());
+    let first = summary.learning_curve.first().map_or(last, |p| summary.quality_at(p));
     let direction = if last < first {
         "falls"
     } else if last > first {
@@ -43,7 +44,7 @@ pub fn learning_curve(summary: &Summary) -> Chart {
         Chart { reference_lines: baseline_marks, range: Some(range), ..rounds::chart(title) };
     chart.line(
         "this federation",
-        summary.learning_curve.iter().map(|p| point_after_round(p.round, p.quality())),
+        summary.learning_curve.iter().map(|p| point_after_round(p.round, summary.quality_at(p))),
     );
     chart
 }

@@ -110,7 +110,7 @@ pub fn learning(s: &Summary) -> Markup {
         .iter()
         .map(|p| {
             let figures =
-                [p.quality(), p.test_log_loss].map(|figure| html! { (format!("{figure:.4}")) });
+                [s.quality_at(p), p.test_log_loss].map(|figure| html! { (format!("{figure:.4}")) });
             [html! { (p.round) }].into_iter().chain(figures).take(columns.len()).collect()
         })
         .collect();

@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 use tributary_job::evaluation::Calibration;
+use tributary_job::family::graph::ACCURACY;
 use tributary_model_files::card::calibration;
 use tributary_value::terminal::printable;
 
@@ -56,6 +57,13 @@ impl Summary {
         lines.extend(self.canaries.iter().map(|found| format!("canaries   {}", found.describe())));
         lines.extend(self.row_account.iter().map(|rows| format!("data       {}", rows.summary())));
         lines.extend(self.privacy_lines());
+        lines.extend(self.describe_strategy().map(|text| format!("strategy   {text}")));
+        if self.stopped_by_callback {
+            lines.push(format!(
+                "stopped    by a callback, after {} training rounds",
+                self.training_rounds
+            ));
+        }
         if let Some(released) = &self.released {
             let which = if released.best { "best" } else { "last" };
             let trained = released.trained;
@@ -72,6 +80,30 @@ impl Summary {
             lines.extend(fairness.lines().iter().map(|line| format!("           {line}")));
         }
         lines
+    }
+
+    /// Says what a run's strategy has replaced, what the run's privacy then rests on, and what cannot be done with the run.
+    pub fn describe_strategy(&self) -> Option<String> {
+        let strategy = self.strategy.as_ref()?;
+        let methods = [
+            (strategy.train, "local training"),
+            (strategy.aggregate, "the aggregation"),
+            (strategy.server_step, "the server's step"),
+        ];
+        let replaced =
+            Vec::from_iter(methods.iter().filter(|(has, _)| *has).map(|(_, part)| *part));
+        let privacy = if strategy.aggregate {
+            " It saw each agency's own update, so a real federation could not use secure aggregation."
+        } else if self.epsilon.is_some() {
+            " Epsilon holds only if its methods exchange nothing except through their arguments and return values."
+        } else {
+            ""
+        };
+        Some(format!(
+            "{} replaced {}.{privacy} The run cannot be verified, or submitted to real agencies.",
+            printable(&strategy.name),
+            replaced.join(" and ")
+        ))
     }
 
     /// Returns the warnings about the results, and then the notes.
@@ -121,7 +153,8 @@ impl Summary {
         }
         let metrics = self.metrics.iter();
         lines.extend(metrics.map(|(name, mean)| {
-            format!("test {:<5} {} federated", printable(name), format_score(*mean))
+            let baseline = pooled(self.pooled_test_accuracy.filter(|_| name == ACCURACY));
+            format!("test {:<5} {} federated{baseline}", printable(name), format_score(*mean))
         }));
         let is_explained = self.warning_count() > 0 && !self.less_is_better();
         if let Some(Calibration { kind, loss, .. }) =

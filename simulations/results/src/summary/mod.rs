@@ -23,6 +23,7 @@ use tributary_job::account::RowAccount;
 use tributary_job::evaluation::{
     Calibration, EXPLAINED_DEVIANCE, OWN_LOSS, Quality, R_SQUARED, SQUARED_ERROR,
 };
+use tributary_job::spec::StrategySpec;
 use tributary_model_assessment::effects::Effects;
 use tributary_model_files::card::{Fairness, calibration};
 use tributary_training::scoring::gain::Gain;
@@ -229,6 +230,12 @@ pub struct Summary {
     /// Descriptions of the scenario's partition, participation, attacks and defence.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scenario: Vec<String>,
+    /// The Python strategy that has replaced parts of each round, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub strategy: Option<StrategySpec>,
+    /// Whether a callback has ended the run before its last round.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub stopped_by_callback: bool,
     /// Name of the trainer.
     pub trainer: String,
     /// Wall-clock seconds by phase, and for the whole run under the key `total`.
@@ -383,9 +390,9 @@ impl Summary {
         }
         match (self.test_auc, self.test_accuracy) {
             _ if self.times_to_event => "concordance",
+            _ if self.own_loss.is_some() => OWN_LOSS,
             (Some(_), _) => "AUC",
             (None, Some(_)) => "accuracy",
-            (None, None) if self.own_loss.is_some() => OWN_LOSS,
             (None, None) => SQUARED_ERROR,
         }
     }
@@ -417,8 +424,14 @@ impl Summary {
 
     /// Returns the federated model's primary metric.
     pub fn quality(&self) -> f64 {
-        let explained = self.amounts.as_ref().map(|amounts| amounts.explained.federated);
-        explained.or(self.test_auc).or(self.test_accuracy).unwrap_or(self.test_log_loss)
+        let regression = self.regression_metric().map(|metric| metric.federated);
+        regression.or(self.test_auc).or(self.test_accuracy).unwrap_or(self.test_log_loss)
+    }
+
+    /// Returns the value of [`Self::metric_name`] at a point of the learning curve.
+    pub fn quality_at(&self, point: &CurvePoint) -> f64 {
+        let measured = point.test_explained.or(point.test_auc).or(point.test_accuracy);
+        measured.filter(|_| !self.less_is_better()).unwrap_or(point.test_log_loss)
     }
 
     /// Returns the primary metric of all models if it is neither AUC nor accuracy.
@@ -454,7 +467,8 @@ impl Summary {
     /// Whether the model was still learning when training ended.
     pub fn convergence(&self) -> Convergence {
         let run = RunProperties {
-            stopped_early: self.released.as_ref().is_some_and(|released| released.stopped_early),
+            stopped_early: self.stopped_by_callback
+                || self.released.as_ref().is_some_and(|released| released.stopped_early),
             has_default_training: self.default_training,
             is_private: self.epsilon.is_some(),
         };
@@ -471,14 +485,6 @@ impl Summary {
     pub fn rounds_survived(&self, agency: &str) -> usize {
         let includes_agency = |round: &&Vec<String>| round.iter().any(|name| name == agency);
         self.survivors.iter().filter(includes_agency).count()
-    }
-}
-
-impl CurvePoint {
-    /// Returns the value of [`Summary::metric_name`] at this point.
-    pub fn quality(&self) -> f64 {
-        let measured = self.test_explained.or(self.test_auc).or(self.test_accuracy);
-        measured.unwrap_or(self.test_log_loss)
     }
 }
 

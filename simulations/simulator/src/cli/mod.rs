@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use tributary_arguments::{DeviceOption, Output, SharedOption as _, parse_finite_epsilon};
 use tributary_federation::conditions::Protocol;
 use tributary_federation::integer_arguments::whole_size;
+use tributary_federation::rounds::Caller;
 use tributary_federation::secagg;
 use tributary_sweep::benchmarks::{inventory, language, utility};
 use tributary_sweep::cluster::ClusterOptions;
@@ -359,6 +360,8 @@ pub struct SweepArgs {
     pub assets: Option<PathBuf>,
     #[command(flatten)]
     pub cluster: ClusterOptions,
+    #[command(flatten)]
+    pub caller: Caller,
 }
 
 fn parse_compute(text: &str) -> Result<Compute, serde_json::Error> {
@@ -405,6 +408,8 @@ pub struct RunArgs {
     /// Number of concurrent instances of the proxy.
     #[arg(long, value_name = "N", hide = true, requires = "trainer_program")]
     pub trainers: Option<NonZeroUsize>,
+    #[command(flatten)]
+    pub caller: Caller,
     #[command(flatten)]
     pub training: TrainingArgs,
 }

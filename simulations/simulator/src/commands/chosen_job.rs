@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use toml::{Table, Value};
+use tributary_job::spec::Preset;
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_settings::edit::{self, Setting};
 
@@ -17,6 +18,7 @@ const ADAPTER_KEYS: [&str; 2] = ["model.lora.rank", "model.lora.alpha"];
 pub(super) fn text(path: &Path, written: &WrittenJob, chosen: &JobSpec) -> Result<String> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = Preset::expand(&text)?;
     let (before, after): (Table, Table) =
         (written.to_toml()?.parse()?, chosen.to_full_toml()?.parse()?);
     let (mut changed, mut removed) = (Vec::new(), Vec::new());
@@ -24,6 +26,11 @@ pub(super) fn text(path: &Path, written: &WrittenJob, chosen: &JobSpec) -> Resul
     if written.outline().privacy.adaptive_clip.is_none() && chosen.privacy.adaptive_clip.is_some() {
         // The run has found its clip norm, and the value from which it started is no default to copy.
         changed.retain(|setting| setting.key != "privacy.clip_norm");
+    }
+    if chosen.training.exact_mean && !chosen.privacy.mode.is_private() {
+        // These defaults follow from the mode and the number of agencies, which an edit or a sweep of the file may change.
+        let follows = |key: &str| ["privacy.clip_norm", "training.weighting"].contains(&key);
+        changed.retain(|setting| !follows(&setting.key));
     }
     // A switch that is off is not serialised, and stays off only with the file's edition of the defaults.
     let is_off = |key: &str| find(&before, key) == Some(&Value::Boolean(false));

@@ -79,6 +79,7 @@ pub fn run(args: &DemoArgs) -> Result<()> {
         save_job: None,
         trainer_program: None,
         trainers: None,
+        caller: Default::default(),
         training,
     })?;
     let report = out.join(report::FILE);

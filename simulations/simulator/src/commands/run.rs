@@ -47,6 +47,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let Some(out) = args.out.as_ref().filter(|_| !args.plan) else {
         return super::print_plan(scenario, &args.scenario);
     };
+    args.caller.check(&scenario.job, scenario.conditions.protocol)?;
     if let Some(release) = &scenario.conditions.start {
         anyhow::ensure!(
             out.canonicalize().ok() != release.folder.canonicalize().ok(),
@@ -110,7 +111,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
         seed: scenario.seed,
         conditions: &scenario.conditions,
     };
-    let mut saved = SavedRounds::open(&folder.saved_rounds_dir(), &setup)?;
+    let mut saved = SavedRounds::open_for(&folder.saved_rounds_dir(), &setup, &args.caller)?;
     saved.describe(plan.rounds).iter().for_each(|text| note!("resumed", "{text}").emit());
     let (restored_rounds, earlier_seconds) = (saved.rounds(), saved.seconds());
     let bar = progress_format.rounds(plan.rounds);
@@ -130,10 +131,15 @@ pub fn run(args: &RunArgs) -> Result<()> {
             loss.set(background.loss());
         }
     };
-    let outcome =
-        rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut on_state)?;
+    let outcome = rounds::run_resumable(
+        &setup,
+        (&mut saved, &args.caller),
+        &mut observe,
+        &mut on_status,
+        &mut on_state,
+    )?;
     bar.finish_and_clear();
-    if let Some(warning) = outcome.warning() {
+    for warning in outcome.warnings() {
         warning!("run_plan", "{warning}").emit();
         findings.warnings.push(warning);
     }

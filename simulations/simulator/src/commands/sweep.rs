@@ -48,7 +48,7 @@ pub fn run(args: &SweepArgs) -> Result<()> {
         warning!("cell_skipped", "skipping {name}, running the other cells: {problem}").emit();
     };
     let table = with_progress(training, |trainer, on_status| {
-        let options = (options, args.assets.as_deref());
+        let options = (options, args.assets.as_deref(), &args.caller);
         experiment::run_with_listeners(
             options,
             trainer,
@@ -68,7 +68,11 @@ pub fn run(args: &SweepArgs) -> Result<()> {
 
 /// Submits the sweep to a cluster scheduler.
 fn submit(args: &SweepArgs) -> Result<()> {
-    let SweepArgs { sweep: WithTraining { options, training }, assets, cluster } = args;
+    let SweepArgs { sweep: WithTraining { options, training }, assets, cluster, caller } = args;
+    anyhow::ensure!(
+        caller.socket.is_none(),
+        "a strategy and callbacks run in your Python process, so they cannot be used on a Slurm or Kubernetes cluster"
+    );
     let mut arguments = training_arguments(training);
     if let Some(assets) = assets {
         arguments.extend(["--assets".to_owned(), path::absolute(assets)?.display().to_string()]);

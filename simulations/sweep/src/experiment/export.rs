@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use super::frame::{Column, Frame};
 use super::plan::TrainingMethod;
-use super::results::{self, COLUMNS, FIGURES, Row, Run, settings};
+use super::results::{self, COLUMNS, FIGURES, Row, Run, own_column, settings};
 use super::vary::strip_settings;
+use super::{intervals, plot};
 
 /// Returns a table with one row per run, including its index and name.
 pub fn runs(runs: &[Run]) -> Frame {
@@ -14,15 +15,30 @@ pub fn runs(runs: &[Run]) -> Frame {
     frame.push("run", index_column(runs));
     frame.append(metric_columns(runs));
     frame.push("name", name_column(runs));
+    push_method_columns(&mut frame, &Vec::from_iter(runs));
     frame
 }
 
-/// Returns the runs as CSV. The index and name columns come last, because older consumers read columns by position.
+/// Returns the runs as CSV. Newer columns come last, because older consumers read columns by position.
 pub fn csv(runs: &[Run]) -> String {
     let mut frame = metric_columns(runs);
     frame.push("run", index_column(runs));
     frame.push("name", name_column(runs));
+    push_method_columns(&mut frame, &Vec::from_iter(runs));
     frame.csv()
+}
+
+/// Sets the columns that keep the algorithm, the strategy and the privacy unit apart. The released column `mode` holds
+/// whichever of them names a run.
+fn push_method_columns(frame: &mut Frame, runs: &[&Run]) {
+    let mut push = |name: &str, field: fn(&Run) -> &Option<String>| {
+        if runs.iter().any(|run| field(run).is_some()) {
+            frame.set(name, Column::Text(runs.iter().map(|run| field(run).clone()).collect()));
+        }
+    };
+    push("algorithm", |run| &run.algorithm);
+    push("strategy", |run| &run.strategy);
+    push("privacy_unit", |run| &run.privacy_unit);
 }
 
 fn index_column(runs: &[Run]) -> Column {
@@ -54,6 +70,9 @@ fn metric_columns(runs: &[Run]) -> Frame {
         if is_new && runs.iter().any(|run| extract(run).is_some()) {
             frame.push(name, Column::Real(runs.iter().map(extract).collect()));
         }
+    }
+    for name in BTreeSet::from_iter(runs.iter().flat_map(Run::own_figure_names)) {
+        frame.set(&name, Column::Real(runs.iter().map(|run| run.figure(&name)).collect()));
     }
     for name in settings(runs) {
         frame.push(
@@ -127,6 +146,41 @@ pub fn means(rows: &[Row], runs: &[Run]) -> Frame {
         frame.push(&format!("{name}_low"), real(&|row| interval_bound(row, -1.0)));
         frame.push(&format!("{name}_high"), real(&|row| interval_bound(row, 1.0)));
     }
+    let first_runs = rows.iter().filter_map(|row| runs.iter().find(|run| row.has(run)));
+    push_method_columns(&mut frame, &Vec::from_iter(first_runs));
+    frame
+}
+
+/// Returns the mean learning curves, with one row for each row of [`means`], training round and metric. `row` counts from 0.
+pub fn curves(rows: &[Row], runs: &[Run]) -> Frame {
+    let mut lines = Vec::new();
+    for (index, row) in (0..).zip(rows) {
+        let group: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
+        lines.extend(intervals::curves(&group).into_iter().map(|point| (index, row, point)));
+    }
+    let bound = |sign: f64| {
+        let bounds = lines
+            .iter()
+            .map(|(_, row, point)| (row.seeds > 1).then_some(point.mean + sign * point.half_width));
+        Column::Real(bounds.collect())
+    };
+    let mut frame = Frame::default();
+    frame.push("row", Column::Integer(lines.iter().map(|(index, ..)| Some(*index)).collect()));
+    frame.push(
+        "label",
+        Column::Text(lines.iter().map(|(_, row, _)| Some(plot::row_label(row))).collect()),
+    );
+    frame.push(
+        "round",
+        Column::Integer(lines.iter().map(|(.., point)| Some(point.round.into())).collect()),
+    );
+    frame.push(
+        "metric",
+        Column::Text(lines.iter().map(|(.., point)| Some(own_column(&point.metric))).collect()),
+    );
+    frame.push("mean", Column::Real(lines.iter().map(|(.., point)| Some(point.mean)).collect()));
+    frame.push("low", bound(-1.0));
+    frame.push("high", bound(1.0));
     frame
 }
 
@@ -155,7 +209,6 @@ pub fn rounds(runs: &[Run]) -> Frame {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::experiment::intervals;
 
     fn example_runs() -> Vec<Run> {
         let run = |seed: u32, accuracy: f64| Run {

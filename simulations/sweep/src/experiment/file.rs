@@ -14,7 +14,8 @@ use tributary_job::{JobSpec, WrittenJob};
 use tributary_scenario_loader::keys::{SWEEP_KEYS, misplaced_job_key_advice};
 use tributary_scenario_loader::scenario::load_job;
 
-use super::plan::{Cell, Experiment};
+use super::InfeasibleCells;
+use super::plan::{Cell, Experiment, TrainingMethod};
 use super::sections::normalise_spelling;
 use super::tables::{Source, Sources, parse};
 
@@ -102,6 +103,19 @@ impl Sweep {
         seeds: Option<u32>,
         quick: bool,
     ) -> Result<Vec<SweepCell>, SimulationError> {
+        let (cells, invalid) = self.split_valid(seeds, quick)?;
+        invalid.into_iter().next().map_or(Ok(cells), |first| Err(self.error(first.problem)))
+    }
+
+    /// Like [`Self::cells`], but leaves out the combinations whose jobs are invalid, and returns them with their reasons.
+    ///
+    /// # Errors
+    /// If a setting is unknown or has the wrong type, or no federated cell is valid.
+    pub fn split_valid(
+        &self,
+        seeds: Option<u32>,
+        quick: bool,
+    ) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
         let cells = self.experiment.cells(&self.name, &self.job, &self.scenario, seeds);
         let mut cells = cells.map_err(SimulationError::Settings)?;
         for cell in cells.iter_mut().filter(|_| quick) {
@@ -119,22 +133,39 @@ impl Sweep {
         }
         let agencies = self.scenario.get("agencies");
         let mut sources = Sources::new(&self.path, agencies);
-        cells.into_iter().map(|cell| self.resolve_cell(cell, &mut sources)).collect()
+        let (mut valid, mut invalid) = (Vec::<SweepCell>::new(), Vec::new());
+        for cell in cells {
+            let name = cell.row().to_owned();
+            match self.resolve_cell(cell, &mut sources)? {
+                Ok(cell) => valid.push(cell),
+                Err(problem) => invalid.push(InfeasibleCells { name, problem }),
+            }
+        }
+        // The cells of one row differ only in their seed.
+        invalid.dedup_by(|a, b| a.name == b.name);
+        let has_federated = valid.iter().any(|own| own.cell.method == TrainingMethod::Federated);
+        match invalid.last().filter(|_| !has_federated) {
+            Some(last) => Err(self.error(last.problem.clone())),
+            None => Ok((valid, invalid)),
+        }
     }
 
-    /// Resolves a cell's scenario into its job, conditions and data source.
+    fn error(&self, problem: String) -> SimulationError {
+        SimulationError::Scenario { path: self.path.clone(), problem }
+    }
+
+    /// Resolves a cell's scenario into its job, conditions and data source. The inner error says why the cell's job is
+    /// invalid, and the outer one concerns the scenario.
     fn resolve_cell(
         &self,
         cell: Cell,
         sources: &mut Sources<'_>,
-    ) -> Result<SweepCell, SimulationError> {
-        let scenario_error =
-            |problem| SimulationError::Scenario { path: self.path.clone(), problem };
+    ) -> Result<Result<SweepCell, String>, SimulationError> {
         let mut scenario = cell.scenario.clone();
         scenario.insert("seed".to_owned(), Value::Integer(i64::from(cell.seed)));
         let mut faultless = scenario.clone();
         faultless.remove("faults");
-        let text = toml::to_string(&faultless).map_err(|e| scenario_error(e.to_string()))?;
+        let text = toml::to_string(&faultless).map_err(|e| self.error(e.to_string()))?;
         let parsed = parse(&text, &self.path)?;
         let source = sources.source_for(scenario, &parsed)?;
         // A scenario may override the agencies, and the secure aggregation thresholds depend on their number.
@@ -145,20 +176,19 @@ impl Sweep {
             job.secure_aggregation = parsed.job.secure_aggregation;
         }
         parsed.source.choose_key(&mut job);
-        parsed.source.apply_offers(&mut job).map_err(|e| scenario_error(e.to_string()))?;
-        job.validate_simulated().map_err(|e| scenario_error(e.to_string()))?;
+        parsed.source.apply_offers(&mut job).map_err(|e| self.error(e.to_string()))?;
+        if let Err(problem) = job.validate_simulated() {
+            return Ok(Err(problem.to_string()));
+        }
         // The keys of cached results have the defaults for the job file's own agencies.
         let JobSpec { agencies, secure_aggregation, data, .. } = job.outline();
         let mut simulated_job = JobSpec { agencies, secure_aggregation, data, ..cell.job.clone() };
-        parsed.conditions.apply_to_job(&mut simulated_job).map_err(scenario_error)?;
+        let applied = parsed.conditions.apply_to_job(&mut simulated_job);
         // Faults are validated against the scenario's number of rounds. A cell with fewer rounds ignores the faults
         // after its last round.
         let conditions = Conditions { faults: source.faults().to_vec(), ..parsed.conditions };
-        Ok(SweepCell {
-            cell: Cell { job: simulated_job, written: job, ..cell },
-            conditions,
-            source,
-        })
+        let cell = Cell { job: simulated_job, written: job, ..cell };
+        Ok(applied.map(|()| SweepCell { cell, conditions, source }))
     }
 }
 

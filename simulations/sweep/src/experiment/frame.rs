@@ -93,6 +93,14 @@ impl Column {
 }
 
 impl Frame {
+    /// Replaces the column of this name, or appends it.
+    pub fn set(&mut self, name: &str, column: Column) {
+        match self.0.iter_mut().find(|(own, _)| own == name) {
+            Some((_, own)) => *own = column,
+            None => self.push(name, column),
+        }
+    }
+
     /// Appends a column.
     pub fn push(&mut self, name: &str, column: Column) {
         self.0.push((name.to_owned(), column));

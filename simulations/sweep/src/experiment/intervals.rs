@@ -1,5 +1,7 @@
 //! 95 % confidence intervals of means over seeds, by Student's t.
 
+use std::collections::BTreeMap;
+
 use statrs::distribution::{ContinuousCDF, StudentsT};
 
 use super::results::{Row, Run, mean_and_deviation};
@@ -26,19 +28,32 @@ pub fn rows(rows: &[Row]) -> Vec<Row> {
     rows
 }
 
-/// Returns the runs' mean learning curve as (round, mean, interval half-width), for the rounds that every run
-/// evaluated.
-pub fn curve(runs: &[&Run]) -> Vec<(u32, f64, f64)> {
-    let Some((first, others)) = runs.split_first() else { return Vec::new() };
-    let at = |round: u32| {
-        let value_at_round =
-            |run: &&Run| run.curve.iter().find(|(at, _)| *at == round).map(|(_, value)| *value);
-        let values =
-            [first].into_iter().chain(others).map(value_at_round).collect::<Option<Vec<f64>>>()?;
-        let (mean, deviation) = mean_and_deviation(&values);
-        Some((round, mean, half_width(deviation, values.len())))
+/// The mean of one metric over a row's runs, after one training round.
+#[derive(Debug, Clone, PartialEq)]
+pub struct CurvePoint {
+    pub metric: String,
+    pub round: u32,
+    pub mean: f64,
+    pub half_width: f64,
+}
+
+/// Returns the runs' mean learning curves, ordered by metric and then by round. They have only the rounds that every run
+/// evaluated, because callbacks may stop the best or the worst runs first.
+pub fn curves(runs: &[&Run]) -> Vec<CurvePoint> {
+    let mut values = BTreeMap::<(String, u32), Vec<f64>>::new();
+    for run in runs {
+        // A round that only evaluates repeats the point before it.
+        for (round, metrics) in BTreeMap::from_iter(run.points()) {
+            for (metric, value) in metrics {
+                values.entry((metric, round)).or_default().push(value);
+            }
+        }
+    }
+    let summarise = |((metric, round), values): ((String, u32), Vec<f64>)| {
+        let ((mean, deviation), seeds) = (mean_and_deviation(&values), values.len());
+        CurvePoint { metric, round, mean, half_width: half_width(deviation, seeds) }
     };
-    first.curve.iter().filter_map(|(round, _)| at(*round)).collect()
+    values.into_iter().filter(|(_, values)| values.len() == runs.len()).map(summarise).collect()
 }
 
 #[cfg(test)]
@@ -59,9 +74,10 @@ mod tests {
     fn mean_curve_has_only_the_rounds_that_every_run_evaluated() {
         let run = |curve: &[(u32, f64)]| Run { curve: curve.to_vec(), ..Run::default() };
         let runs = [run(&[(2, 0.5), (4, 0.7), (6, 0.8)]), run(&[(2, 0.7), (4, 0.7)])];
-        let found = curve(&[&runs[0], &runs[1]]);
-        assert_eq!(found.iter().map(|point| point.0).collect::<Vec<_>>(), [2, 4]);
-        assert!((found[0].1 - 0.6).abs() < 1e-12 && found[0].2 > 1.0 && found[1].2 == 0.0);
-        assert!(curve(&[]).is_empty());
+        let found = curves(&[&runs[0], &runs[1]]);
+        assert_eq!(found.iter().map(|point| point.round).collect::<Vec<_>>(), [2, 4]);
+        assert!((found[0].mean - 0.6).abs() < 1e-12);
+        assert!(found[0].half_width > 1.0 && found[1].half_width == 0.0);
+        assert!(curves(&[]).is_empty());
     }
 }

@@ -20,12 +20,14 @@ mod tables;
 mod task;
 mod vary;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use tributary_federation::error::SimulationError;
+use tributary_federation::rounds::Caller;
 use tributary_federation::trainers::TrainerKind;
+use tributary_messages::{note, warning};
 use tributary_results::results_folder::{Contents, WrittenFiles};
 
 use crate::cells::ProgressCallback;
@@ -38,17 +40,23 @@ pub use infeasible::InfeasibleCells;
 pub use task::Task;
 
 /// File names of the result tables and plots.
-const RESULTS: [&str; 9] = [
+const RESULTS: [&str; 10] = [
     "results.md",
     "results.csv",
     "results.jsonl",
     "means.csv",
+    "curves.csv",
     "results.parquet",
     "rounds.parquet",
     "comparison.svg",
     "learning.svg",
     "against-epsilon.svg",
 ];
+
+/// What a reader of the results must know if a run had a strategy.
+const STRATEGY_NOTE: &str = "\nRuns with a Python strategy are not cached, and can be neither verified nor submitted. Their epsilon \
+    holds only if the strategy's methods exchange nothing except through their arguments and return values. A strategy that \
+    aggregates sees each agency's own update, which rules out secure aggregation.\n";
 
 /// The options of `tributary sweep`.
 #[derive(Debug, Clone, clap::Args)]
@@ -78,8 +86,11 @@ pub struct Options {
 }
 
 impl Options {
-    fn cells(&self, sweep: &Sweep) -> Result<Vec<SweepCell>, SimulationError> {
-        sweep.cells(if self.quick { Some(1) } else { self.seeds }, self.quick)
+    fn cells(
+        &self,
+        sweep: &Sweep,
+    ) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
+        sweep.split_valid(if self.quick { Some(1) } else { self.seeds }, self.quick)
     }
 }
 
@@ -93,33 +104,43 @@ pub fn run(
     trainer: TrainerKind,
     on_status: ProgressCallback<'_>,
 ) -> Result<Option<String>, SimulationError> {
-    run_with_listeners((options, None), trainer, on_status, (&|_| (), &|_| ()))
+    run_with_listeners((options, None, &Caller::default()), trainer, on_status, (&|_| (), &|_| ()))
 }
 
 /// Callbacks for finished cells and for infeasible ones, which are left out because their jobs cannot be planned.
 pub type Listeners<'a> = (&'a (dyn Fn(CellsDone) + Sync), &'a dyn Fn(&InfeasibleCells));
 
-/// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's.
+/// Like [`run`], with an optional assets folder (base models and tokenizers) that overrides the scenario's, and the
+/// caller that runs strategies and callbacks.
 /// `on_cells_done` is called after each finished cell, and `on_infeasible` once for each infeasible combination of
 /// settings, before training starts.
 ///
 /// # Errors
 /// As [`run`].
 pub fn run_with_listeners(
-    (options, assets): (&Options, Option<&Path>),
+    (options, assets, caller): (&Options, Option<&Path>, &Caller),
     trainer: TrainerKind,
     on_status: ProgressCallback<'_>,
     (on_cells_done, on_infeasible): Listeners<'_>,
 ) -> Result<Option<String>, SimulationError> {
     let sweep = Sweep::load(&options.file)?.with_assets(assets)?;
-    let cells = options.cells(&sweep)?;
+    let (cells, invalid_cells) = options.cells(&sweep)?;
+    for SweepCell { cell, conditions, .. } in &cells {
+        caller.check(&cell.job, conditions.protocol)?;
+    }
+    if options.task.is_some() && cells.iter().any(|own| caller.takes_part_in(&own.cell.job)) {
+        let problem = "task: tasks share their results through the cache, and runs with a strategy or callbacks are never \
+            cached: run the whole sweep in one call";
+        return Err(SimulationError::Settings(problem.to_owned()));
+    }
     let (out, written) = (&options.out, WrittenFiles::open("sweep", &options.out)?);
     written.check(&RESULTS.map(str::to_owned))?;
     on_status("preparing the tables");
-    let runner = Runner::new(&sweep, &written, trainer)?;
+    let runner = Runner::new(&sweep, &written, trainer)?.with_caller(caller);
     let is_trained =
         |sweep_cell: &SweepCell| runner.cached_run(sweep_cell).is_ok_and(|run| run.is_some());
     let (cells, infeasible_cells) = infeasible::split_feasible(cells, (out, trainer), is_trained)?;
+    let infeasible_cells = [invalid_cells, infeasible_cells].concat();
     infeasible_cells.iter().for_each(on_infeasible);
     write_jobs(&written, &cells)?;
     let is_in_task = |at: usize| options.task.is_none_or(|task| task.has(at));
@@ -179,7 +200,7 @@ pub fn run_with_listeners(
 /// # Errors
 /// If the file is invalid.
 pub fn count_cells(options: &Options) -> Result<usize, SimulationError> {
-    Ok(options.cells(&Sweep::load(&options.file)?)?.len())
+    Ok(options.cells(&Sweep::load(&options.file)?)?.0.len())
 }
 
 /// Combines the error of any failed cells with the outcome of writing the results. If both training and writing failed,
@@ -204,12 +225,10 @@ fn write(
     cells: &[SweepCell],
     infeasible_cells: &[InfeasibleCells],
 ) -> Result<String, SimulationError> {
-    let vary_values: BTreeMap<&str, _> = cells
-        .iter()
-        .map(|sweep_cell| (sweep_cell.cell.name.as_str(), &sweep_cell.cell.given))
-        .collect();
+    let by_name: BTreeMap<&str, _> =
+        cells.iter().map(|sweep_cell| (sweep_cell.cell.name.as_str(), &sweep_cell.cell)).collect();
     for run in runs.iter_mut() {
-        run.given = vary_values.get(run.name.as_str()).copied().cloned().unwrap_or_default();
+        by_name.get(run.name.as_str()).into_iter().for_each(|cell| run.describe(cell));
     }
     let runs = &*runs;
     let rows = intervals::rows(&results::rows(runs));
@@ -217,6 +236,25 @@ fn write(
     if rows.iter().any(|row| row.seeds > 1) {
         table +=
             "± is half of the 95 % confidence interval of a mean over the seeds (Student's t).\n";
+    }
+    let conventions = cells.iter().filter_map(|sweep_cell| sweep_cell.source.convention_note());
+    for note in BTreeSet::from_iter(conventions) {
+        note!("partition_convention", "{note}").emit();
+        table += &format!("\nNote: {note}.\n");
+    }
+    let warned: Vec<&Run> = runs.iter().filter(|run| !run.warnings.is_empty()).collect();
+    if let Some(Run { name, warnings, .. }) = warned.first() {
+        let text = format!(
+            "{} of {} runs had problems. In {name}, {}",
+            warned.len(),
+            runs.len(),
+            warnings.join(". ")
+        );
+        warning!("run_plan", "{text}").emit();
+        table += &format!("\nWarning: {text}.\n");
+    }
+    if runs.iter().any(|run| run.strategy.is_some()) {
+        table += STRATEGY_NOTE;
     }
     for InfeasibleCells { name, problem } in infeasible_cells {
         table += &format!("\nLeft out: {name}: {problem}\n");
@@ -229,6 +267,7 @@ fn write(
         ("results.csv", export::csv(&exported)),
         ("results.jsonl", lines.join("\n") + "\n"),
         ("means.csv", export::means(&rows, runs).csv()),
+        ("curves.csv", export::curves(&rows, runs).csv()),
     ];
     let plots = [
         ("comparison.svg", plot::comparison(&rows, &[], "95 % interval")),

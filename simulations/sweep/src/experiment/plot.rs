@@ -23,44 +23,47 @@ pub fn comparison(rows: &[Row], figures: &[&str], spread: &str) -> Option<String
     Some(chart.to_svg_file(&[format!("Mean and {spread} over the seeds.")]))
 }
 
-/// Plots the primary metric against the target epsilon (`Row::target`), with one line per `Row::mode`, which is a
-/// privacy mode or algorithm together with the varied settings.
+/// Plots the primary metric against the target epsilon (`Row::target`), with one line for each combination of the privacy
+/// unit, the algorithm and the varied settings.
 pub fn against_epsilon(rows: &[Row]) -> Option<String> {
     let title = title(rows.iter().find(|row| row.target.is_some())?) + " against epsilon";
     let mut chart = Chart::new(title, "epsilon of the whole job (logarithmic)");
     let point =
         |row: &Row| Some((row.target?.ln(), mark(&row.target?.to_string(), row.quality().0)));
-    for rows in rows.chunk_by(|a, b| a.mode == b.mode) {
-        chart.line(&rows[0].mode, rows.iter().filter_map(point));
+    let private: Vec<&Row> = rows.iter().filter(|row| row.target.is_some()).collect();
+    let mut labels: Vec<String> = Vec::new();
+    for label in private.iter().map(|row| row.label_with_privacy()) {
+        if !labels.contains(&label) {
+            let line = private.iter().filter(|row| row.label_with_privacy() == label);
+            chart.line(&label, line.filter_map(|row| point(row)));
+            labels.push(label);
+        }
     }
-    for row in rows.iter().filter(|row| row.target.is_none()) {
-        let name = match row.what {
-            TrainingMethod::Federated if row.mode != "none" => continue,
-            TrainingMethod::Federated => "federated, no privacy".to_owned(),
-            _ => row.label(),
-        };
-        chart.reference_lines.push(Mark::new(name, row.quality().0.0, 3));
+    for row in rows.iter().filter(|row| row.target.is_none() && row.epsilon.is_none()) {
+        let is_named = row.what != TrainingMethod::Federated || row.mode == "none";
+        if is_named || row.privacy_unit.is_some() {
+            chart.reference_lines.push(Mark::new(row.label_with_privacy(), row.quality().0.0, 3));
+        }
     }
     Some(render_line_chart(
         chart,
-        "One line per privacy mode; the grey reference lines are runs without privacy.",
+        "Epsilons of different privacy units are not comparable. The grey reference lines are runs without privacy.",
     ))
 }
 
-/// Plots each result row's learning curve against the percentage of rounds completed.
+/// Plots each result row's learning curve against the training rounds.
 pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
-    let chart = Chart::new(title(rows.first()?), "% of training completed");
+    let chart = Chart::new(title(rows.first()?), "training round");
     let mut chart = Chart { has_numeric_axis: true, ..chart };
     for row in rows {
-        let curve = intervals::curve(&runs.iter().filter(|run| row.has(run)).collect::<Vec<_>>());
-        let total_rounds = curve.last().map_or(1.0, |(round, ..)| f64::from(*round));
-        let point = |&(round, mean, half_width): &(u32, f64, f64)| {
-            (
-                100.0 * f64::from(round) / total_rounds,
-                mark(&format!("round {round} of {total_rounds}"), (mean, half_width)),
-            )
+        let group: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
+        let metric = group.first().map_or("", |run| run.curve_metric_name());
+        let curve = intervals::curves(&group).into_iter().filter(|point| point.metric == metric);
+        let to_mark = |point: intervals::CurvePoint| {
+            let name = format!("round {}", point.round);
+            (f64::from(point.round), mark(&name, (point.mean, point.half_width)))
         };
-        chart.line(&row_label(row), curve.iter().map(point));
+        chart.line(&row_label(row), curve.map(to_mark));
     }
     let caption = "Mean quality on held-out records as training went on, with the 95 % interval over the seeds.";
     (!chart.is_empty()).then(|| render_line_chart(chart, caption))
@@ -89,8 +92,10 @@ fn title(row: &Row) -> String {
     format!("{}: {}", row.problem, row.quality().1)
 }
 
-fn row_label(row: &Row) -> String {
-    row.label() + &row.target.map_or(String::new(), |epsilon| format!(", epsilon {epsilon}"))
+/// Returns a label that tells the row apart from all others.
+pub fn row_label(row: &Row) -> String {
+    row.label_with_privacy()
+        + &row.target.map_or(String::new(), |epsilon| format!(", epsilon {epsilon}"))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use tributary_dp::Unit;
 use tributary_job::evaluation::{OWN_LOSS, SQUARED_ERROR};
 
 use super::plan::{Cell, TrainingMethod};
@@ -11,6 +12,15 @@ use super::vary::{self, strip_settings};
 /// The fields of a run that are always columns of the CSV and Parquet results.
 pub const COLUMNS: &str = "problem,what,mode,target,seed,accuracy,auc,bits,epsilon,delta,\
                        noise_multiplier,rounds,sampling_rate,clip_norm,seconds";
+
+/// The privacy unit of a run without differential privacy.
+const NO_PRIVACY: &str = "none";
+
+/// The columns besides [`COLUMNS`] that hold no metric.
+const OTHER_COLUMNS: &str = "run,name,label,seeds,round,algorithm,strategy,privacy_unit";
+
+/// The prefix of a network's own metric whose name is taken.
+const OWN_PREFIX: &str = "metric_";
 
 /// The display name of [`Run::explained`].
 const EXPLAINED: &str = "share explained";
@@ -102,6 +112,24 @@ pub struct Run {
     /// The primary metric by number of completed rounds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub curve: Vec<(u32, f64)>,
+    /// Every metric at the points of `curve`, by number of training rounds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub curve_metrics: Vec<(u32, BTreeMap<String, f64>)>,
+    /// The means of a custom network's own metrics other than its accuracy, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, f64>,
+    /// Warnings about gradients and updates that were skipped or cut.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The algorithm of a federated run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub algorithm: Option<String>,
+    /// The name of the run's Python strategy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strategy: Option<String>,
+    /// What epsilon protects: `record`, `person` or `agency`. It is `none` without differential privacy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub privacy_unit: Option<String>,
     /// Cumulative epsilon after each round, including statistics and evaluation rounds. Empty unless a curve is
     /// recorded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -134,6 +162,55 @@ impl Run {
         }
     }
 
+    /// Adds what the cell says about the run. A cached run may come from a sweep that described it otherwise.
+    pub fn describe(&mut self, Cell { method, job, given, .. }: &Cell) {
+        let is_federated = *method == TrainingMethod::Federated;
+        let algorithm =
+            given.get("algorithm").map_or(job.training.algorithm_name(), String::as_str);
+        let strategy = job.training.strategy.as_ref().filter(|_| is_federated);
+        let unit = match job.unit() {
+            _ if !job.privacy.mode.is_private() => NO_PRIVACY,
+            Unit::Record => "record",
+            Unit::Person => "person",
+            Unit::Silo => "agency",
+        };
+        self.given.clone_from(given);
+        self.algorithm = is_federated.then(|| algorithm.to_owned());
+        self.strategy = strategy.map(|strategy| strategy.name.clone());
+        self.privacy_unit = Some(unit.to_owned());
+    }
+
+    /// Returns the value of a metric, by the name of its column.
+    pub fn figure(&self, name: &str) -> Option<f64> {
+        let built_in = FIGURES.iter().find(|figure| figure.0 == name);
+        let own = name.strip_prefix(OWN_PREFIX).and_then(|own| self.metrics.get(own));
+        built_in.and_then(|(.., extract)| extract(self)).or(self.metrics.get(name).or(own).copied())
+    }
+
+    /// Returns the column names of the network's own metrics. A name that a table already uses for something else than a
+    /// metric gets a prefix.
+    pub fn own_figure_names(&self) -> impl Iterator<Item = String> {
+        self.metrics.keys().map(|name| own_column(name))
+    }
+
+    /// Returns the learning curve as metrics by training round. A run from an older cache has only its primary metric, by
+    /// completed rounds.
+    pub fn points(&self) -> Vec<(u32, BTreeMap<String, f64>)> {
+        if !self.curve_metrics.is_empty() {
+            return self.curve_metrics.clone();
+        }
+        let point = |value: f64| BTreeMap::from([(self.curve_metric_name().to_owned(), value)]);
+        self.curve.iter().map(|(round, value)| (*round, point(*value))).collect()
+    }
+
+    /// Returns the name of the metric in [`Self::curve`].
+    pub fn curve_metric_name(&self) -> &'static str {
+        let is_classifier = self.loss.and(self.accuracy).is_some();
+        let others = ["bits", "explained", "squared_error", "loss", "auc"].into_iter();
+        let mut present = others.filter(|name| !is_classifier && self.figure(name).is_some());
+        present.next().unwrap_or("accuracy")
+    }
+
     /// Mean over the agencies of the accuracy on their own held-out records.
     fn mean_of_sites(&self) -> Option<f64> {
         let accuracies: Vec<f64> = self.sites.values().map(|site| site.accuracy).collect();
@@ -157,12 +234,15 @@ pub struct Row {
     pub delta: f64,
     /// Number of runs.
     pub seeds: usize,
-    /// Mean and standard deviation of each metric over the seeds, keyed by its name in [`FIGURES`].
+    /// Mean and standard deviation of each metric over the seeds, keyed by the name of its column.
     #[serde(flatten)]
-    pub figures: BTreeMap<&'static str, Option<(f64, f64)>>,
+    pub figures: BTreeMap<String, Option<(f64, f64)>>,
     /// The largest planned epsilon among the runs.
     pub epsilon: Option<f64>,
     pub round_millis: Option<f64>,
+    /// As [`Run::privacy_unit`].
+    #[serde(skip)]
+    pub privacy_unit: Option<String>,
     /// The varied settings of the row's runs.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
@@ -170,8 +250,8 @@ pub struct Row {
 
 impl Row {
     /// Returns the mean and standard deviation of the primary metric, and its display name. The first available one is
-    /// used: bits per token, R squared or explained deviance, squared error, a network's own loss, mean accuracy of
-    /// the sites, AUC or accuracy.
+    /// used: bits per token, R squared or explained deviance, squared error, a network's own loss unless it has
+    /// an accuracy, mean accuracy of the sites, AUC or accuracy.
     pub fn quality(&self) -> ((f64, f64), &'static str) {
         let order = [
             ("bits", "bits per token"),
@@ -181,13 +261,15 @@ impl Row {
             ("sites", "mean accuracy of the sites"),
             ("auc", "AUC"),
         ];
+        let is_classifier = self.figure("loss").and(self.figure("accuracy")).is_some();
         let first = order
             .into_iter()
+            .filter(|_| !is_classifier)
             .find_map(|(name, display_name)| Some((self.figure(name)?, display_name)));
         first.unwrap_or((self.figure("accuracy").unwrap_or_default(), "accuracy"))
     }
 
-    /// Returns the mean and standard deviation of a metric from [`FIGURES`], if all of the row's runs have that metric.
+    /// Returns the mean and standard deviation of a metric, if all of the row's runs have that metric.
     pub fn figure(&self, name: &str) -> Option<(f64, f64)> {
         *self.figures.get(name)?
     }
@@ -195,6 +277,22 @@ impl Row {
     /// Returns a short label. The label of a baseline includes any varied data settings.
     pub fn label(&self) -> String {
         self.label_with("single agency")
+    }
+
+    /// Returns the privacy unit, unless the row has no differential privacy.
+    pub fn protected_unit(&self) -> Option<&str> {
+        self.privacy_unit.as_deref().filter(|unit| *unit != NO_PRIVACY)
+    }
+
+    /// Returns the label, followed by the privacy of a federated row.
+    pub fn label_with_privacy(&self) -> String {
+        match self.protected_unit() {
+            Some(unit) => format!("{}, {unit}-level privacy", self.label()),
+            None if self.what != TrainingMethod::Federated || self.target.is_some() => self.label(),
+            None if self.mode == NO_PRIVACY => "federated, no privacy".to_owned(),
+            None if self.privacy_unit.is_some() => format!("{}, no privacy", self.label()),
+            None => self.label(),
+        }
     }
 
     /// Like [`Row::label`], in the fixed wording of CSV and Parquet exports.
@@ -214,9 +312,16 @@ impl Row {
 
     /// Whether a run belongs to this row.
     pub fn has(&self, run: &Run) -> bool {
-        let row_key = (&self.problem, self.what, &self.mode, self.target);
-        row_key == (&run.problem, run.what, &run.mode, run.target)
+        let row_key = (&self.problem, self.what, &self.mode, self.target, &self.privacy_unit);
+        row_key == (&run.problem, run.what, &run.mode, run.target, &run.privacy_unit)
     }
+}
+
+/// Returns the name of the column for a metric of [`Run::metrics`] or [`Run::curve_metrics`].
+pub fn own_column(name: &str) -> String {
+    let is_figure = FIGURES.iter().any(|figure| figure.0 == name);
+    let is_taken = COLUMNS.split(',').chain(OTHER_COLUMNS.split(',')).any(|column| column == name);
+    if is_taken && !is_figure { format!("{OWN_PREFIX}{name}") } else { name.to_owned() }
 }
 
 /// Groups runs that differ only in their seed into rows, in order of first appearance.
@@ -233,6 +338,7 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
             target: run.target,
             delta: run.delta,
             settings: run.settings.clone(),
+            privacy_unit: run.privacy_unit.clone(),
             ..Row::default()
         };
         let group: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
@@ -241,10 +347,12 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
             values.map(|values| mean_and_deviation(&values))
         };
         row.seeds = group.len();
+        let names = FIGURES.iter().map(|figure| figure.0.to_owned()).chain(run.own_figure_names());
         row.figures =
-            FIGURES.iter().map(|(name, .., extract)| (*name, summarise(extract))).collect();
-        row.figures
-            .retain(|name, mean| mean.is_some() || ["accuracy", "sites", "auc"].contains(name));
+            names.map(|name| (name.clone(), summarise(&|run| run.figure(&name)))).collect();
+        row.figures.retain(|name, mean| {
+            mean.is_some() || ["accuracy", "sites", "auc"].contains(&name.as_str())
+        });
         row.epsilon = group.iter().filter_map(|run| run.epsilon).reduce(f64::max);
         row.round_millis = summarise(&|run| run.round_millis).map(|(mean, _)| mean);
         rows.push(row);
@@ -273,10 +381,16 @@ pub const FIGURES: [Figure; 11] = [
     ("own_auc", "AUC within an agency", 1.0, 3, |run| Some(run.quality?.own_auc)),
 ];
 
-/// Returns the metrics that at least one of these rows has.
-pub fn figures(rows: &[Row]) -> Vec<Figure> {
-    let has = |(name, ..): &Figure| rows.iter().any(|row| row.figure(name).is_some());
-    FIGURES.into_iter().filter(has).collect()
+/// Returns the metrics that at least one of these rows has, each with its column name, display name, multiplier for display and
+/// decimal places. A network's own metrics come last.
+pub fn figures(rows: &[Row]) -> Vec<(&str, &str, f64, usize)> {
+    let names = rows.iter().flat_map(|row| row.figures.keys()).map(String::as_str);
+    let own = names.filter(|name| FIGURES.iter().all(|figure| figure.0 != *name));
+    let own = BTreeSet::from_iter(own).into_iter().map(|name| (name, name, 1.0, 3));
+    let built_in =
+        FIGURES.map(|(name, heading, factor, digits, _)| (name, heading, factor, digits));
+    let all = built_in.into_iter().chain(own);
+    all.filter(|(name, ..)| rows.iter().any(|row| row.figure(name).is_some())).collect()
 }
 
 /// Renders a Markdown table for each sweep, and a per-agency table if the agencies have their own held-out records.
@@ -285,8 +399,10 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
     for rows in rows.chunk_by(|a, b| a.problem == b.problem) {
         let figures = figures(rows);
         let names = figures.iter().map(|(_, heading, ..)| *heading);
+        let has_units = rows.iter().any(|row| row.protected_unit().is_some());
+        let last = ["seeds"].into_iter().chain(has_units.then_some("privacy unit"));
         let header: Vec<_> =
-            ["method", "epsilon", "delta"].into_iter().chain(names).chain(["seeds"]).collect();
+            ["method", "epsilon", "delta"].into_iter().chain(names).chain(last).collect();
         let line = |row: &Row| {
             let if_private = |text: String| if row.target.is_some() { text } else { "-".into() };
             let mut line = vec![
@@ -294,7 +410,7 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
                 if_private(row.target.unwrap_or_default().to_string()),
                 if_private(format!("{:e}", row.delta)),
             ];
-            for &(name, _, factor, digits, _) in &figures {
+            for &(name, _, factor, digits) in &figures {
                 line.push(match row.figure(name).map(|(a, b)| (a * factor, b * factor)) {
                     None => "-".into(),
                     // A single value has no deviation.
@@ -303,6 +419,9 @@ pub fn markdown(rows: &[Row], runs: &[Run]) -> String {
                 });
             }
             line.push(row.seeds.to_string());
+            line.extend(has_units.then(|| {
+                row.protected_unit().map_or("-".to_owned(), |unit| format!("{unit}-level"))
+            }));
             line
         };
         let lines: Vec<_> = rows.iter().map(line).collect();

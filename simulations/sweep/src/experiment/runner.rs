@@ -11,7 +11,7 @@ use tributary_evidence::charges::epsilon_by_round;
 use tributary_federation::conditions::Conditions;
 use tributary_federation::error::SimulationError;
 use tributary_federation::result_key;
-use tributary_federation::rounds::Setup;
+use tributary_federation::rounds::{Caller, Setup};
 use tributary_federation::tables::data::{Tables, all_rows};
 use tributary_federation::trainers::{self, TrainerKind, with_all_cores};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
@@ -42,6 +42,8 @@ pub struct Runner<'a> {
     written: &'a WrittenFiles,
     pub cache: ResultCache,
     pub trainer: TrainerKind,
+    /// Runs the cells' strategies and the callbacks.
+    caller: Caller,
 }
 
 impl<'a> Runner<'a> {
@@ -51,7 +53,13 @@ impl<'a> Runner<'a> {
         written: &'a WrittenFiles,
         trainer: TrainerKind,
     ) -> Result<Self, SimulationError> {
-        Ok(Self { sweep, written, cache: ResultCache::new(written.root())?, trainer })
+        let cache = ResultCache::new(written.root())?;
+        Ok(Self { sweep, written, cache, trainer, caller: Caller::default() })
+    }
+
+    /// Lets the cells call the Python process that has started the sweep.
+    pub fn with_caller(self, caller: &Caller) -> Self {
+        Self { caller: caller.clone(), ..self }
     }
 
     /// Returns a cell's cache key, a hash of the inputs of its result.
@@ -106,7 +114,12 @@ impl<'a> Runner<'a> {
             && experiment.comparisons == BaselineModels::Best
             && cell.passes.is_none();
         let candidates = has_candidates.then(|| "with regression".to_owned());
-        let optional_parts = [&faults, &condition_text, &settings, &curve, &sites, &candidates];
+        // Results that were cached before sweeps kept a network's own metrics lack them.
+        let metrics = cell.job.model.own_metric_names().next().map(|_| "own metrics".to_owned());
+        // A callback may stop a run, whose result must then not stand in for the complete one.
+        let python = self.calls_python(sweep_cell).then(|| "python".to_owned());
+        let optional_parts =
+            [&faults, &condition_text, &settings, &curve, &sites, &candidates, &metrics, &python];
         parts.extend(optional_parts.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
@@ -115,7 +128,16 @@ impl<'a> Runner<'a> {
     /// Returns a cell's cached result, if any.
     pub fn cached_run(&self, sweep_cell: &SweepCell) -> Result<Option<Run>, SimulationError> {
         let run = self.cache.find(&sweep_cell.cell.name, &self.key(sweep_cell)?);
-        Ok(run.filter(|run| self.matches_sites_setting(sweep_cell, run)))
+        Ok(run.filter(|run| self.is_reusable(sweep_cell, run)))
+    }
+
+    fn calls_python(&self, SweepCell { cell, .. }: &SweepCell) -> bool {
+        cell.method == TrainingMethod::Federated && self.caller.takes_part_in(&cell.job)
+    }
+
+    /// Whether a stored run with the cell's key may stand in for training it. No key covers Python code.
+    fn is_reusable(&self, sweep_cell: &SweepCell, run: &Run) -> bool {
+        !self.calls_python(sweep_cell) && self.matches_sites_setting(sweep_cell, run)
     }
 
     /// Returns whether the presence of per-agency results in a cached run agrees with the sweep's `sites` setting.
@@ -141,7 +163,7 @@ impl<'a> Runner<'a> {
             .iter()
             .map(|sweep_cell| self.key(sweep_cell).map(|key| (sweep_cell.cell.name.as_str(), key)));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
-        let is_reusable = |at: usize, run: &Run| self.matches_sites_setting(cells[at], run);
+        let is_reusable = |at: usize, run: &Run| self.is_reusable(cells[at], run);
         Ok(self.cache.run(&keys, jobs, listeners, is_reusable, |at, on_status| {
             let (sweep_cell, started) = (cells[at], Instant::now());
             let mut run = Run::from_cell(&self.sweep.name, &sweep_cell.cell, &keys[at].1);
@@ -238,7 +260,9 @@ impl<'a> Runner<'a> {
                 if agency.is_none() {
                     let loss = Some(require_defined(evaluation.log_loss)?);
                     if job.model.has_own_loss() {
-                        run.loss = loss;
+                        run.metrics = evaluation.by_name(job);
+                        run.metrics.remove("loss");
+                        (run.loss, run.accuracy) = (loss, run.metrics.remove("accuracy"));
                     } else {
                         run.squared_error = loss;
                     }
@@ -309,11 +333,15 @@ impl<'a> Runner<'a> {
         let (declared, seed) = (&tables.declared_records(privacy.mode), u64::from(cell.seed));
         let (data, trainer) = (&tables.data, self.trainer);
         let setup = Setup { job, data, declared, trainer, seed, conditions };
-        let trained = self.cache.train(&cell.name, &setup, &mut observe, visit)?;
+        let trained = self.cache.train(&cell.name, (&setup, &self.caller), &mut observe, visit)?;
         let release = trained.replay.job.plan().main().release();
         run.noise_multiplier = release.map(|release| release.parameters.noise_multiplier);
+        let (plan, state) = (trained.replay.job.plan(), &trained.replay.state);
+        // Only a callback ends a simulation while its plan has rounds left.
+        let stopped = plan.next(state).map(|_| plan.schedule.training_rounds_in(state.completed));
         (run.epsilon, run.rounds, run.momentum) =
-            (trained.epsilon, training.rounds, training.momentum);
+            (trained.epsilon, stopped.unwrap_or(training.rounds), training.momentum);
+        run.warnings.clone_from(&trained.warnings);
         (run.sampling_rate, run.clip_norm) = (privacy.sampling_rate, privacy.clip_norm);
         let final_learning_rate = training.final_learning_rate.unwrap_or(training.learning_rate);
         run.learning_rate = (training.learning_rate, final_learning_rate);
@@ -335,7 +363,7 @@ impl<'a> Runner<'a> {
         let mut measure = |parameters: &[f32], normalisation: &Normalisation, table: &Dataset| {
             evaluate(trainer.as_mut(), parameters, table, &all_rows(table), normalisation)
         };
-        let mut curve = Vec::new();
+        let (mut curve, mut curve_metrics) = (Vec::new(), Vec::new());
         let visit = |plan: &Plan, state: &ModelState| -> Result<(), SimulationError> {
             let (round, interval) = (state.completed, plan.rounds.div_ceil(points.max(1)));
             on_status(&format!("{}: checking round {round} of {}", cell.name, plan.rounds));
@@ -344,11 +372,13 @@ impl<'a> Runner<'a> {
             if due && points > 0 && plan.personal.is_none() {
                 let evaluation = measure(&state.parameters, &state.normalisation, &tables.test)?;
                 curve.push((round, curve_metric(job, &evaluation)?));
+                curve_metrics
+                    .push((plan.schedule.training_rounds_in(round), evaluation.by_name(job)));
             }
             Ok(())
         };
         let trained = self.federate((cell, conditions), tables, (&mut *run, on_status), visit)?;
-        run.curve = curve;
+        (run.curve, run.curve_metrics) = (curve, curve_metrics);
         let (state, personalised) = (&trained.replay.state, &trained.personalised);
         let mut evaluate_for = |agency: Option<&String>, table: &Dataset| {
             let personalised = agency.and_then(|agency| personalised.get(agency));
@@ -420,6 +450,7 @@ fn curve_metric(job: &JobSpec, evaluation: &Evaluation) -> Result<f64, Simulatio
     require_defined(
         bits_per_token(job, evaluation)
             .or(explained)
+            .or(evaluation.accuracy_of(&job.model).filter(|_| job.model.has_own_loss()))
             .or(error)
             .or(evaluation.auc)
             .or(evaluation.accuracy),

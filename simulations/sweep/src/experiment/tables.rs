@@ -134,6 +134,12 @@ impl Source {
         &self.scenario.conditions.faults
     }
 
+    /// Returns the value that other frameworks would give the `alpha` of this source's partition, if theirs differs.
+    pub fn convention_note(&self) -> Option<String> {
+        let DataSource::Partition(partition) = &self.scenario.source else { return None };
+        partition.convention_note(&self.scenario.job)
+    }
+
     /// As [`Scenario::explain_error`].
     pub fn explain_error(&self, error: SimulationError, spec: &DataSpec) -> SimulationError {
         self.scenario.explain_error(error, spec)

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use toml::{Table, Value};
 use tributary_job::WrittenJob;
+use tributary_job::spec::{Preset, PrivacyMode};
 use tributary_settings::nearest::nearest;
 use tributary_settings::{expects_list, nearest_alternative};
 
@@ -14,9 +15,6 @@ use super::plan::{Cell, TrainingMethod};
 use super::sections;
 
 use tributary_scenario_loader::keys::SHORTHAND_KEYS;
-
-/// The job overrides of each named algorithm.
-const ALGORITHMS: &str = include_str!("algorithms.toml");
 
 /// The keys allowed in a `[[vary]]` entry besides the shorthand job settings and the scenario sections.
 const OTHER_KEYS: &str =
@@ -55,11 +53,7 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
             return Err(format!("vary: unknown setting `{name}`; did you mean `{part}.{name}`?"));
         }
         let shorthand_keys = SHORTHAND_KEYS.iter().flat_map(|(_, names)| names.iter().copied());
-        return Err(unknown_name_message(
-            "setting",
-            name,
-            shorthand_keys.chain(allowed_keys()).collect(),
-        ));
+        return Err(unknown_setting_message(name, shorthand_keys.chain(allowed_keys()).collect()));
     }
     let replaced_sections = sections::replaced_sections(&overrides);
     let mut expanded = combinations(&overrides);
@@ -76,16 +70,24 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         let scenario = sections::apply_overrides(scenario.clone(), changes, &replaced_sections);
         let written = apply_to_job(base, overrides)?;
         let job = written.outline();
-        // The label starts with the entry's name, or else with an algorithm other than `fedsgd`, or else with the
-        // privacy mode.
-        let kind = leaf_values
-            .get("name")
-            .or(leaf_values.get("algorithm").filter(|name| *name != "fedsgd"));
+        // The label starts with the entry's name, or else with its algorithm, or else with the privacy mode.
+        let kind = leaf_values.get("name").or(leaf_values.get("algorithm"));
         let mut label = kind.map_or(job.privacy.mode.name(), String::as_str).to_owned();
+        let (mode, is_algorithm) =
+            (job.privacy.mode, kind.is_some() && !leaf_values.contains_key("name"));
+        // These modes have the privacy unit of another mode, so only the label can tell their rows apart.
+        if is_algorithm && [PrivacyMode::RecordLocal, PrivacyMode::Central].contains(&mode) {
+            label += &format!(" in mode {}", mode.name());
+        }
+        if let Some(strategy) = &job.training.strategy {
+            label += &format!(" with {}", strategy.name);
+        }
         // `given` holds the values that the entry sets, and `settings` only those that differ between the entry's
         // cells.
         let mut given = leaf_values.clone();
-        given.retain(|name, _| !["name", "mode", "epsilon"].contains(&name.as_str()));
+        given.retain(|name, _| {
+            !["name", "mode", "epsilon"].contains(&name.as_str()) && !name.starts_with("strategy.")
+        });
         let mut settings = given.clone();
         settings.retain(|name, value| values.iter().any(|other| other.get(name) != Some(&*value)));
         label += &label_suffix(&settings);
@@ -93,6 +95,10 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         let mut name = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-");
         if let Some(epsilon) = job.privacy.epsilon {
             name += &format!("-{epsilon}");
+        }
+        // One algorithm may be listed at one epsilon for several privacy units.
+        if leaf_values.contains_key("algorithm") && mode.is_private() && mode != PrivacyMode::Silo {
+            name += &format!("-{}", mode.name());
         }
         let training_method = TrainingMethod::Federated;
         Ok(Cell {
@@ -111,19 +117,16 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
     expanded.iter().zip(&values).map(cell).collect()
 }
 
-/// Applies `overrides` to the base job.
+/// Applies `overrides` to the base job. The caller must validate the result.
 pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<WrittenJob, String> {
     let mut job = base.clone();
     overrides.remove("name");
-    if let Some(name) = overrides.remove("algorithm") {
-        let mut all: Table = toml::from_str(ALGORITHMS).map_err(|e| e.to_string())?;
-        match all.remove(&unquoted(&name)) {
-            Some(Value::Table(changes)) => merge(&mut job, changes),
-            _ => {
-                let known = all.keys().map(String::as_str).collect();
-                return Err(unknown_name_message("algorithm", &unquoted(&name), known));
-            }
-        }
+    let nested = overrides.get_mut("training").and_then(Value::as_table_mut);
+    let nested = nested.and_then(|training| training.remove("algorithm"));
+    if let Some(name) = overrides.remove("algorithm").or(nested) {
+        let preset = Preset::from_name(&unquoted(&name)).map_err(|e| format!("vary: {e}"))?;
+        preset.replace_optimiser(&mut job);
+        remove_unsuited_clipping(&mut job, &overrides);
     }
     if let Some(Value::Integer(count)) = overrides.get("agencies") {
         // An integer `agencies = N` selects the first N agencies of the job.
@@ -145,7 +148,7 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<WrittenJob, St
     );
     merge(&mut job, overrides);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
-    WrittenJob::from_toml(&text).map_err(|e| {
+    WrittenJob::from_toml_unvalidated(&text).map_err(|e| {
         // For a misspelt key, the job parser suggests the correct one only if the job does not already set that key. If
         // the job also sets the correct key, the parser just lists all valid keys, so the suggestion is added here.
         let problem = e.to_string();
@@ -160,10 +163,27 @@ pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<WrittenJob, St
     })
 }
 
+/// Removes the job's clipping and sampling, unless they suit the privacy mode that the `overrides` give it. A clip norm for
+/// one record's gradient does not suit an agency's update, and without privacy an algorithm clips only on request.
+fn remove_unsuited_clipping(job: &mut Table, overrides: &Table) {
+    let own = find_mode(job).unwrap_or_default();
+    let modes = [own, find_mode(overrides).unwrap_or(own)];
+    if !modes.contains(&"none") && (modes[0] == "silo") == (modes[1] == "silo") {
+        return;
+    }
+    job.remove("passes");
+    if let Some(Value::Table(privacy)) = job.get_mut("privacy") {
+        privacy.retain(|name, _| !["clip_norm", "adaptive_clip", "sampling_rate"].contains(&name));
+    }
+}
+
+fn find_mode(job: &Table) -> Option<&str> {
+    job.get("privacy")?.get("mode")?.as_str()
+}
+
 /// Whether a job fragment disables differential privacy.
 fn disables_privacy(overrides: &Table) -> bool {
-    let mode = overrides.get("privacy").and_then(|privacy| privacy.get("mode"));
-    mode.and_then(Value::as_str) == Some("none")
+    find_mode(overrides) == Some("none")
 }
 
 /// Formats settings as the suffix of a label.
@@ -247,10 +267,10 @@ pub fn merge(job: &mut Table, overrides: Table) {
     }
 }
 
-fn unknown_name_message(what: &str, name: &str, known: Vec<&str>) -> String {
+fn unknown_setting_message(name: &str, known: Vec<&str>) -> String {
     match nearest(name, known.iter().copied()) {
-        Some(suggestion) => format!("vary: unknown {what} `{name}`; did you mean `{suggestion}`?"),
-        None => format!("vary: unknown {what} `{name}`; expected one of {}", known.join(", ")),
+        Some(suggestion) => format!("vary: unknown setting `{name}`; did you mean `{suggestion}`?"),
+        None => format!("vary: unknown setting `{name}`; expected one of {}", known.join(", ")),
     }
 }
 

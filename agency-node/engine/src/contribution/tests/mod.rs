@@ -95,6 +95,7 @@ const NOISE_FREE_ENCODING: Encoding = Encoding {
 
 fn operation(layout: &ParameterLayout) -> OperationPlan {
     OperationPlan {
+        low_bits: None,
         operation: Operation::Training,
         vector_len: layout.total() as u32,
         mechanism: Mechanism::Plain(NOISE_FREE_ENCODING),

@@ -2,7 +2,7 @@
 //! budget, uploads the masked vector, acknowledges the survivors, reveals its shares for unmasking, and recomputes the
 //! model state from the sum.
 
-use tributary_job::{AttemptKind, AttemptPlan, ModelState, Operation, OperationPlan, Summands};
+use tributary_job::{AttemptKind, AttemptPlan, ModelState, Operation, OperationPlan};
 use tributary_secagg::{
     Digest, Fault, Lanes, NodeOutput, NodePhase, NodeRound, NodeSet, ResultQc, RoundStart,
     RoundView, ServerMessage,
@@ -475,6 +475,7 @@ impl ActiveJob {
                 let job = Some((&self.job, usize::from(self.own_index.0)));
                 let vector = contribution::compute_lanes(
                     AttemptContext {
+                        custom_training: None,
                         operation,
                         training_rounds_before,
                         job,
@@ -662,7 +663,8 @@ impl ActiveJob {
         survivors: NodeSet,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Vec::new()) };
-        let summands = Summands { kind: running.attempt_kind, survivors: survivors.len() };
+        let indices = survivors.iter().map(|node| node.0.into());
+        let summands = self.job.summands(running.attempt_kind, indices);
         let evaluation_sum = running.kind().is_evaluation().then(|| running.operation.pack(&sum));
         let next_state = self
             .job

@@ -3,12 +3,16 @@
 //! This module connects trainer, dataset and metrics. Results on an agency's records are sensitive: they must not leave
 //! the agency without differential privacy.
 
-use tributary_job::Normalisation;
-use tributary_job::spec::{DataSpec, LabelValues};
+use std::collections::BTreeMap;
+
+use tributary_job::family::graph::{ACCURACY, MAX_METRICS};
+use tributary_job::spec::{DataSpec, LabelValues, ModelSpec};
+use tributary_job::{JobSpec, Normalisation};
 
 use crate::batch::{Batch, Rows};
 use crate::scoring::concordance::concordance;
 use crate::scoring::metrics;
+use crate::scoring::network::AppliedNetwork;
 use crate::scoring::numeric_targets::{self, RegressionErrors};
 use crate::scoring::tasks;
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
@@ -33,6 +37,8 @@ pub struct Evaluation {
     pub log_loss: Option<f64>,
     /// Regression errors, for numeric and count targets.
     pub errors: Option<RegressionErrors>,
+    /// The means of a custom network's own metrics, in the order of [`ModelSpec::own_metric_names`].
+    pub own_metrics: [Option<f64>; MAX_METRICS],
 }
 
 impl Evaluation {
@@ -45,6 +51,42 @@ impl Evaluation {
             _ => self.accuracy,
         };
         value.filter(|value| value.is_finite())
+    }
+
+    /// Returns the finite means of a custom network's own metrics, by name.
+    pub fn own_metrics_by_name(&self, model: &ModelSpec) -> BTreeMap<String, f64> {
+        let named = model.own_metric_names().zip(self.own_metrics);
+        let finite = |(name, mean): (&str, Option<f64>)| {
+            Some((name.to_owned(), mean.filter(|mean| mean.is_finite())?))
+        };
+        named.filter_map(finite).collect()
+    }
+
+    /// Returns the accuracy, which for a custom network is its own metric of that name.
+    pub fn accuracy_of(&self, model: &ModelSpec) -> Option<f64> {
+        self.accuracy.or_else(|| self.own_metrics_by_name(model).remove(ACCURACY))
+    }
+
+    /// Returns every defined metric under the name that sweeps and callbacks use. `loss` is always the model's mean loss, so
+    /// a network's own metric of that name becomes `metric_loss`.
+    pub fn by_name(&self, job: &JobSpec) -> BTreeMap<String, f64> {
+        let mut all = self.own_metrics_by_name(&job.model);
+        let shadowed = all.remove("loss").map(|mean| ("metric_loss".to_owned(), mean));
+        let is_squared_error = job.data.has_numeric_predictions() && !job.model.has_own_loss();
+        let nats = self.log_loss.filter(|_| job.data.is_language_model());
+        let built_in = [
+            ("loss", self.log_loss),
+            (ACCURACY, self.accuracy),
+            ("auc", self.auc),
+            ("explained", self.errors.and_then(|errors| errors.explained)),
+            ("squared_error", self.log_loss.filter(|_| is_squared_error)),
+            ("bits", nats.map(|nats| nats / std::f64::consts::LN_2)),
+        ];
+        let defined = built_in.into_iter().filter_map(|(name, value)| {
+            Some((name.to_owned(), value.filter(|value| value.is_finite())?))
+        });
+        all.extend(defined.chain(shadowed));
+        all
     }
 
     /// Computes classification metrics from each record's positive-class probability or class probabilities.
@@ -60,7 +102,7 @@ impl Evaluation {
                 auc: None,
                 accuracy: metrics::class_accuracy(probabilities, outputs, labels),
                 log_loss: metrics::class_log_loss(probabilities, outputs, labels),
-                errors: None,
+                ..Self::default()
             };
         }
         Self {
@@ -68,7 +110,7 @@ impl Evaluation {
             auc: metrics::auc(probabilities, labels),
             accuracy: metrics::accuracy(probabilities, labels),
             log_loss: metrics::log_loss(probabilities, labels),
-            errors: None,
+            ..Self::default()
         }
     }
 
@@ -98,7 +140,7 @@ impl Evaluation {
             accuracy: (total.known_outcomes > 0)
                 .then(|| total.correct as f64 / total.known_outcomes as f64),
             log_loss: (records > 0).then(|| total.nats / records as f64),
-            errors: None,
+            ..Self::default()
         }
     }
 }
@@ -148,10 +190,10 @@ pub fn evaluate_in_parts(
         let progress = (rows_per_part, report_progress);
         let windows =
             measure_windows(trainer, parameters, (dataset, rows), normalisation, progress)?;
-        return Ok(Evaluation::from_token_losses(
-            dataset,
-            windows.iter().map(|(_, losses)| losses),
-        ));
+        let losses = windows.iter().map(|(_, losses)| losses);
+        let own_metrics = AppliedNetwork { trainer, parameters, data: dataset, normalisation }
+            .own_metrics(rows)?;
+        return Ok(Evaluation { own_metrics, ..Evaluation::from_token_losses(dataset, losses) });
     }
     if dataset.has_numeric_label() {
         return numeric_targets::evaluate(trainer, parameters, dataset, rows, normalisation);

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_drafting::{
-    Ask, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, classifies_pictures,
+    Ask, Decision, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, classifies_pictures,
     default_delta, draft_job, sanitise_name,
 };
 use tributary_messages::{Diagnostic, note};
@@ -361,7 +361,7 @@ fn attempt(
     };
     let mut notes: Vec<_> = notes.iter().map(|note| note!("participants", "{note}")).collect();
     notes.extend(fitting_notes);
-    notes.extend(job.decisions().iter().map(|decision| decision.to_diagnostic()));
+    notes.extend(Decision::one_per_reason(&job.decisions()).iter().map(Decision::to_diagnostic));
     Ok(Attempt::Fits(text, notes))
 }
 

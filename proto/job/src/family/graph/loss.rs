@@ -11,10 +11,14 @@ use serde::{Deserialize, Serialize};
 use super::shapes::element_count;
 use super::{Graph, InputKind, Step, Value, size};
 use crate::data::{DataSpec, FeatureSpec};
+use crate::family::ModelSpec;
 use crate::validation::{SpecError, check_line, require};
 
 /// Maximum number of metrics. They share the signal of an evaluation round, so each one makes the others less precise.
 pub const MAX_METRICS: usize = 8;
+
+/// The name of the metric that results treat as a network's accuracy.
+pub const ACCURACY: &str = "accuracy";
 
 /// Maximum characters in a metric's name.
 const MAX_NAME_CHARS: usize = 64;
@@ -94,6 +98,14 @@ impl Loss {
             require(-MAX_BOUND <= min && min < max && max <= MAX_BOUND, "model.loss", problem)?;
         }
         Ok(())
+    }
+}
+
+impl ModelSpec {
+    /// Returns the names of a custom network's own metrics, in order. Other models have none.
+    pub fn own_metric_names(&self) -> impl Iterator<Item = &str> {
+        let loss = self.family().custom_network().and_then(|graph| graph.loss.as_ref());
+        loss.into_iter().flat_map(|loss| &loss.metrics).map(|metric| metric.name.as_str())
     }
 }
 

@@ -29,7 +29,7 @@ use crate::validation::{SpecError, require};
 
 pub use base::{FrozenTensor, GraphBase};
 pub use limits::RecordCost;
-pub use loss::{Loss, LossMetric, MAX_METRICS};
+pub use loss::{ACCURACY, Loss, LossMetric, MAX_METRICS};
 pub use step::*;
 pub use target::Target;
 pub use tensor_file::{TensorFile, TensorOrigin};

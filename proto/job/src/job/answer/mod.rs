@@ -11,7 +11,7 @@ impl Job {
     /// # Errors
     /// If the job is not a query, or the sum has the wrong size.
     pub fn answer(&self, sum: &[u8], summands: impl Into<Summands>) -> Result<Answer, SpecError> {
-        let Summands { kind, survivors } = summands.into();
+        let Summands { kind, survivors, .. } = summands.into();
         let operation = self.plan.main().for_attempt(kind, survivors);
         let query_and_release = self.spec().query.as_ref().zip(operation.release());
         let (query, release) = query_and_release

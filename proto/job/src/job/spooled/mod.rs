@@ -149,7 +149,7 @@ impl Job {
             }
             StateAccess::Coordinates => {
                 let operation = &operation.for_attempt(summands.kind, summands.survivors);
-                self.apply_training_in_chunks(state, (operation, sum), summands.survivors, scratch)?
+                self.apply_training_in_chunks(state, (operation, sum), summands, scratch)?
             }
         };
         if next.best_evaluation() != state.best_evaluation() {
@@ -166,10 +166,9 @@ impl Job {
         &self,
         state: &SpooledState,
         (operation, sum): (&OperationPlan, &PackedSum),
-        survivors: usize,
+        summands: Summands,
         scratch: &Scratch,
     ) -> io::Result<SpooledState> {
-        let (plan, spec) = (&self.plan, self.spec());
         // The counts are the sum's last two values, which may lie in different chunks.
         let mut last = Vec::new();
         for chunk in sum.pieces().rev().take(2) {
@@ -178,7 +177,7 @@ impl Job {
                 operation.decode_range(&chunk, chunk.len().saturating_sub(2)..chunk.len()),
             );
         }
-        let round = Round { plan, spec, operation, state: &state.outline, sum: &last, survivors };
+        let round = Round::new(self, operation, &state.outline, &last, summands);
         let integers = || sum.pieces().map(|chunk| operation.from_lanes(&chunk));
         let unrotated = training::unrotate(&round, integers().flatten());
         let mut outline = state.outline.clone();
@@ -190,7 +189,9 @@ impl Job {
         let (mut chunk, mut sums) = (state.outline.clone(), integers());
         for first in (0..state.parameters).step_by(CHUNK_LANES) {
             state.read(first..state.parameters.min(first + CHUNK_LANES), &mut chunk)?;
-            let sum = sums.next().unwrap_or_default();
+            let mut sum = sums.next().unwrap_or_default();
+            // With two lanes per value, a chunk of parameters takes two chunks of the sum.
+            sum.extend(sums.by_ref().take(operation.lanes_per_value() - 1).flatten());
             let unrotated =
                 unrotated.as_ref().map(|unrotated| unrotated.get(first..).unwrap_or_default());
             training::step(&round, first, sum.iter().copied(), unrotated, &mut chunk);

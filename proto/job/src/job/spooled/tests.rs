@@ -28,7 +28,7 @@ fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
         // The third round is an empty round, if the plan allows that.
         let is_empty = in_memory.completed == 2 && job.plan().pays_once(operation);
         let kind = if is_empty { AttemptKind::Empty } else { AttemptKind::Tolerant };
-        let summands = Summands { kind, survivors: 4 };
+        let summands = Summands::new(kind, 4);
         let next = job.apply_spooled(&spooled, &sum, summands, &scratch).unwrap();
         assert!(spooled.load().unwrap() == in_memory, "the previous state must be unchanged");
         let from_lanes = job.apply_lanes(&in_memory, sum.unpack(), summands).unwrap();

@@ -29,20 +29,31 @@ pub enum AttemptKind {
     Empty,
 }
 
-/// The kind and the survivor count of the attempt that produced a round's sum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The kind and the survivors of the attempt that produced a round's sum.
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Summands {
     /// The kind of the attempt that unmasked the sum.
     pub kind: AttemptKind,
     /// The number of agencies whose vectors are in the sum. In a [`AttemptKind::WholeCohort`] attempt it equals the
     /// size of the cohort.
     pub survivors: usize,
+    /// The survivors' share of the weight of all agencies, by which `training.exact_mean` divides.
+    pub(crate) weight_share: f64,
+}
+
+impl Summands {
+    /// Describes a sum whose noise is all that matters, such as that of a query. For a round that changes the model, use
+    /// [`Job::summands`](crate::Job::summands).
+    #[must_use]
+    pub fn new(kind: AttemptKind, survivors: usize) -> Self {
+        Self { kind, survivors, weight_share: 1.0 }
+    }
 }
 
 /// Describes a sum of `survivors` vectors from an attempt without dropouts.
 impl From<usize> for Summands {
     fn from(survivors: usize) -> Self {
-        Self { kind: AttemptKind::WholeCohort, survivors }
+        Self::new(AttemptKind::WholeCohort, survivors)
     }
 }
 

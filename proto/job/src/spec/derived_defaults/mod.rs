@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod edition_tests;
+mod exact_mean;
 pub(super) mod fifteen;
 mod fourteen;
 pub(super) mod heads;
@@ -70,6 +71,7 @@ impl WrittenJob {
         let assumed = self.assumed_records();
         let mut job = self.to_incomplete();
         fill_required(&mut job, self, if self.is_independent() { declared } else { &assumed });
+        exact_mean::choose_weighting(&mut job);
         let gets_optional_settings = self.gets_defaults_of_version_14();
         if gets_optional_settings {
             fourteen::fill(&mut job, self);
@@ -88,6 +90,7 @@ impl WrittenJob {
         }
         job.training.shrinkage =
             job.training.shrinkage.or(heads::default_shrinkage(&job, declared));
+        exact_mean::keep_steps_plain(&mut job, self);
         JobSpec { passes: None, defaults: None, ..job }
     }
 
@@ -129,6 +132,7 @@ fn fill_required(job: &mut JobSpec, written: &WrittenJob, declared: &[u64]) {
         let followed = networks::follow_stated_settings(job, written, chosen);
         fill_steps(job, written, &followed);
     }
+    exact_mean::keep_steps_plain(job, written);
     measurements::fill(job, written);
 }
 

@@ -7,8 +7,8 @@ use tributary_secagg::MAX_ROSTER;
 
 use super::written::ExplicitKeys;
 use super::{
-    DataSpec, ErrorCollector, JobSpec, ModelSpec, PrivacySpec, SecureAggregationSpec, SpecError,
-    TrainingSpec, WrittenJob, check_agencies,
+    DataSpec, ErrorCollector, JobSpec, ModelSpec, Preset, PrivacySpec, SecureAggregationSpec,
+    SpecError, TrainingSpec, WrittenJob, check_agencies,
 };
 
 impl WrittenJob {
@@ -17,10 +17,19 @@ impl WrittenJob {
     /// # Errors
     /// Reports every error in the file.
     pub fn from_toml(text: &str) -> Result<Self, SpecError> {
-        let parsed = tributary_settings::via_json::parse(text).map_err(add_validation_errors)?;
-        let written = Self::from_file(parsed, &ExplicitKeys::parse(text));
+        let written = Self::from_toml_unvalidated(text)?;
         written.validate()?;
         Ok(written)
+    }
+
+    /// Parses a job file without checking the ranges and combinations of its settings. The caller must validate the result.
+    ///
+    /// # Errors
+    /// Reports every error in a file that has an unknown key, a missing one, or a value of the wrong type.
+    pub fn from_toml_unvalidated(text: &str) -> Result<Self, SpecError> {
+        let text = &Preset::expand(text)?;
+        let parsed = tributary_settings::via_json::parse(text).map_err(add_validation_errors)?;
+        Ok(Self::from_file(parsed, &ExplicitKeys::parse(text)))
     }
 }
 

@@ -3,6 +3,7 @@
 //! This module holds only the settings and their limits. The arithmetic is in [`crate::model::state`] and in the node.
 
 pub(super) mod agency_weight;
+pub(super) mod algorithm;
 pub(crate) mod calibration;
 pub(crate) mod centring_rounds;
 pub(super) mod personal;
@@ -10,12 +11,14 @@ pub(super) mod pretrained;
 mod recount;
 pub(crate) mod scaffold;
 pub mod server_rule;
+pub(super) mod strategy;
 pub(crate) mod tail_rounds;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::server_rule::ServerRule;
+use self::strategy::StrategySpec;
 use super::{ErrorCollector, SpecError};
 use crate::serde_defaults::is_default;
 
@@ -23,6 +26,13 @@ use crate::serde_defaults::is_default;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TrainingSpec {
+    /// A named algorithm: `fedsgd`, `fedavg`, `fedprox`, `scaffold`, `fedavgm`, `fedadagrad`, `fedadam`, `fedyogi` or
+    /// `own-intercept`. It stands for `exact_mean` and for that algorithm's `local`, `server`, `optimiser`, `momentum` and
+    /// `learning_rate`. Settings that the file states override these. Needs `defaults = 3`.
+    // A parsed job never has it, because the parser first replaces it by those settings.
+    #[serde(skip_serializing, deserialize_with = "refuse_unexpanded")]
+    #[schemars(!skip_serializing)]
+    pub algorithm: Option<String>,
     /// Number of training rounds, each with one secure sum. The default depends on the model, epsilon and the declared
     /// records. With 0 and an `[evaluation]`, the job only evaluates its initial model.
     #[schemars(default = "no_schema_default")]
@@ -120,6 +130,21 @@ pub struct TrainingSpec {
     /// `seed`, and are excluded from the sums and the released model. Needs `local`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
+    /// Whether each step uses the exact mean over the agencies that answered, as published algorithms do. Otherwise the sum is
+    /// divided as if all had answered. Without noise, each number is then sent in 8 bytes, so that nothing is visibly rounded
+    /// and nothing needs to be clipped. Such a job gets no learning-rate schedule, calibration, centring, shrinkage or adaptive
+    /// clipping unless it states them. Its default clip norm with noise is 1.
+    #[serde(skip_serializing_if = "is_default")]
+    pub exact_mean: bool,
+    /// The Python strategy of a simulation. `tributary.fit` and `tributary.sweep` set it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub strategy: Option<StrategySpec>,
+}
+
+/// Refuses `training.algorithm` in a job that did not come from a job file, where nothing would apply its preset.
+fn refuse_unexpanded<'de, D: serde::Deserializer<'de>>(_: D) -> Result<Option<String>, D::Error> {
+    Err(serde::de::Error::custom("training.algorithm is allowed only in a job file"))
 }
 
 /// The weight of an agency's model update.

@@ -3,7 +3,7 @@
 //! This module does not know how a party's version is found out.
 
 use super::feature::Feature;
-use super::{fifteen, fourteen, seventeen, sixteen, thirteen, twelve};
+use super::{eighteen, fifteen, fourteen, seventeen, sixteen, thirteen, twelve};
 use crate::spec::derived_defaults::sixteen::{default_text_features, default_widening, text_marks};
 use crate::spec::recipe::document_length;
 use crate::spec::{JobSpec, PLACEHOLDER_RECORDS, WrittenJob};
@@ -36,7 +36,7 @@ pub(super) struct Generation {
 }
 
 /// Oldest first.
-pub(super) static GENERATIONS: [Generation; 6] = [
+pub(super) static GENERATIONS: [Generation; 7] = [
     Generation {
         version: Version::TWELVE,
         features: &twelve::ALL,
@@ -97,6 +97,14 @@ pub(super) static GENERATIONS: [Generation; 6] = [
         fall_back: |before, _| use_one_learning_rate(before),
         is_warning: true,
         cause: "is older than release 0.8.0",
+        is_assumed: true,
+    },
+    Generation {
+        version: Version::EIGHTEEN,
+        features: eighteen::ALL,
+        fall_back: |_, _| Vec::new(),
+        is_warning: true,
+        cause: "is older than release 0.9.0",
         is_assumed: true,
     },
 ];

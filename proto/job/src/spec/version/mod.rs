@@ -2,6 +2,7 @@
 //! this folder; [`Version`] describes what each version computes.
 
 mod downgrade;
+mod eighteen;
 mod feature;
 mod fifteen;
 mod fourteen;

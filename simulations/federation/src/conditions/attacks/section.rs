@@ -8,6 +8,7 @@ use tributary_settings::nearest::nearest;
 
 use super::{Attack, AttackKind, class_of, classes};
 use crate::draws::{shuffle, stream};
+use crate::tables::label::find_label;
 
 /// Default fraction of an attacker's records that get a backdoor's trigger.
 const DEFAULT_POISONED_SHARE: f64 = 0.5;
@@ -67,7 +68,8 @@ impl AttackSection {
     /// If a setting is invalid. The message names the field and its requirement.
     pub fn resolve(&self, job: &JobSpec, seed: u64) -> Result<Attack, String> {
         self.check_fields()?;
-        let label = &job.data.label;
+        let label = find_label(job);
+        let label = label.as_deref().unwrap_or(&job.data.label);
         let class = |field: &str, value: &Option<Value>| match value {
             Some(value) => {
                 class_of(label, &value.text()).map_err(|e| format!("attacks.{field}: {e}"))

@@ -13,6 +13,7 @@ use super::{Attack, AttackKind, classes};
 use crate::draws::{stream, uniform};
 use crate::error::{SimulationError, write_file};
 use crate::tables::data::DataDir;
+use crate::tables::label::find_label;
 use crate::tables::text_table::{TextTable, add_line, cells};
 use crate::tables::user_tables::TableFile;
 
@@ -28,7 +29,8 @@ pub fn poison_tables(
     seed: u64,
     data: &DataDir,
 ) -> Result<(), SimulationError> {
-    let (label, triggered_path) = (&job.data.label, data.triggered());
+    let (label, triggered_path) = (find_label(job), data.triggered());
+    let label = label.as_deref().unwrap_or(&job.data.label);
     if triggered_path.is_file() {
         // Remove the backdoor test table of an earlier run.
         std::fs::remove_file(&triggered_path).map_err(SimulationError::io(&triggered_path))?;

@@ -84,6 +84,22 @@ impl SavedRounds {
         Ok(saved)
     }
 
+    /// Like [`Self::open`], but neither restores nor saves rounds that depend on the `caller`'s Python code.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_for(
+        folder: &Path,
+        setup: &Setup<'_>,
+        caller: &super::Caller,
+    ) -> Result<Self, SimulationError> {
+        if caller.takes_part_in(setup.job) {
+            Ok(Self::default())
+        } else {
+            Self::open(folder, setup)
+        }
+    }
+
     /// Returns a message that states at which round the run resumes, or why it starts again from the first round.
     #[must_use]
     pub fn describe(&self, total: u32) -> Option<String> {

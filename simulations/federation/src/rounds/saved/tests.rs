@@ -52,8 +52,14 @@ fn run(
     saved.save_thresholds = (Duration::ZERO, 0);
     let message = saved.describe(scenario.job.training.rounds + 1);
     let mut observe = |entry: &tributary_coordinator::RoundEntry| on_round(entry.round);
-    let outcome =
-        run_resumable(&setup, &mut saved, &mut observe, &mut |_| {}, &mut |_, _| {}).unwrap();
+    let outcome = run_resumable(
+        &setup,
+        (&mut saved, &Default::default()),
+        &mut observe,
+        &mut |_| {},
+        &mut |_, _| {},
+    )
+    .unwrap();
     assert_eq!(outcome.round_millis.len(), outcome.evidence.sums.len());
     (outcome.evidence, message)
 }

@@ -47,10 +47,15 @@ impl JobLog {
     }
 
     /// Appends the final entry, and returns the number of attempts that may have been charged to the privacy budget.
-    pub fn end(&mut self, rounds: u32, reason: &str) -> Result<u32, SimulationError> {
+    pub fn end(
+        &mut self,
+        rounds: u32,
+        complete: bool,
+        reason: &str,
+    ) -> Result<u32, SimulationError> {
         let attempts = self.attempts;
         let body =
-            json!({"complete": true, "reason": reason, "rounds": rounds, "attempts": attempts});
+            json!({"complete": complete, "reason": reason, "rounds": rounds, "attempts": attempts});
         self.append(KIND_END, &body)?;
         Ok(attempts)
     }

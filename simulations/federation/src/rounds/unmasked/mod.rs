@@ -9,15 +9,18 @@ mod faults;
 mod job_log;
 mod workers;
 
+use std::ops::ControlFlow;
 use std::time::Instant;
 
 use tributary_coordinator::attempts::{AttemptPolicy, NextAttempt};
 use tributary_coordinator::record::{AbortEntry, RoundEntry};
 use tributary_engine::engine::AgencyModel;
 use tributary_engine::engine::unmasked::UnmaskedJob;
+use tributary_job::spec::StrategySpec;
 use tributary_job::{AttemptKind, AttemptPlan, ModelState, OperationPlan, Plan, Summands};
 use tributary_secagg::{Digest, Identity};
 
+use super::caller::{Callbacks, Caller, Link};
 use super::saved::{RunSnapshot, SavedRounds};
 use super::{Outcome, Setup, identity, manifest, plan_job};
 use crate::error::SimulationError;
@@ -36,7 +39,7 @@ const LOG_TARGET: &str = "tributary_simulations::federation::unmasked";
 /// If the job stops before its last round, or an agency cannot read its table or compute.
 pub fn run(
     setup: &Setup<'_>,
-    saved: &mut SavedRounds,
+    (saved, caller): (&mut SavedRounds, &Caller),
     on_round: &mut dyn FnMut(&RoundEntry),
     on_status: &mut dyn FnMut(&str),
     on_state: &mut dyn FnMut(&Plan, &ModelState),
@@ -46,11 +49,22 @@ pub fn run(
         saved.discard();
         federation = Federation::new(setup, on_status)?;
     }
+    let plan = federation.job.job().plan();
+    let mut callbacks = caller.has_callbacks.then(|| Callbacks::new(setup, plan)).transpose()?;
+    federation.link = caller.connect(setup, plan)?;
     on_state(federation.job.job().plan(), &federation.state);
     while let Some(operation) = federation.next_operation() {
-        federation.run_attempt(&operation, None, on_round, on_status)?;
+        let entry = federation.run_attempt(&operation, None, on_status)?;
+        entry.iter().for_each(&mut *on_round);
         on_state(federation.job.job().plan(), &federation.state);
         federation.save_if_due(saved, false)?;
+        if let (Some(entry), Some(callbacks), Some(link)) =
+            (&entry, &mut callbacks, &federation.link)
+            && callbacks.report(link, federation.job.job(), (entry, &federation.state))?
+                == ControlFlow::Break(())
+        {
+            break;
+        }
     }
     federation.save_if_due(saved, true)?;
     federation.end()
@@ -61,6 +75,8 @@ struct Federation<'a> {
     job: UnmaskedJob,
     agencies: Vec<Agency>,
     workers: Workers,
+    /// The connection to the Python caller, if the run has a strategy or callbacks.
+    link: Option<Link>,
     faults: Faults,
     state: ModelState,
     state_hash: Digest,
@@ -98,6 +114,7 @@ impl<'a> Federation<'a> {
         Ok(Self {
             agencies: agencies.collect(),
             workers,
+            link: None,
             faults: Faults::new(&setup.conditions.faults, names),
             job_log: JobLog::begin(job.job(), aggregator)?,
             evidence: Evidence {
@@ -130,7 +147,7 @@ impl<'a> Federation<'a> {
             let Some(sum) = operation.unpack(sum) else { return false };
             let sum = operation.from_lanes(&sum);
             let round = self.state.completed as usize;
-            let done = self.run_attempt(&operation, Some(&sum), &mut |_| {}, &mut |_| {});
+            let done = self.run_attempt(&operation, Some(&sum), &mut |_| {});
             if done.is_err() || !saved.matches_log(&self.job_log.lines) {
                 return false;
             }
@@ -170,23 +187,24 @@ impl<'a> Federation<'a> {
     }
 
     /// Runs one attempt of the next round, or waits for crashed agencies. `saved_sum`, if given, is this round's sum as
-    /// an interrupted run saved it, and is used instead of computing the sum.
+    /// an interrupted run saved it, and is used instead of computing the sum. Returns the round's entry in the job
+    /// log, if the attempt has completed the round.
     fn run_attempt(
         &mut self,
         planned: &OperationPlan,
         saved_sum: Option<&[i64]>,
-        on_round: &mut dyn FnMut(&RoundEntry),
         on_status: &mut dyn FnMut(&str),
-    ) -> Result<(), SimulationError> {
+    ) -> Result<Option<RoundEntry>, SimulationError> {
         let (round, seed, conditions) =
             (self.state.completed, self.setup.seed, self.setup.conditions);
         for i in self.faults.restarting_agencies(round) {
             self.agencies[i].restart(planned);
         }
         let crashed = self.faults.crashed();
-        let cohort = conditions.participation.cohort(self.agencies.len(), &crashed, round, seed);
+        let participation = conditions.participation.in_round(self.setup.job, planned.operation);
+        let cohort = participation.cohort(self.agencies.len(), &crashed, round, seed);
         if cohort.len() < self.min_survivors() {
-            return self.faults.wait(round).map_err(|text| federation_error(&text));
+            return self.faults.wait(round).map(|()| None).map_err(|text| federation_error(&text));
         }
         let attempt = self.choose_attempt(planned, cohort.len())?;
         let (kind, operation) = (attempt.kind, &attempt.operation);
@@ -200,8 +218,7 @@ impl<'a> Federation<'a> {
         }
         let needed = self.min_survivors().max(operation.min_survivors().into());
         let upload_granted = cohort.len().saturating_sub(crashing.len()) >= needed;
-        let mut dropouts =
-            [conditions.participation.dropouts(&cohort, round, seed), crashing].concat();
+        let mut dropouts = [participation.dropouts(&cohort, round, seed), crashing].concat();
         dropouts.sort_unstable();
         let survivors = without(&cohort, &dropouts);
         if survivors.len() < needed {
@@ -211,23 +228,27 @@ impl<'a> Federation<'a> {
                 self.agencies[*i].take_draws(operation);
                 self.agencies[*i].prepare_noise(Some(planned));
             }
-            return self.abort_attempt((kind, upload_granted), (&cohort, &dropouts));
+            return self.abort_attempt((kind, upload_granted), (&cohort, &dropouts)).map(|()| None);
         }
         if kind == AttemptKind::Empty {
-            let zeros = vec![0; operation.vector_len as usize];
-            return self.certify(&attempt, (&cohort, &survivors), &zeros, on_round);
+            let zeros = vec![0; operation.value_count()];
+            return self.certify(&attempt, (&cohort, &survivors), &zeros).map(Some);
         }
         let is_training = operation.operation.is_training();
+        // A strategy's `aggregate` needs each agency's own vector, so every survivor is a group of its own.
+        let aggregates = is_training && self.has_method(|strategy| strategy.aggregate);
         let groups = if is_training { conditions.groups() } else { 1 };
-        let task = |i: &usize| {
+        let groups = if aggregates { survivors.len() } else { groups };
+        let task = |(position, i): (usize, &usize)| {
             let draws = self.agencies[*i].take_draws(operation);
             let group = if is_training { conditions.group(&cohort, *i, round, seed) } else { 0 };
+            let group = if aggregates { position } else { group };
             Task { agency: *i, group, draws }
         };
         // The tasks are listed in roster order, which makes the result independent of the thread count.
-        let tasks: Vec<Task> = survivors.iter().map(task).collect();
+        let tasks: Vec<Task> = survivors.iter().enumerate().map(task).collect();
         if let Some(sum) = saved_sum {
-            return self.certify(&attempt, (&cohort, &survivors), sum, on_round);
+            return self.certify(&attempt, (&cohort, &survivors), sum).map(Some);
         }
         let is_first_round = self.round_millis.is_empty();
         let mut on_progress = |count: usize| {
@@ -245,17 +266,49 @@ impl<'a> Federation<'a> {
             operation,
             setup: self.setup,
             agencies: &self.agencies,
+            training_link: self.link.as_ref().filter(|_| self.has_method(|own| own.train)),
         };
         let (sums, client_state_updates) =
             self.workers.aggregate(&inputs, groups, &tasks, &mut on_progress)?;
         let mut group_sizes = vec![0; groups];
         tasks.iter().for_each(|task| group_sizes[task.group] += 1);
-        let sum =
-            if sums.len() == 1 { sums.concat() } else { conditions.combine(sums, &group_sizes) };
+        let sum = match self.link.as_ref().filter(|_| aggregates) {
+            Some(link) => {
+                let counts = Vec::from_iter(survivors.iter().map(|i| self.setup.declared[*i]));
+                link.aggregate(operation, sums, &counts)?
+            }
+            None => conditions.combine(sums, &group_sizes),
+        };
         for (agency, value) in client_state_updates {
             self.agencies[agency].client_state = Some(value);
         }
-        self.certify(&attempt, (&cohort, &survivors), &sum, on_round)
+        self.certify(&attempt, (&cohort, &survivors), &sum).map(Some)
+    }
+
+    /// Whether the job has a strategy with the selected method.
+    fn has_method(&self, method: fn(&StrategySpec) -> bool) -> bool {
+        self.setup.job.training.strategy.as_ref().is_some_and(method)
+    }
+
+    /// Computes the state after a round. A step that a strategy takes is stored, because no replay can repeat it.
+    fn apply_sum(
+        &mut self,
+        sum: &[i64],
+        summands: Summands,
+    ) -> Result<ModelState, SimulationError> {
+        let job = self.job.job();
+        let Some(link) = self.link.as_ref().filter(|_| self.has_method(|own| own.server_step))
+        else {
+            return job.apply(&self.state, sum, summands).map_err(|e| federation_error(&e));
+        };
+        let applied = job.apply_without_step(&self.state, sum, summands);
+        let (mut next, gradient) = applied.map_err(|e| federation_error(&e))?;
+        if let Some(gradient) = gradient {
+            next.parameters = link.take_server_step(&next.parameters, gradient)?;
+            let bytes: Vec<[u8; 4]> = next.parameters.iter().map(|v| v.to_le_bytes()).collect();
+            self.evidence.steps.insert(self.state.completed, bytes.into_flattened());
+        }
+        Ok(next)
     }
 
     /// Returns the plan of the attempt that a real aggregator would start next.
@@ -276,11 +329,9 @@ impl<'a> Federation<'a> {
         AttemptPlan { kind, operation, .. }: &AttemptPlan,
         (cohort, survivors): (&[usize], &[usize]),
         sum: &[i64],
-        on_round: &mut dyn FnMut(&RoundEntry),
-    ) -> Result<(), SimulationError> {
-        let job = self.job.job();
-        let summands = Summands { kind: *kind, survivors: survivors.len() };
-        let next = job.apply(&self.state, sum, summands).map_err(|e| federation_error(&e))?;
+    ) -> Result<RoundEntry, SimulationError> {
+        let summands = self.job.job().summands(*kind, survivors.iter().copied());
+        let next = self.apply_sum(sum, summands)?;
         if !next.is_finite() {
             let round = self.state.completed;
             let text = format!(
@@ -289,7 +340,7 @@ impl<'a> Federation<'a> {
             return Err(SimulationError::Federation(text));
         }
         let sum = operation.pack(&operation.to_lanes(sum));
-        self.state_hash = next.hash(&job.hash());
+        self.state_hash = next.hash(&self.job.job().hash());
         let names =
             |indices: &[usize]| indices.iter().map(|i| self.agencies[*i].name.clone()).collect();
         let dropped = without(cohort, survivors);
@@ -320,8 +371,7 @@ impl<'a> Federation<'a> {
         self.agencies.iter_mut().filter(up).for_each(|agency| agency.prepare_noise(next.as_ref()));
         self.round_millis.push(self.last_round_end.elapsed().as_secs_f64() * 1000.0);
         self.last_round_end = Instant::now();
-        on_round(&entry);
-        Ok(())
+        Ok(entry)
     }
 
     /// Aborts an attempt with too few survivors. `upload_granted` is whether the aggregator had permitted uploads,
@@ -363,16 +413,19 @@ impl<'a> Federation<'a> {
     fn end(mut self) -> Result<Outcome, SimulationError> {
         let job = self.job.job();
         let plan = job.plan();
-        // These reasons go into the signed job log, so their wording is fixed. The first means that the fairness
-        // verdict made the attribution rounds unnecessary, and the second means early stopping.
-        let reason = if plan.is_ended_by_fairness_verdict(&self.state) {
+        // These reasons go into the signed job log, so their wording is fixed. The second means that the fairness
+        // verdict made the attribution rounds unnecessary, and the third means early stopping.
+        let is_complete = plan.next(&self.state).is_none();
+        let reason = if !is_complete {
+            "a callback stopped the run"
+        } else if plan.is_ended_by_fairness_verdict(&self.state) {
             "the verdict on fairness left no gap to explain"
         } else if plan.stops_early(&self.state) {
             "the evaluations ended the job early"
         } else {
             "all rounds are done"
         };
-        let charged_attempts = self.job_log.end(self.state.completed, reason)?;
+        let charged_attempts = self.job_log.end(self.state.completed, is_complete, reason)?;
         tracing::debug!(target: LOG_TARGET, attempts = charged_attempts, "the job is over");
         if job.plan().personal.is_some() {
             for agency in &self.agencies {
@@ -384,8 +437,12 @@ impl<'a> Federation<'a> {
             }
         }
         self.evidence.record = self.job_log.lines;
-        let skipped_gradients = self.workers.skipped_gradients();
-        Ok(Outcome { evidence: self.evidence, round_millis: self.round_millis, skipped_gradients })
+        Ok(Outcome {
+            evidence: self.evidence,
+            round_millis: self.round_millis,
+            skipped_gradients: self.workers.skipped_gradients(),
+            oversized_updates: self.workers.oversized_updates(),
+        })
     }
 }
 

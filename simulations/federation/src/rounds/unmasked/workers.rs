@@ -6,12 +6,14 @@ use std::num::NonZeroUsize;
 
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_dp::SecretRng;
-use tributary_engine::engine::unmasked::{self, Addend, UnmaskedJob};
+use tributary_engine::engine::unmasked::{self, Addend, CustomTraining, UnmaskedJob};
 use tributary_job::{ModelState, OperationPlan};
 use tributary_secagg::Digest;
-use tributary_training::Trainer;
+use tributary_training::local::Source;
+use tributary_training::{Trainer, TrainerError};
 
 use super::super::Setup;
+use super::super::caller::Link;
 use super::super::node::derive_seed;
 use super::agency::{Agency, Draws};
 use crate::error::SimulationError;
@@ -36,6 +38,8 @@ pub struct AttemptInputs<'a> {
     pub operation: &'a OperationPlan,
     pub setup: &'a Setup<'a>,
     pub agencies: &'a [Agency],
+    /// The connection to the strategy that replaces local training, if there is one.
+    pub training_link: Option<&'a Link>,
 }
 
 /// The new client states (SCAFFOLD control variates or personalised layers) after a round, by agency index.
@@ -46,9 +50,10 @@ pub struct Workers(Vec<Worker>);
 
 struct Worker {
     trainer: Box<dyn Trainer>,
-    /// Partial sums by group.
+    /// Partial sums by group. A group to which this worker has added nothing has an empty one.
     sums: Vec<Vec<i64>>,
     skipped_gradients: usize,
+    oversized_updates: usize,
 }
 
 impl Workers {
@@ -56,14 +61,27 @@ impl Workers {
         let (spec, assets) = (setup.job, setup.data.assets());
         let model = (&spec.model, &spec.data);
         let count = trainers::concurrency(&spec.model).get().min(spec.agencies.len());
+        // A strategy trains the agencies in the order of the roster, so that its own random draws can be repeated.
+        let count =
+            if spec.training.strategy.as_ref().is_some_and(|own| own.train) { 1 } else { count };
         let trainers = (0..count).map(|_| trainers::make(setup.trainer, model, &assets));
-        let worker = |trainer| Worker { trainer, sums: Vec::new(), skipped_gradients: 0 };
+        let worker = |trainer| Worker {
+            trainer,
+            sums: Vec::new(),
+            skipped_gradients: 0,
+            oversized_updates: 0,
+        };
         trainers.map(|made| made.map(worker)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Returns the number of non-finite gradients so far.
     pub fn skipped_gradients(&self) -> usize {
         self.0.iter().map(|worker| worker.skipped_gradients).sum()
+    }
+
+    /// Returns the number of model updates so far that have exceeded the range of the encoding.
+    pub fn oversized_updates(&self) -> usize {
+        self.0.iter().map(|worker| worker.oversized_updates).sum()
     }
 
     /// Returns each group's sum and the new client states. `on_progress` receives the number of completed tasks.
@@ -77,7 +95,7 @@ impl Workers {
         let active_workers = self.0.len().min(tasks.len().max(1));
         let workers = &mut self.0[..active_workers];
         for worker in workers.iter_mut() {
-            worker.sums = vec![vec![0; inputs.operation.vector_len as usize]; groups];
+            worker.sums = vec![Vec::new(); groups];
         }
         let compute =
             |worker: &mut Worker, task: &Task| (task.agency, worker.compute(inputs, task));
@@ -107,14 +125,11 @@ impl Workers {
                 result.map_err(|text| SimulationError::Federation(format!("{name}: {text}")))?;
             client_states.extend(value.map(|value| (agency, value)));
         }
-        let mut workers = workers.iter_mut();
-        let mut total =
-            workers.next().map(|first| std::mem::take(&mut first.sums)).unwrap_or_default();
+        let mut total = vec![Vec::new(); groups];
         for worker in workers {
-            for (total, sum) in total.iter_mut().zip(&worker.sums) {
-                unmasked::add(total, sum);
-            }
+            total.iter_mut().zip(worker.sums.drain(..)).for_each(|(total, sum)| add(total, sum));
         }
+        total.iter_mut().for_each(|sum| sum.resize(inputs.operation.value_count(), 0));
         Ok((total, client_states))
     }
 }
@@ -132,14 +147,25 @@ impl Worker {
             let seed = derive_seed(setup.seed, "randomness", &agency.name, draw);
             SecretRng::danger_deterministic(seed)
         };
+        let train = inputs.training_link.map(|link| {
+            move |parameters: &[f32], records: Source<'_>| {
+                let trained =
+                    link.train(task.agency, (parameters, &inputs.state.normalisation), records);
+                trained.map_err(|error| TrainerError::Backend {
+                    trainer: "strategy",
+                    message: error.to_string(),
+                })
+            }
+        });
         let member = unmasked::Agency {
+            custom_training: train.as_ref().map(|train| train as CustomTraining<'_>),
             roster_index: task.agency,
             identity: &agency.identity,
             data: &agency.data,
             client_state: agency.client_state.as_deref(),
         };
         let randomness = (rng(task.draws.round), task.draws.noise.map(rng));
-        let Addend { mut values, non_finite, client_state } = inputs
+        let Addend { mut values, non_finite, is_clipped, client_state } = inputs
             .job
             .compute_addend(
                 inputs.operation,
@@ -150,6 +176,9 @@ impl Worker {
             )
             .map_err(|error| error.to_string())?;
         self.skipped_gradients += non_finite;
+        let requests_no_clipping = inputs.operation.low_bits.is_some()
+            && inputs.operation.clip_norm() >= setup.job.encoding_range();
+        self.oversized_updates += usize::from(is_clipped && requests_no_clipping);
         let (agency_count, round, clamp) =
             (inputs.agencies.len(), inputs.state.completed, inputs.operation.clamp());
         // Attacks apply only to training rounds.
@@ -163,8 +192,17 @@ impl Worker {
                 &mut values,
             );
         }
-        unmasked::add(&mut self.sums[task.group], &values);
+        add(&mut self.sums[task.group], values);
         Ok(client_state)
+    }
+}
+
+/// Adds a vector to a partial sum. Either may be empty, which stands for zeros.
+fn add(total: &mut Vec<i64>, values: Vec<i64>) {
+    if total.is_empty() {
+        *total = values;
+    } else {
+        unmasked::add(total, &values);
     }
 }
 

@@ -9,8 +9,9 @@
 use rand_chacha::ChaCha20Rng;
 
 use super::PartitionRule;
+use super::label_skew::{assign_by_label, deal_shards, divide_each_label};
 use super::rows::Rows;
-use crate::draws::{dirichlet, shuffle, stream, uniform};
+use crate::draws::{dirichlet, shuffle, stream};
 
 /// Marks a test row.
 pub(super) const HELD_OUT: u32 = u32::MAX;
@@ -87,6 +88,22 @@ pub(super) fn assign_rows(
             let assign = |unit: u32, agency: usize| assign(rows.unit_rows(&unit), agency);
             assign_by_label(rows, &train, (agencies, *alpha), rng, assign);
         }
+        PartitionRule::DirichletPerClass { alpha } => {
+            for (agency, units) in
+                divide_each_label(rows, &train, (agencies, *alpha), rng).iter().enumerate()
+            {
+                units.iter().for_each(|unit| assign(rows.unit_rows(unit), agency));
+            }
+        }
+        PartitionRule::Shards { per_agency } => {
+            let dealt = deal_shards(rows, &train, (agencies, *per_agency), rng).ok_or_else(|| {
+                let count = train.len();
+                format!("{count} {unit_name} to train on are too few for {agencies} agencies with {per_agency} shards each")
+            })?;
+            for (agency, units) in dealt.iter().enumerate() {
+                units.iter().for_each(|unit| assign(rows.unit_rows(unit), agency));
+            }
+        }
     }
     Ok(assignment)
 }
@@ -120,7 +137,7 @@ fn training_units(rows: &Rows, mut spare_keys: usize, test_share: f64, seed: u64
 }
 
 /// Divides the number `rows` into one count for each fraction in `shares`. Every count is at least 1.
-fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
+pub(super) fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
     let rows_to_distribute = rows.saturating_sub(shares.len());
     let (mut sum, mut previous_cumulative_rows) = (0.0, 0);
     let size = |share: &f64| {
@@ -175,60 +192,4 @@ fn assign_by_value(
         (None, false) => 0,
     };
     Ok(keys.into_iter().map(agency).collect())
-}
-
-/// Each agency draws its label proportions, then draws units accordingly while any remain. A person's label is that of
-/// their first row.
-fn assign_by_label(
-    rows: &Rows,
-    train: &[u32],
-    (agencies, alpha): (usize, f64),
-    rng: &mut ChaCha20Rng,
-    mut assign: impl FnMut(u32, usize),
-) {
-    let mut units_by_label = vec![Vec::new(); rows.key_count()];
-    for unit in train {
-        let label = rows.unit_rows(unit).first().map_or(0, |row| rows.key(*row));
-        units_by_label[label].push(*unit);
-    }
-    // A label's Dirichlet concentration is `alpha` times that label's share of the training units.
-    let parameter = |label_units: &Vec<u32>| alpha * label_units.len() as f64 / train.len() as f64;
-    let parameters: Vec<f64> = units_by_label.iter().map(parameter).collect();
-    let equal = vec![1.0 / agencies as f64; agencies];
-    for (agency, size) in sizes(&equal, train.len()).into_iter().enumerate() {
-        let shares = dirichlet(&parameters, rng);
-        let mut sums = cumulative_weights(&shares, &units_by_label);
-        let mut assigned = 0;
-        while assigned < size {
-            let draw = uniform(rng) * sums.last().copied().unwrap_or_default();
-            let key = sums.partition_point(|sum| *sum <= draw);
-            match units_by_label.get_mut(key).and_then(Vec::pop) {
-                Some(unit) => {
-                    assign(unit, agency);
-                    assigned += 1;
-                }
-                // No unit with the drawn label remains, so recompute the weights without that label.
-                None => sums = cumulative_weights(&shares, &units_by_label),
-            }
-        }
-    }
-}
-
-/// Returns the cumulative shares of the labels that have units left. If no label with a positive share has units left,
-/// the other labels are weighted by their remaining units.
-fn cumulative_weights(shares: &[f64], units_by_label: &[Vec<u32>]) -> Vec<f64> {
-    let cumulative_sum = |weight: &dyn Fn(usize, &Vec<u32>) -> f64| {
-        let mut sum = 0.0;
-        let add = |(at, label_units): (usize, &Vec<u32>)| {
-            sum += weight(at, label_units);
-            sum
-        };
-        units_by_label.iter().enumerate().map(add).collect::<Vec<f64>>()
-    };
-    let cumulative_shares =
-        cumulative_sum(&|at, label_units| if label_units.is_empty() { 0.0 } else { shares[at] });
-    if cumulative_shares.last().is_some_and(|sum| *sum > 0.0) {
-        return cumulative_shares;
-    }
-    cumulative_sum(&|_, label_units| label_units.len() as f64)
 }

@@ -6,6 +6,7 @@
 
 mod assignment;
 mod hold_out;
+mod label_skew;
 mod rows;
 pub mod site_names;
 mod writing;
@@ -21,6 +22,7 @@ use tributary_value::matching::{ValueIndex, is_missing};
 
 use crate::error::SimulationError;
 use crate::tables::data::DataDir;
+use crate::tables::label::find_label;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::{NumberColumns, TableFile, TableFormat};
 use assignment::{HELD_OUT, assign_rows};
@@ -32,6 +34,9 @@ pub(crate) use writing::write_plain;
 
 /// Default fraction of the records that is held out.
 const DEFAULT_TEST_SHARE: f64 = 0.2;
+
+/// Default number of shards per agency, as in McMahan et al. 2017.
+const DEFAULT_SHARDS: usize = 2;
 
 /// A table and the rule for assigning its rows.
 #[derive(Debug, Clone, PartialEq)]
@@ -77,6 +82,19 @@ pub enum PartitionRule {
         /// Concentration. Smaller values make agencies differ more.
         alpha: f64,
     },
+    /// Label skew as Flower, NVIDIA FLARE and pfl-research define `alpha`: the records of each class are divided among the
+    /// agencies in shares drawn from `Dir(alpha, ..., alpha)` (Yurochkin et al. 2019, "Bayesian nonparametric federated
+    /// learning of neural networks", section 4), so the agencies' sizes differ too.
+    DirichletPerClass {
+        /// Concentration. Smaller values make agencies differ more.
+        alpha: f64,
+    },
+    /// Records are sorted by label and cut into equal shards, of which each agency gets a few at random (McMahan et al.
+    /// 2017, "Communication-efficient learning of deep networks from decentralized data", section 3).
+    Shards {
+        /// Number of shards that each agency gets.
+        per_agency: usize,
+    },
     /// All records with the same value in a column go to the same agency. Agencies get several values if there are more
     /// values than agencies. Records whose value matches an agency's name go to that agency.
     Column {
@@ -103,6 +121,7 @@ pub struct PartitionSection {
     #[serde(default)]
     by: RuleName,
     alpha: Option<f64>,
+    shards: Option<usize>,
     column: Option<String>,
     keep_together: Option<String>,
     #[serde(default)]
@@ -110,11 +129,13 @@ pub struct PartitionSection {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 enum RuleName {
     #[default]
     Iid,
     Dirichlet,
+    DirichletPerClass,
+    Shards,
     Column,
     Quantity,
 }
@@ -199,15 +220,21 @@ impl PartitionSection {
                 "partition.alpha: must be between 0.001 and 1,000,000; smaller values make agencies differ more",
             )
         };
-        let labelled = job.data.has_single_label();
         let by = match self.by {
             RuleName::Iid => PartitionRule::Iid,
-            RuleName::Dirichlet if !labelled => {
+            RuleName::Dirichlet | RuleName::DirichletPerClass | RuleName::Shards
+                if find_label(job).is_none() =>
+            {
                 return Err(
-                    "partition.by: \"dirichlet\" splits by labels, and the job has none or several targets".into()
+                    "partition.by: this rule splits by labels, and the job has none or several targets".into()
                 );
             }
             RuleName::Dirichlet => PartitionRule::Dirichlet { alpha: alpha()? },
+            RuleName::DirichletPerClass => PartitionRule::DirichletPerClass { alpha: alpha()? },
+            RuleName::Shards => match self.shards.unwrap_or(DEFAULT_SHARDS) {
+                0 => return Err("partition.shards: each agency needs at least 1".into()),
+                per_agency => PartitionRule::Shards { per_agency },
+            },
             RuleName::Quantity => PartitionRule::Quantity { alpha: alpha()? },
             RuleName::Column => PartitionRule::Column {
                 column: self
@@ -216,10 +243,13 @@ impl PartitionSection {
                     .ok_or("partition.column: specify the column to split by")?,
             },
         };
-        if self.alpha.is_some() && matches!(self.by, RuleName::Iid | RuleName::Column) {
-            return Err(
-                "partition.alpha: only \"dirichlet\" and \"quantity\" use this setting".into()
-            );
+        if self.alpha.is_some()
+            && matches!(self.by, RuleName::Iid | RuleName::Column | RuleName::Shards)
+        {
+            return Err("partition.alpha: only \"dirichlet\", \"dirichlet-per-class\" and \"quantity\" use this setting".into());
+        }
+        if self.shards.is_some() && self.by != RuleName::Shards {
+            return Err("partition.shards: needs by = \"shards\"".into());
         }
         if self.column.is_some() && self.by != RuleName::Column {
             return Err("partition.column: needs by = \"column\"".into());
@@ -270,6 +300,7 @@ impl Partition {
                 "values of {column:?} that differ from the name of their assigned agency: {assignments}"
             ));
         }
+        self.convention_note(job).into_iter().for_each(&mut *on_note);
         let mut reader = TextTable::open_for_copy(&table)?;
         let paths = agencies.iter().map(|agency| root.train(agency));
         let mut train_writer = TableWriter::new(paths.collect(), reader.names())?;
@@ -326,6 +357,12 @@ impl Partition {
             PartitionRule::Dirichlet { alpha } => {
                 format!("by labels, Dirichlet with alpha {alpha}")
             }
+            PartitionRule::DirichletPerClass { alpha } => {
+                format!("by labels, Dirichlet with alpha {alpha} for each class")
+            }
+            PartitionRule::Shards { per_agency } => {
+                format!("sorted by label, with {per_agency} shards for each agency")
+            }
             PartitionRule::Column { column } => format!("by column {column:?}"),
             PartitionRule::Quantity { alpha } => {
                 format!("with unequal sizes, Dirichlet with alpha {alpha}")
@@ -333,6 +370,18 @@ impl Partition {
         };
         let table = self.table.file_name().unwrap_or_default().to_string_lossy();
         format!("partition: {table} {rule}")
+    }
+
+    /// For the rule `dirichlet`, states the value that other frameworks would give its `alpha`.
+    pub fn convention_note(&self, job: &JobSpec) -> Option<String> {
+        let PartitionRule::Dirichlet { alpha } = self.by else { return None };
+        // A numeric label is split into its deciles.
+        let classes = find_label(job)?.class_count().unwrap_or(10);
+        let equivalent: f64 = format!("{:.2e}", alpha / classes as f64).parse().ok()?;
+        Some(format!(
+            "the partition \"dirichlet\" divides alpha {alpha} among {classes} classes, which is about alpha {equivalent} per \
+             class in Flower, NVIDIA FLARE and pfl-research; \"dirichlet-per-class\" follows their convention"
+        ))
     }
 
     /// Looks for an error in the source tables. Call this when the partitioned files fail to load, so that the error
@@ -375,16 +424,22 @@ impl Partition {
         [&self.table].into_iter().chain(test).cloned().collect()
     }
 
-    /// Reads each row's person and partition key. The key is the row's class under `Dirichlet`, its value in the chosen
+    /// Reads each row's person and partition key. The key is the row's class under the rules that split by labels, its value in the chosen
     /// column under `Column`, and empty otherwise.
     fn read_row_keys(&self, job: &JobSpec, table: &TableFile) -> Result<Rows, SimulationError> {
         let (column, classes) = match &self.by {
             PartitionRule::Iid | PartitionRule::Quantity { .. } => (None, Vec::new()),
-            PartitionRule::Column { column } => (Some(column.as_str()), Vec::new()),
-            PartitionRule::Dirichlet { .. } => (None, table.classes(&job.data.label)?),
+            PartitionRule::Column { column } => (Some(column.clone()), Vec::new()),
+            _ => match find_label(job).as_deref() {
+                Some(label) if job.data.has_single_label() || label.is_number() => {
+                    (None, table.classes(label)?)
+                }
+                // A network's target may be missing or have an ignored value, which is then a key like the classes.
+                label => (label.map(|label| label.column.clone()), Vec::new()),
+            },
         };
         let person = self.keep_together.as_deref();
-        let columns: Vec<&str> = column.into_iter().chain(person).collect();
+        let columns: Vec<&str> = column.as_deref().into_iter().chain(person).collect();
         let (mut reader, mut rows) = (TextTable::open_columns(table, &columns)?, Rows::default());
         let (mut classes, mut scratch) = (classes.into_iter().peekable(), Vec::new());
         let person_index = usize::from(column.is_some());

@@ -1,0 +1,198 @@
+"""From the arguments of ``fit`` or ``sweep`` to the files of a simulation: its tables, its job and its scenario."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from . import _network_data, _settings, _training
+from ._arrays import _is_dataset
+from ._cards import card_path
+from ._experiment import partitions
+from ._frames import cell_text, is_missing, write_csv
+from ._given import Given
+from ._networks import Program
+from ._scenario import GIVEN
+from .run import check_options
+
+#: The arguments that name a column with a role, or give its values.
+ROLES = ("target", "duration", "site", "person", "exposure")
+#: The arguments that say which part of a file to read.
+FILE_PARTS = ("sheet", "member", "layout", "lines_above", "positions", "pattern", "picture")
+FORMATS = ("delimiter", "decimal", "encoding", "skip_rows", *FILE_PARTS, "date", "first_year")
+#: The arguments that list columns.
+CHOICES = ("keep", "ignore", "category", "number", "text", "multilabel")
+#: The other arguments of a draft.
+OTHERS = (
+    *("table", "test", "model", "codes", "family", "hours", "kind", "positive", "event", "keep_all", "missing", "timezone"),
+    *("class_weight", "seed", "random_state", "settings"),
+)
+#: The arguments that the callers use themselves.
+CALLERS_OWN = ("epsilon", "strategy", "callbacks", "out", "progress")
+
+
+class Draft:
+    """The checked arguments of one call. Nothing is read or written before ``write``."""
+
+    def __init__(
+        self, arguments: Mapping[str, Any], caller: Callable[..., Any], command: str, implies_network: bool, also_known: Iterable[str] = ()
+    ) -> None:
+        """``arguments`` are those of ``fit``, and may include options of ``command``, which will run the job.
+
+        ``implies_network`` says that the training needs gradients, so that the default model is a perceptron.
+        """
+        rest = {name: value for name, value in arguments.items() if name not in CALLERS_OWN}
+        self._roles, self._formats, self._choices, own = (
+            {name: rest.pop(name, None) for name in names} for names in (ROLES, FORMATS, CHOICES, OTHERS)
+        )
+        self._own, has_module = own, own["model"] is not None
+        if own["seed"] is not None and own["random_state"] is not None:
+            raise TypeError("seed and random_state are the same setting: give one of them")
+        if has_module and any(each is not None for each in (self._choices["text"], own["codes"], self._choices["multilabel"])):
+            raise TypeError("text, codes and multilabel are for the built-in models: leave out either them or model")
+        self._program = Program.take(own["model"], None, rest) if has_module else None
+        self._bounds = rest.pop("bounds", None) if has_module else None
+        self._encoder = rest.pop("base", None) if self._choices["text"] is not None else None
+        #: The settings that the arguments stand for, and the options of the command.
+        self.changes, self.options = _settings.split(rest, own["settings"])
+        check_options(command, {name: value for name, value in self.options.items() if name != "cluster"}, caller, also_known)
+        if has_module and command == "run":
+            self.options = {"no_comparisons": True, **self.options}
+        if implies_network and own["family"] == "trees":
+            raise ValueError('trees are grown by boosting, so they take neither an algorithm nor a strategy: use family="mlp" or model=')
+        wants_perceptron = implies_network or self.changes.get("model.hidden") is not None
+        if own["family"] is None and not has_module and self._roles["duration"] is None and wants_perceptron:
+            own["family"] = "mlp"
+        self._agencies = self._read_partitions()
+        if self._roles["target"] is None and not has_module:
+            raise TypeError("fit needs a target, unless model is a self-supervised network")
+        if own["test"] is not None and self.changes.get("partition.test_share") is not None:
+            raise TypeError("test is a separate test set, and test_share holds out a part of the table: give one of them")
+        #: Whether the data say which agency has each record.
+        self.has_sites = self._roles["site"] is not None
+
+    def write(self, out: Path, epsilon: Any, changes: Mapping[str, Any]) -> tuple[Given, Program | None, tuple[dict[str, Any], ...]]:
+        """Writes the files into the results folder, with these settings, and shows the decisions about the table.
+
+        Returns the table, the network's program if there is one, and those decisions.
+        """
+        own, formats, folder = self._own, self._formats, out / GIVEN
+        table, network, test = own["table"], None, None
+        if self._program:
+            table, network, test = self._write_network(self._program, folder)
+        given = Given(table, self._roles)
+        if given.columns and (formats["delimiter"] or formats["encoding"]):
+            raise TypeError("delimiter and encoding describe a file, and this table is in memory: leave them out")
+        if given.columns and any(formats[name] is not None for name in FILE_PARTS):
+            raise TypeError(f"{', '.join(FILE_PARTS)} describe a file, and this table is in memory: leave them out")
+        if own["test"] is not None and not self._program:
+            test = _write_test(own["test"], given, folder / "test.csv", formats["encoding"])
+        settings = {
+            **_settings.for_seed(own["random_state"] if own["seed"] is None else own["seed"]),
+            **_weights(given, own["class_weight"]),
+            **({"partition.test": str(test.absolute())} if test else {}),
+            # The draft would merge small sites, but every partition is an agency.
+            **({"agencies": self._agencies} if self._agencies else {}),
+            **changes,
+        }
+        options = {
+            **given.roles,
+            **given.column_options(self._choices, infers_kind=own["kind"] is None and self._roles["exposure"] is None),
+            **{name: given.label_text(own[name]) for name in ("positive", "event")},
+            **{name: own[name] for name in ("kind", "family", "keep_all", "timezone", "hours")},
+            **formats,
+            "target": given.targets,
+            "codes": _training.codes_file(own["codes"], folder),
+            "missing": own["missing"] if isinstance(own["missing"], Mapping) else _texts(own["missing"]),
+            "network": network,
+            "base": None if self._encoder is None else os.path.expanduser(self._encoder),
+        }
+        file = given.file(folder / "table.csv", formats["encoding"], formats["skip_rows"], formats["pattern"])
+        decisions = _training.draft(file, folder, epsilon, options, settings)
+        if self._agencies:
+            decisions = [each for each in decisions if each["column"] != given.roles["site"]]
+        return given, self._program, _training.show_decisions(decisions)
+
+    def _read_partitions(self) -> list[str] | None:
+        """Separates a test set from the table and joins its partitions. Returns the partitions' agencies, if it has any."""
+        own, roles = self._own, self._roles
+        own["table"], own["test"] = partitions.split_test(own["table"], own["test"])
+        if partitions.is_pair(own["table"]) and roles["target"] is None:
+            own["table"], roles["target"] = own["table"]
+        pooled = partitions.pool(own["table"], roles["target"], for_network=self._program is not None)
+        if pooled is None:
+            return None
+        if roles["site"] is not None:
+            raise TypeError("the partitions already say which agency has each record: leave out site")
+        own["table"], roles["target"], roles["site"] = pooled.table, pooled.target, pooled.sites
+        return pooled.agencies
+
+    def _write_network(self, program: Program, folder: Path) -> tuple[Path, Path, Path | None]:
+        """Returns the files of the records, of the network and of the test records. The target leaves the roles."""
+        data, test, roles, formats = self._own["table"], self._own["test"], self._roles, self._formats
+        is_bare = _network_data.is_bare_array(data)
+        data = _network_data.name_roles(data, roles)
+        target = roles.pop("target")
+        program.targets = [target] if isinstance(target, str) else list(target or ())
+        if is_bare:
+            program.expect_bare_array()
+        table, columns = _network_data.as_file(data, folder / "table.parquet", self._bounds, formats, program.fill_values)
+        if _texts(self._own["missing"]) and any(column.shape for column in columns.values()):
+            raise TypeError("missing does not apply to arrays: replace their fill values by NaN, or list them in the file's card")
+        if _is_dataset(data) and [*columns] == ["x", "y"] and not program.inputs:
+            # A dataset of pairs holds inputs and targets.
+            program.targets = program.targets or ["y"]
+        columns = {name: column for name, column in columns.items() if name not in roles.values()}
+        network = program.write(columns, folder / "network.toml", is_ordered=not isinstance(data, (str, os.PathLike)))
+        if test is None:
+            return table, network, None
+        if isinstance(test, (str, os.PathLike)) and os.path.isdir(test) and "picture" in columns:
+            # Held-out pictures are read in the size of the others.
+            return table, network, Path(test)
+        if partitions.is_pair(test):
+            test = {**_network_data.name_roles(test[0], {}), _only_target(program.targets): test[1]}
+        return table, network, _network_data.as_file(_network_data.name_roles(test, {}), folder / "test.parquet", None, formats, program.fill_values)[0]
+
+
+def _write_test(test: Any, training: Given, path: Path, encoding: str | None) -> Path:
+    """Returns the file of a built-in model's test set, whose columns have the names of the training table's."""
+    if not partitions.is_pair(test):
+        given = Given(test, {})
+        columns = given.columns
+    else:
+        given = Given(test[0], {"target": test[1]})
+        name = _only_target(training.targets)
+        columns = [replace(column, name=name) if column is given.labels else column for column in given.columns]
+    if not columns:
+        return given.file(path, encoding)
+    if absent := [name for name in training.targets if name not in (column.name for column in columns)]:
+        raise ValueError(f"test has no column {absent[0]!r}: add the target, or pass the pair test=(inputs, targets)")
+    # Without a card of its own, the test set is read like the training table.
+    card_path(path).unlink(missing_ok=True)
+    return write_csv(path, columns)
+
+
+def _only_target(targets: list[str]) -> str:
+    if len(targets) != 1:
+        raise TypeError(f"test=(inputs, targets) needs one target, and the model has {len(targets)}: pass one table with all columns")
+    return targets[0]
+
+
+def _texts(values: Any) -> list[str]:
+    """One value or several, as texts."""
+    is_one = isinstance(values, (str, bytes)) or not hasattr(values, "__iter__")
+    return [cell_text(value) for value in ([values] if is_one else values) if not is_missing(value)]
+
+
+def _weights(given: Given, class_weight: Mapping[Any, float] | str | None) -> dict[str, Any]:
+    """The setting for class weights, if there are any."""
+    if class_weight is None:
+        return {}
+    if isinstance(class_weight, Mapping):
+        return {_training.CLASS_WEIGHTS: {given.label_text(label): weight for label, weight in class_weight.items()}}
+    if class_weight != "balanced" or given.labels is None:
+        raise ValueError('class_weight must be a dictionary of weights by label or, for a table in memory, "balanced"')
+    return {_training.CLASS_WEIGHTS: _training.balanced_weights(given.labels.values)}

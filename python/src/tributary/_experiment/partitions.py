@@ -1,0 +1,162 @@
+"""Data that are already divided into training and test sets, or among agencies.
+
+The partitions are joined into one table with each record's agency beside it. No library is imported for the sake of
+recognising its objects.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from .._arrays import _columns, _dataset_batches, _is_dataset
+from .._frames import library_of
+
+#: The most characters of a partition's key that its agency's name keeps.
+MAX_NAME_LENGTH = 32
+
+
+@dataclass(frozen=True)
+class Pooled:
+    """The records of all partitions, in their order."""
+
+    table: Any
+    #: The target's values, if the partitions were pairs of inputs and targets.
+    target: Any
+    #: The name of each partition's agency.
+    agencies: list[str]
+    #: The agency of each record.
+    sites: list[str]
+
+
+def split_test(table: Any, test: Any) -> tuple[Any, Any]:
+    """Returns the training and the test data, which a ``DatasetDict`` of Hugging Face holds together."""
+    if not (isinstance(table, Mapping) and "train" in table and all(map(_is_partition, table.values()))):
+        return table, test
+    if test is None and "test" not in table and len(table) > 1:
+        raise ValueError(f'the data have the splits {[*table]}: pass the split "train" as the table, and another as test=')
+    return table["train"], table.get("test") if test is None else test
+
+
+def is_pair(data: Any) -> bool:
+    """Whether the data are a tuple of inputs and their targets."""
+    return isinstance(data, tuple) and len(data) == 2 and (getattr(data[0], "ndim", 0) >= 2 or _is_frame(data[0]))
+
+
+def pool(data: Any, target: Any, for_network: bool) -> Pooled | None:
+    """Joins partitioned data. Returns ``None`` for one table."""
+    partitions = _find_partitions(data)
+    if partitions is None:
+        return None
+    if len(partitions) < 3:
+        raise ValueError(f"the data have {len(partitions)} partitions, but a federation needs at least 3 agencies")
+    tables, targets = list(partitions.values()), None
+    if any(map(is_pair, tables)):
+        if target is not None or not all(map(is_pair, tables)):
+            raise ValueError("with partitions that are pairs (inputs, targets), all must be such pairs, and target is left out")
+        for name, (inputs, values) in partitions.items():
+            if len(inputs) != len(values):
+                raise ValueError(f"partition {name} has {len(inputs)} inputs and {len(values)} targets")
+        tables, targets = [inputs for inputs, _ in tables], _join([values for _, values in tables])
+    tables = [_in_memory(table, for_network) for table in tables]
+    sizes = [len(next(iter(table.values()), ())) if isinstance(table, Mapping) else len(table) for table in tables]
+    for name, table, size in zip(partitions, tables, sizes):
+        if not size:
+            raise ValueError(f"partition {name} has no records: leave it out")
+        if _column_names(table) != _column_names(tables[0]):
+            own, first = sorted(_column_names(table)), sorted(_column_names(tables[0]))
+            raise ValueError(f"partition {name} has the columns {own}, but the first has {first}: give all the same columns")
+        if isinstance(table, Mapping) and any(len(values) != size for values in table.values()):
+            raise ValueError(f"the columns of partition {name} differ in length")
+    if targets is None and target is None and _is_dataset(next(iter(partitions.values()))) and [*tables[0]] == ["x", "y"]:
+        # As for one dataset of PyTorch, a pair holds an input and a target.
+        targets = "y"
+    agencies = _name_agencies(list(partitions))
+    sites = [agency for agency, size in zip(agencies, sizes) for _ in range(size)]
+    return Pooled(_join(tables), target if targets is None else targets, agencies, sites)
+
+
+def _find_partitions(data: Any) -> dict[Any, Any] | None:
+    """Returns each agency's data by its key or position."""
+    if hasattr(data, "partitioners") and hasattr(data, "load_partition"):
+        # A `FederatedDataset` of Flower Datasets.
+        splits = data.partitioners
+        if "train" not in splits and len(splits) > 1:
+            raise ValueError(f"the dataset partitions the splits {[*splits]}: pass a list of the partitions to train on")
+        split = "train" if "train" in splits else next(iter(splits))
+        return {at: data.load_partition(at, split) for at in range(splits[split].num_partitions)}
+    if hasattr(data, "num_partitions") and hasattr(data, "load_partition"):
+        # One of its partitioners.
+        return {at: data.load_partition(at) for at in range(data.num_partitions)}
+    if not isinstance(data, (Mapping, list, tuple)) or not data:
+        return None
+    entries = data.values() if isinstance(data, Mapping) else data
+    if not all(map(_is_partition, entries)):
+        return None
+    return dict(data) if isinstance(data, Mapping) else dict(enumerate(data))
+
+
+def _is_partition(data: Any) -> bool:
+    """Whether an entry of a list or dictionary is a table, as against a row or a column."""
+    if isinstance(data, Mapping):
+        lengths = {len(each) if getattr(each, "ndim", isinstance(each, list)) else None for each in data.values()}
+        # A record's arrays may be equally long by chance, but those of a table include one with a value for each record.
+        return len(lengths) == 1 and None not in lengths and len(data) > 1
+    return is_pair(data) or _is_dataset(data) or (_is_frame(data) and len(data.columns) > 1)
+
+
+def _is_frame(data: Any) -> bool:
+    return library_of(data) in ("pandas", "polars", "pyarrow") and hasattr(data, "columns")
+
+
+def _in_memory(table: Any, for_network: bool) -> Any:
+    """Returns a partition as an array, a frame or a dictionary of columns. A network's export needs one of the outer two."""
+    if _is_dataset(table):
+        batches = list(_dataset_batches(table, None))
+        return {name: _join([batch[name] for batch in batches]) for name in (batches[0] if batches else ())}
+    return _columns(table) if for_network and _is_frame(table) else table
+
+
+def _column_names(table: Any) -> set[str]:
+    names = table if isinstance(table, Mapping) else getattr(table, "column_names", None) or getattr(table, "columns", ())
+    return set(map(str, names))
+
+
+def _join(parts: Sequence[Any]) -> Any:
+    """Concatenates tables or columns of one kind."""
+    first, library = parts[0], library_of(parts[0])
+    if isinstance(first, Mapping):
+        return {name: _join([part[name] for part in parts]) for name in first}
+    if any(library_of(part) != library for part in parts) and _is_frame(first):
+        raise TypeError("the partitions are tables of different libraries: convert all to one")
+    if library == "pandas":
+        import pandas
+
+        # An index with a name counts as a column.
+        return pandas.concat(parts, ignore_index=None in first.index.names)
+    if library == "polars":
+        import polars
+
+        return polars.concat(parts, how="diagonal_relaxed" if _is_frame(first) else "vertical")
+    if library == "pyarrow" and _is_frame(first):
+        import pyarrow
+
+        return pyarrow.concat_tables(parts, promote_options="permissive")
+    if all(hasattr(part, "ndim") for part in parts):
+        import numpy
+
+        arrays = [part.detach().cpu().numpy() if hasattr(part, "detach") else part for part in parts]
+        return (numpy.ma if any(map(numpy.ma.is_masked, arrays)) else numpy).concatenate(arrays)
+    return list(itertools.chain.from_iterable(parts))
+
+
+def _name_agencies(keys: Sequence[Any]) -> list[str]:
+    """Returns a valid name for each partition: its key in lower case if that is possible for all, and otherwise its position."""
+    names = [re.sub(r"[^a-z0-9]+", "-", str(key).lower()).strip("-")[:MAX_NAME_LENGTH].strip("-") for key in keys]
+    if len(set(names)) == len(names) and all(name[:1].isalpha() and name != "test" for name in names):
+        return names
+    digits = max(3, len(str(len(keys))))
+    return [f"a{number:0{digits}}" for number in range(1, len(keys) + 1)]

@@ -1,0 +1,55 @@
+"""The accuracy of a module whose target is a class label, as a metric that a job's graph can compute."""
+
+from __future__ import annotations
+
+import functools
+from typing import Any
+
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+
+from .objective import Objective, Score, prediction_of
+from .state import unchanged
+
+
+def find_accuracy(objective: Objective, loss: Any, low: float, high: float) -> Score | None:
+    """Returns the accuracy, if the objective's only target is a class label that lies between ``low`` and ``high``.
+
+    ``loss`` is the user's own, or ``None``. It tells whether a single output is a logit or a probability.
+    """
+    *_, target = objective.columns.values()
+    if len(objective.columns) != objective.input_count + 1 or target.numel() != 1:
+        return None
+    with unchanged(objective.module), torch.no_grad():
+        objective.module.eval()
+        outputs = prediction_of(objective.call(list(objective.columns.values())), objective.prediction).numel()
+    if outputs > 1:
+        is_class = not target.is_floating_point() and high >= 1
+        # Classes beyond the outputs, like negative ones, can only be an ignored index.
+        is_ignored = getattr(loss, "ignore_index", None) == high
+        has_ignored = low < 0 or is_ignored
+        return functools.partial(_class_accuracy, has_ignored=has_ignored) if is_class and (outputs > high or is_ignored) else None
+    if (low, high) != (0, 1):
+        return None
+    if isinstance(loss, nn.BCELoss) or loss is functional.binary_cross_entropy:
+        return functools.partial(_binary_accuracy, threshold=0.5)
+    has_logit = isinstance(loss, nn.BCEWithLogitsLoss) or loss is functional.binary_cross_entropy_with_logits
+    if has_logit or (loss is None and not target.is_floating_point()):
+        return functools.partial(_binary_accuracy, threshold=0.0)
+    return None
+
+
+def _class_accuracy(output: Tensor, target: Tensor, *, has_ignored: bool) -> Tensor:
+    """Like ``output.argmax(1) == target``, for which a graph has no step. Of equal scores, the first class wins."""
+    scores, label = output.reshape(output.shape[0], -1), target.reshape(-1).float()
+    count = scores.shape[1]
+    is_best = (scores >= scores.amax(1, keepdim=True)).float()
+    first_best = count - (is_best * (count - torch.arange(count, dtype=torch.float32))).amax(1)
+    is_correct = (first_best == label).float()
+    # NaN leaves a record out of the mean.
+    return is_correct / ((label >= 0).float() * (label < count).float()) if has_ignored else is_correct
+
+
+def _binary_accuracy(output: Tensor, target: Tensor, *, threshold: float) -> Tensor:
+    return ((output.reshape(-1) > threshold).float() == (target.reshape(-1).float() > 0.5).float()).float()
