@@ -4,7 +4,7 @@
 
 PROGRAMS is the folder of `simulate` and, for all but the perceptron, `tributary-trainer`, as `cargo build --release`
 leaves them. All systems train the same model on the same tables, by the same steps, in turn. Needs Python 3.9 alone;
-the peers need 3.11 and Linux.
+the peers need 3.11 and Linux, and `--systems server-step` needs NumPy.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ from simulations.cells import CELLS, Cell
 
 OUT = Path(__file__).resolve().parents[1] / "target/bench/simulations"
 OURS = "tributary"
+SERVER_STEP = "server-step"
 TITLES = {
     OURS: "Tributary",
+    SERVER_STEP: "Tributary, with a server step in Python",
     "pfl": "pfl-research",
     "pfl-cores": "pfl-research, a process for each core",
     "flower": "Flower",
@@ -52,9 +54,10 @@ def measure(options: argparse.Namespace, cell: Cell, system: str, repeat: int) -
     """Runs one system once."""
     data = options.out / cell.data
     log = options.out / "logs" / f"{cell.name}-{system}-{repeat}.log"
-    if system == OURS:
+    if system in (OURS, SERVER_STEP):
         scenario = ours.write_scenario(cell, options.rounds, repeat, data, options.out / "scenarios" / cell.name)
-        return ours.run(options.programs / "simulate", scenario, log)
+        run = ours.run if system == OURS else ours.run_with_server_step
+        return run(options.programs / "simulate", scenario, log)
     return peers.run(system, options.peers, cell, options.rounds, repeat, data, log)
 
 
@@ -84,7 +87,7 @@ def measure_all(options: argparse.Namespace) -> Results:
 def check_sizes(cells: list[Cell], results: Results) -> None:
     """Refuses to compare different models."""
     for cell in cells:
-        found = {run["parameters"] for (name, _), runs in results.items() if name == cell.name for run in runs}
+        found = {run["parameters"] for (name, _), runs in results.items() if name == cell.name for run in runs} - {None}
         if len(found) > 1:
             raise children.Failed(f"{cell.name}: the systems train models of different sizes, {sorted(found)}")
 
@@ -136,12 +139,12 @@ def arguments() -> argparse.Namespace:
     add("--repeats", type=int, default=3, help="runs of each system, in turn")
     add("--out", type=folder, default=OUT, help="for results.jsonl, tables and logs (target/bench/simulations)")
     options = parser.parse_args()
-    options.systems = options.systems or (list(TITLES) if options.peers else [OURS])
+    options.systems = options.systems or ([OURS, *peers.SYSTEMS] if options.peers else [OURS])
     options.cells = [CELLS[name] for name in options.cells]
     if not os.access(options.programs / "simulate", os.X_OK):
         parser.error(f"{options.programs} has no program simulate")
-    if not options.peers and options.systems != [OURS]:
-        parser.error("other systems than tributary need --peers")
+    if not options.peers and not {*options.systems} <= {OURS, SERVER_STEP}:
+        parser.error(f"other systems than {OURS} and {SERVER_STEP} need --peers")
     if options.rounds < 2 or options.repeats < 1:
         parser.error("at least two rounds and one run")
     return options

@@ -6,6 +6,7 @@ import csv
 import hashlib
 import json
 import shutil
+import sys
 from pathlib import Path
 from typing import Any, Iterable
 
@@ -159,3 +160,14 @@ def run(simulate: Path, scenario: Path, log: Path) -> dict[str, Any]:
         "parameters": summary["parameters"],
         "versions": {"tributary": summary["software_version"]},
     }
+
+
+def run_with_server_step(simulate: Path, scenario: Path, log: Path) -> dict[str, Any]:
+    """Runs a scenario with a server step in Python. A sweep does not report the model's size."""
+    out = scenario.parent / "server-step"
+    shutil.rmtree(out, ignore_errors=True)
+    script = Path(__file__).with_name("server_step.py")
+    environment = {"TRIBUTARY_SIMULATE": str(simulate), "PYTHONPATH": str(script.resolve().parents[2] / "python/src")}
+    children.run([sys.executable, script, scenario, out], log, environment)
+    result = json.loads((out / "results.jsonl").read_text())
+    return {"round_s": result["round_millis"] / 1000, "accuracy": result["accuracy"], "parameters": None}

@@ -255,6 +255,14 @@ fn simulated_rounds_are_compared_with_flower_and_pfl() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn a_server_step_in_python_is_timed() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let line = "simulations.py PROGRAMS --systems server-step --cells mlp-10 --rounds 2 --repeats 1 --out out";
+    scripts.run(line, "with a server step in Python");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn secure_aggregation_of_flower_is_timed() {
     let scripts = Scripts::with_requirements("secagg/requirements.txt", "venv");
     for line in ["secagg/flower_node.py 1000 2 1", "secagg/flower_round.py 1000 1 1"] {

@@ -13,6 +13,12 @@ fn run(scripts: &[&str]) {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn named_algorithms_match_pytorch_and_flower() {
+    run(&["experiments/test_algorithms.py"]);
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn custom_model_guide_produces_a_learning_curve() {
     run(&["test_own_model.py"]);
 }

@@ -32,7 +32,7 @@ const SIMULATION_TRUST: &str =
 /// The further assumption of [`Simulation::Strategy`]. The wording must not change.
 const STRATEGY_TRUST: &str = "the strategy: its methods exchange nothing except through their arguments and return \
     values; each agency and the server have a separate copy of the object, but nothing stops the copies from sharing \
-    class attributes, global variables or files";
+    class attributes, closures, global variables or files";
 
 /// The entry in `cryptography`. "none" means no cryptographic assumptions. The wording must not change.
 const NO_MASKS: &str = "this simulation: none, because vectors were summed without masks";

@@ -227,9 +227,9 @@ impl Manifest {
             .is_some_and(|rest| rest.len() == 64 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
     }
 
-    /// Returns the key that seeds rotations and rounds without noise in place of the job's hash, if the job is a
-    /// simulation of version 15 or later with a base model. Such a job's hash covers the path of the base, which must
-    /// not affect the model.
+    /// Returns the key that seeds rotations and rounds without noise in place of the job's hash, for two kinds of
+    /// simulation. One has a base model and version 15 or later: its hash covers the path of the base, which must not
+    /// affect the model. The other has `training.exact_mean`: algorithms are compared on the same minibatches.
     ///
     /// The key depends only on the simulation's seed, from which the simulated aggregator's key is derived. It binds
     /// neither the job nor the model's state, which is safe only because real nodes refuse simulated manifests.
@@ -237,9 +237,9 @@ impl Manifest {
     pub fn simulation_key(&self) -> Option<Digest> {
         let model = &self.spec.model;
         let has_base = model.base_files().is_some() || model.base_sha256().is_some();
-        let applies = self.is_simulated()
-            && has_base
-            && self.version().is_ok_and(Version::simulates_alike_in_any_folder);
+        let ignores_folder =
+            has_base && self.version().is_ok_and(Version::simulates_alike_in_any_folder);
+        let applies = self.is_simulated() && (ignores_folder || self.spec.training.exact_mean);
         let seeded = self.aggregator_key.as_bytes();
         applies.then(|| tributary_secagg::hash("tributary/simulation-key/v1", &[seeded]))
     }
@@ -310,7 +310,7 @@ mod tests {
     use crate::plan::tests::{JOB, job, manifest};
 
     #[test]
-    fn only_new_simulations_with_a_base_have_a_simulation_key() {
+    fn only_new_simulations_with_a_base_or_an_exact_mean_have_a_simulation_key() {
         let simulate = |real| Manifest { nonce: simulated_nonce(&[7; 32]), ..real };
         let real = manifest(include_str!("family/transformers/llama-8b.toml"));
         let simulated = simulate(real.clone());
@@ -319,6 +319,9 @@ mod tests {
         assert_eq!(real.simulation_key(), None);
         assert_eq!(Manifest { version: 14, ..simulated }.simulation_key(), None);
         assert_eq!(simulate(manifest(JOB)).simulation_key(), None);
+        let exact = manifest(&JOB.replace("rounds = 10", "rounds = 10\nexact_mean = true"));
+        assert_eq!(exact.simulation_key(), None);
+        assert!(simulate(exact).simulation_key().is_some());
     }
 
     #[test]

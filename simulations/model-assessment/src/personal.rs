@@ -95,6 +95,7 @@ mod tests {
         let evaluation = |records, accuracy, auc| Evaluation {
             records,
             auc,
+            own_metrics: Default::default(),
             accuracy: Some(accuracy),
             log_loss: Some(1.0),
             errors: None,

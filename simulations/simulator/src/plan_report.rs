@@ -164,9 +164,13 @@ impl PlanReport {
         let thresholds = plan.thresholds;
         let shared_parameters = plan.layout.total();
         let main = plan.main();
-        // Trees and queries send sums of statistics, whereas other jobs send one value per shared parameter.
+        // Trees and queries send sums of statistics, whereas other jobs send a value for each shared parameter.
         let sends_sums = plan.grows_trees() || main.operation.is_query();
-        let vector_len = if sends_sums { main.vector_len as usize } else { shared_parameters };
+        let vector_len = if sends_sums {
+            main.vector_len as usize
+        } else {
+            shared_parameters * main.lanes_per_value()
+        };
         let noise = |operation: &OperationPlan| {
             operation.release().map(|release| NoiseReport {
                 noise_multiplier: release.parameters.noise_multiplier,

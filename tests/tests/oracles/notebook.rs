@@ -22,6 +22,16 @@ fn every_verb_works_or_refuses_by_name_for_models_of_tables() {
 }
 
 #[test]
+fn fit_and_sweep_take_an_experiment_as_arguments() {
+    run_python_tests(&["experiments/test_arguments.py"]);
+}
+
+#[test]
+fn strategies_and_callbacks_run_in_the_callers_process() {
+    run_python_tests(&["experiments/test_strategies.py"]);
+}
+
+#[test]
 fn python_runs_simulations_and_sweeps() {
     run_python_tests(&[
         "test_run.py",

@@ -58,6 +58,9 @@ fn describe_training(plan: &Plan, operation: &OperationPlan) -> String {
              approximate feature values of a record that is alone in a leaf",
         );
     }
+    if operation.low_bits.is_some() {
+        clauses.push("each value is sent as two numbers, its high and its low digits, which are summed separately");
+    }
     if operation.recount.is_some() {
         clauses.push("one of the numbers counts the records or persons that the round uses");
     }

@@ -175,7 +175,7 @@ pub(crate) fn compute_vector(
         None => quantised.without_noise(),
     };
     if integers.len() != operation.value_count() {
-        let (found, planned) = (integers.len(), operation.vector_len);
+        let (found, planned) = (integers.len(), operation.value_count() as u32);
         return Err(ContributionError::VectorLength { found, planned });
     }
     let client_state =

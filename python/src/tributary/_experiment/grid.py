@@ -39,6 +39,7 @@ class Grid:
         common = {name: arguments.pop(name) for name in (*SELECTORS, *VARIABLE) if name in arguments}
         #: Whether the data say which agency has each record.
         self.has_sites = False
+        self._has_scenario = has_scenario
         self._strategies: dict[int, Strategy] = {}
         #: For each entry of ``vary``, its arguments and its settings.
         self._choices: list[tuple[dict[str, Any], dict[str, Any]]] = []
@@ -102,6 +103,10 @@ class Grid:
                 **population.to_settings(self.has_sites),
                 **_settings.split(arguments, None)[0],
             }
+            if self._has_scenario and selected["algorithm"] is None:
+                # An algorithm would replace the training that the scenario's job states, so only the user may name one.
+                settings.pop("training.algorithm", None)
+                settings.update({"training.exact_mean": True} if strategy else {})
             if strategy:
                 strategy.check(None, None, settings)
             for key, value in {**settings, **(strategy.to_settings() if strategy else {})}.items():

@@ -1,7 +1,7 @@
 //! Runs a federation's rounds in one process and in virtual time, without a network or database.
 //!
 //! The agencies' vectors are either added unmasked or passed through the full secure aggregation protocol. Both give
-//! the same sums, because the masks cancel. A run is deterministic for a scenario, whatever the number of cores:
+//! the same model, because the masks cancel. A run is deterministic for a scenario, whatever the number of cores:
 //! sampling, rounding, noise and signing keys all derive from the scenario's seed.
 
 mod caller;

@@ -26,6 +26,11 @@ pub fn spent(s: &Summary) -> Markup {
     };
     let planned_epsilon = s.planned_epsilon.unwrap_or(epsilon);
     let logged_epsilon = s.epsilon_by_round.last().copied().unwrap_or_default();
+    let reason = if s.stopped_by_callback {
+        "a callback chose when to stop, and the smaller figure would hold only for a number of rounds fixed in advance"
+    } else {
+        "only the aggregator vouches for the job log"
+    };
     html! {
         section id="privacy-spent" {
             h2 { "Privacy spent" }
@@ -40,8 +45,7 @@ pub fn spent(s: &Summary) -> Markup {
             p {
                 (format!(
                     "The job log shows {} attempts, which cost epsilon {logged_epsilon:.2}. The privacy statement \
-                     reports the epsilon of {planned_epsilon:.2} that the agencies reserved, because only the \
-                     aggregator vouches for the job log.",
+                     reports the epsilon of {planned_epsilon:.2} that the agencies reserved, because {reason}.",
                     s.attempts
                 ))
             }

@@ -20,6 +20,8 @@ pub fn example() -> Summary {
     let names = |list: &[&str]| list.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
     let (all, without_b) = (names(&["a", "b", "c"]), names(&["a", "c"]));
     Summary {
+        strategy: None,
+        stopped_by_callback: false,
         remarks: Vec::new(),
         warnings: Vec::new(),
         table_warnings: Vec::new(),

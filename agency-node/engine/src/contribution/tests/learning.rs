@@ -119,7 +119,13 @@ pub(super) fn run_on(
         watch(&state);
         let (mut sum, hash) = (vec![0; operation.vector_len as usize], state.hash(&job.hash()));
         for (roster_index, data) in tables.iter().enumerate() {
-            let agency = Agency { roster_index, identity: &identity, data, client_state: None };
+            let agency = Agency {
+                roster_index,
+                identity: &identity,
+                data,
+                client_state: None,
+                custom_training: None,
+            };
             let addend = unmasked.compute_addend(
                 operation,
                 (&state, &hash),

@@ -23,12 +23,12 @@ fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
             if operation.operation == Operation::Training { 1 } else { operation.scale() as i64 };
         let shift = if operation.operation == Operation::Training { 500 } else { 0 };
         let values: Vec<i64> =
-            (0..operation.vector_len).map(|i| value(i) * scale - shift).collect();
+            (0..operation.value_count() as u32).map(|i| value(i) * scale - shift).collect();
         let sum = PackedSum::from_lanes(operation.lanes(), &operation.to_lanes(&values));
         // The third round is an empty round, if the plan allows that.
         let is_empty = in_memory.completed == 2 && job.plan().pays_once(operation);
         let kind = if is_empty { AttemptKind::Empty } else { AttemptKind::Tolerant };
-        let summands = Summands::new(kind, 4);
+        let summands = job.summands(kind, 0..4);
         let next = job.apply_spooled(&spooled, &sum, summands, &scratch).unwrap();
         assert!(spooled.load().unwrap() == in_memory, "the previous state must be unchanged");
         let from_lanes = job.apply_lanes(&in_memory, sum.unpack(), summands).unwrap();
@@ -67,6 +67,14 @@ fn spooled_step_is_bit_identical_for_every_optimiser() {
         assert!(state.parameters.len() > CHUNK_LANES);
         assert_eq!(operations, [Operation::Statistics, Operation::Training, Operation::Training]);
     }
+}
+
+#[test]
+fn spooled_step_matches_when_each_value_takes_two_lanes() {
+    let private = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6";
+    let text = large_job_toml("exact_mean = true", "").replace(private, "mode = \"none\"");
+    assert_eq!(job(&text).plan().main().lanes_per_value(), 2);
+    assert!(compare_spooled_with_in_memory(&text).0.parameters.len() > CHUNK_LANES);
 }
 
 #[test]

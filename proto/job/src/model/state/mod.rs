@@ -503,6 +503,9 @@ mod tests {
     #[test]
     fn a_training_step_is_heavy_ball_sgd() {
         let training = TrainingSpec {
+            algorithm: None,
+            exact_mean: false,
+            strategy: None,
             rounds: 2,
             learning_rate: 0.5,
             final_learning_rate: None,
@@ -543,6 +546,9 @@ mod tests {
         use crate::spec::training::server_rule::{Rule, ServerRule};
         let rule = ServerRule { rule: Rule::Yogi, beta1: 0.0, beta2: 0.5, tau: 0.5 };
         let training = TrainingSpec {
+            algorithm: None,
+            exact_mean: false,
+            strategy: None,
             rounds: 2,
             learning_rate: 0.5,
             final_learning_rate: None,
@@ -584,6 +590,9 @@ mod tests {
     #[test]
     fn adam_matches_its_definition_and_its_state_round_trips() {
         let training = TrainingSpec {
+            algorithm: None,
+            exact_mean: false,
+            strategy: None,
             rounds: 3,
             learning_rate: 0.1,
             final_learning_rate: None,

@@ -5,7 +5,7 @@ use crate::calibration::Statistic;
 use crate::plan::tests::{JOB, charged, job, manifest, plan};
 use crate::{Job, Manifest, ModelState, Operation};
 
-const EMPTY: Summands = Summands { kind: AttemptKind::Empty, survivors: 5 };
+const EMPTY: Summands = Summands { kind: AttemptKind::Empty, survivors: 5, weight_share: 1.0 };
 
 fn job_text(rounds: u32, settings: &str) -> String {
     format!("{}{settings}\n", JOB.replace("rounds = 10", &format!("rounds = {rounds}")))

@@ -1,7 +1,7 @@
 //! The link to the Python process that has started a simulation, which runs a strategy's methods and the callbacks.
 //!
 //! The round loop stays in this program, and calls out over a Unix socket. Each run opens its own connection, for which the
-//! caller makes fresh copies of the strategy. `python/src/tributary/_strategies` is the other end. This module knows nothing
+//! caller makes fresh copies of the strategy. `python/src/tributary/_experiment` is the other end. This module knows nothing
 //! of clipping, noise or sums.
 
 mod callbacks;

@@ -1,8 +1,10 @@
 //! The federation without secure aggregation, which adds the agencies' vectors directly.
 //!
-//! Masks cancel in a sum, so the sums and the model are bit-identical to those of the full protocol. A round takes only
-//! the time in which the agencies compute their vectors. Each thread handles one agency at a time, so memory for
-//! vectors grows only with the thread count.
+//! Masks cancel in a sum, so the decoded sums and the model are bit-identical to those of the full protocol. A stored sum
+//! can differ if each value takes two lanes, because this federation splits the total and not each agency's value.
+//!
+//! A round takes only the time in which the agencies compute their vectors. Each thread handles one agency at a time, so
+//! memory for vectors grows only with the thread count.
 
 mod agency;
 mod faults;

@@ -1,0 +1,1 @@
+"""Tests of named algorithms, strategies, callbacks and the examples."""
