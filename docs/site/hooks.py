@@ -62,8 +62,9 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
     paths = list_files("--cached", "--others", "--exclude-standard")
     for path in paths:
         is_page = path.endswith(".md") and not any(fnmatchcase(path, pattern) for pattern in config.extra["not_pages"])
-        if is_page or path.startswith("docs/images/"):
-            files.append(File(path, str(ROOT), config.site_dir, config.use_directory_urls))
+        if is_page or any(fnmatchcase(path, pattern) for pattern in config.extra["images"]):
+            address = config.extra["addresses"].get(path)
+            files.append(File(path, str(ROOT), config.site_dir, config.use_directory_urls, dest_uri=address))
             config.watch.append(str(ROOT / path))
     reference = python_api.render(ROOT / "python/src", config.extra["python_packages"])
     files.append(File.generated(config, "docs/reference/python-api.md", content=reference))

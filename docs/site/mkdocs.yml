@@ -18,7 +18,7 @@ extra:
   # A page belongs to the first pattern that matches it; `*` also matches `/`. A page that matches none is an error.
   # The pages of one pattern appear in the order in which the section's first page links to them.
   sections:
-    Start: [README.md, docs/start/install.md, docs/start/first-model.md, docs/start/*]
+    Start: [docs/README.md, README.md, docs/start/install.md, docs/start/first-model.md, docs/start/*]
     Analyse:
       - docs/analyse/connect.md
       - docs/analyse/sql.md
@@ -29,6 +29,7 @@ extra:
       - docs/analyse/*
     Train:
       - docs/train/tables.md
+      - docs/train/experiments.md
       - docs/train/agencies.md
       - docs/train/tasks.md
       - docs/train/tuning.md
@@ -36,6 +37,7 @@ extra:
       - docs/train/network.md
       - docs/train/fairness.md
       - docs/train/*
+    Examples: [examples/README.md, examples/*]
     # what-leaves.md belongs to Concepts.
     Run a node: [docs/agency/README.md, "docs/agency/[!w]*"]
     Run the aggregator: [docs/central/README.md, docs/central/*]
@@ -61,6 +63,10 @@ extra:
       - CHANGELOG.md
       - changelogs/*
     Developers: [ARCHITECTURE.md, CONTRIBUTING.md, SECURITY.md, developers/*, benchmarks/*, tests/*]
+  # Pages whose address differs from their path. The manual's front page opens the site, in place of the README.
+  addresses: {docs/README.md: index.html, README.md: overview.html}
+  # The files that pages can show as images.
+  images: [docs/images/*, examples/*.png, examples/*.svg]
   # Markdown files that are test data.
   not_pages: ["*/tests/*/model-card.md"]
   # The packages whose exported names form the Python API reference.
@@ -76,6 +82,8 @@ theme:
 extra_css: [site.css]
 
 markdown_extensions:
+  # For the cards on the front page.
+  - md_in_html
   - sane_lists
   - pymdownx.highlight
   - pymdownx.superfences:

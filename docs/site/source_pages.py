@@ -31,6 +31,9 @@ class SourcePages:
         """Returns the path within the site for a repository path, or None if git tracks no such file or folder."""
         if path in self.files.src_uris:
             return path
+        # As on GitHub, a link to a folder shows its README.
+        if (readme := f"{path}/README.md") in self.files.src_uris:
+            return readme
         if path not in self.tracked and path not in self.folders:
             return None
         # MkDocs and many web servers hide names that begin with a dot.

@@ -11,6 +11,9 @@ from pathlib import Path
 
 FILES = {
     "README.md": "# Home\n\n[guide](docs/agency/new.md#tls-and-more) [folder](code/) [hidden](.ci/run)\n",
+    "docs/README.md": "# Manual\n\n[overview](../README.md) [examples](../examples/)\n",
+    "examples/README.md": "# Examples\n\n[manual](../docs/README.md) ![plot](plot.png)\n",
+    "examples/plot.png": "",
     "docs/agency/new.md": "# A new guide\n\n```sh build\na\n```\n\n## `[tls]`, and more\n\n```\nb\n```\n\n"
     "[file](../../code/lib.rs)\n",
     "code/lib.rs": "type Bytes = Vec<u8>;\n",
@@ -53,6 +56,14 @@ class SiteTest(unittest.TestCase):
         self.assertNotIn("untracked", self.read("source/code.html"))
         self.assertIn("Runs a grid.", self.read("search/search_index.json"))
         self.assertNotRegex(self.read("index.html"), r'(src|href)="(https?:)?//')
+
+    def test_the_front_page_opens_the_site_and_links_follow_it(self) -> None:
+        self.build(0)
+        self.assertIn('<a href="overview.html">overview</a>', self.read("index.html"))
+        self.assertIn('<a href="examples/index.html">examples</a>', self.read("index.html"))
+        self.assertIn('<a href="../index.html">manual</a>', self.read("examples/index.html"))
+        self.assertIn('<a href="source/code.html">folder</a>', self.read("overview.html"))
+        self.assertTrue((self.root / "target/site/examples/plot.png").is_file())
 
     def test_each_kind_of_broken_link_fails(self) -> None:
         links = ["gone.md", "docs/agency/new.md#gone", "#absent", "code/gone.rs", "gone/", "/README.md"]
