@@ -31,6 +31,7 @@ jobs:
           - device
           - versions
           - transformers
+          - examples
           - benchmarks
           - packages
           - installation

@@ -16,5 +16,5 @@ results = tributary.sweep(
     rounds=30, seeds=3, epsilon=[2, 8, 32], vary=[no_privacy, agency_level, dp_sgd],
 )
 print(results.table[["algorithm", "privacy_unit", "target", "accuracy", "accuracy_low", "accuracy_high"]].round(3))
-results.plot("round", epsilons=[None, 8]).figure.savefig("rounds.png")  # type: ignore[union-attr]
-results.plot("epsilon").figure.savefig("epsilon.png")  # type: ignore[union-attr]
+results.plot("round", epsilons=[None, 8], file="rounds.png")
+results.plot("epsilon", file="epsilon.png")

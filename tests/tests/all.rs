@@ -7,6 +7,7 @@ mod consent;
 mod deployment;
 mod docs;
 mod evidence;
+mod examples;
 mod identity;
 mod notices;
 mod observe;

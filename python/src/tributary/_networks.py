@@ -100,7 +100,8 @@ class Program:
     def take(cls, module: Any, target: Any, arguments: MutableMapping[str, Any]) -> Program:
         """Removes the program's arguments from those of a call. The caller's module is never changed."""
         if isinstance(module, type) or not hasattr(module, "named_parameters"):
-            raise TypeError(f"model must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
+            advice = "; a built-in model is chosen with family=" if isinstance(module, str) else ""
+            raise TypeError(f"model must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}{advice}")
         own = {each.name: arguments.pop(each.name, None) for each in fields(cls)[2:] if each.init}
         # A loss may refer to the caller's module, as a penalty on its weights does, so a copy is the last resort.
         is_ready = all(tensor.is_cpu and not hasattr(tensor, "materialize") for tensor in (*module.parameters(), *module.buffers()))

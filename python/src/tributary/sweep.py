@@ -201,7 +201,13 @@ class Sweep:
         return self._read(MEAN_CURVES)
 
     def plot(
-        self, x: str = "epsilon", y: Optional[str] = None, ax: Optional[Axes] = None, *, epsilons: Optional[Sequence[Optional[float]]] = None
+        self,
+        x: str = "epsilon",
+        y: Optional[str] = None,
+        ax: Optional[Axes] = None,
+        *,
+        epsilons: Optional[Sequence[Optional[float]]] = None,
+        file: Optional[AnyPath] = None,
     ) -> Axes:
         """Plots a metric, with its intervals, against a setting or against the training ``"round"``. Needs matplotlib.
 
@@ -209,9 +215,9 @@ class Sweep:
         count label, the squared error for other regressions, the accuracy for classes, and otherwise a network's own loss.
         A result without the setting, such as a model without privacy, is drawn as a horizontal line. Each line's name states
         its privacy unit, because epsilons of different units are not comparable. ``epsilons`` limits the plot to the runs with
-        these epsilons, where ``None`` selects those without privacy.
+        these epsilons, where ``None`` selects those without privacy. With ``file``, the figure is also saved there.
         """
-        return plots.plot(self, x, y, ax, epsilons)
+        return plots.plot(self, x, y, ax, epsilons, file)
 
     def to_mlflow(self, experiment: Optional[str] = None) -> None:
         """Logs each run's settings, metrics and learning curve to MLflow. Needs mlflow.

@@ -5,9 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use flate2::read::GzDecoder;
+use tributary_installer::files;
 use zip::ZipArchive;
-
-use crate::files;
 
 /// The source tables as CSV text.
 #[derive(Debug, Default)]

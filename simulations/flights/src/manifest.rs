@@ -4,9 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-
-use crate::digest::{has_digest, sha256_file};
-use crate::files;
+use tributary_installer::digest::{has_digest, sha256_file};
+use tributary_installer::files;
 
 /// Name of the manifest in its folder.
 pub const NAME: &str = "MANIFEST";

@@ -8,13 +8,14 @@ use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::Result;
+use tributary_installer::{Cache, files};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
+use crate::archive;
 use crate::calendar::Date;
 use crate::fields::for_each;
 use crate::prepare::fetch_archive;
-use crate::{Cache, archive, files};
 
 /// The hours of a period.
 const HOURS: usize = 6;

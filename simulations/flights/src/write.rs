@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use csv::Writer;
+use tributary_installer::{CancelCheck, files};
 
 use crate::columns::COLUMNS;
 use crate::join::{Congestion, Split, joined_row};
 use crate::tables::Tables;
-use crate::{CancelCheck, files};
 
 /// Rows written.
 #[derive(Debug, PartialEq, Eq)]

@@ -221,7 +221,16 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "the suite uses a trainer only through its trait",
     ),
     ("tributary-features", &[], "every crate's tests depend on this crate"),
-    ("tributary-flights", &[], "preparing the public tables needs no federation code"),
+    (
+        "tributary-installer",
+        &[],
+        "a download needs no federation code, and `cargo xtask` must compile quickly",
+    ),
+    (
+        "tributary-flights",
+        &["tributary-installer"],
+        "preparing the public tables needs no federation code",
+    ),
     (
         "tributary-launcher",
         &[],
@@ -229,7 +238,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "xtask",
-        &["tributary-flights", "tributary-launcher"],
+        &["tributary-flights", "tributary-installer", "tributary-launcher"],
         "set-up and demo must use the operators' command lines, not library code",
     ),
 ];

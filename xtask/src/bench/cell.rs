@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::{Value, json};
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::build::Program;
 use super::child;

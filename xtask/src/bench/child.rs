@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use crate::support::command::{describe, log_tail};
 use crate::support::interrupt;

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::{Participant, Postgres, call, edit_config, min_allowed_survivors, table};
 
 use super::draw::Victim;

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use crate::demo::{Profile, binaries};
 use crate::support::repo::Repo;

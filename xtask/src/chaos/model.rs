@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tributary_flights::files;
+use tributary_installer::files;
 
 /// Returns the concatenated values of the file's `F32` tensors, in the order of their names in the parsed header.
 pub fn parameters(path: &Path) -> Result<Vec<f32>> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::Result;
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::S3;
 
 /// How the object store fails.

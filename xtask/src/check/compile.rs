@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::programs::{self, Program};
 use crate::support::command::{build, capture, cargo, describe};

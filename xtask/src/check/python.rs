@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::Result;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::steps::Step;
 use crate::support::command::capture;

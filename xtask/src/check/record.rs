@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::runner::Totals;
 use crate::support::command::capture;

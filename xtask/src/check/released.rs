@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tributary_flights::files;
+use tributary_installer::files;
 
 use crate::support::command::{capture, cargo, run_in_terminal};
 use crate::support::repo::Repo;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::compile::Packages;
 use super::programs::Test;

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::showcase;
 
 use crate::Trainer;

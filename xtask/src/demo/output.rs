@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use tributary_flights::files;
+use tributary_installer::files;
 
 /// Marks a folder as the demo's own.
 const MARKER: &str = ".tributary-demo";

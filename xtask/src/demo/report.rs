@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::crash_schedule::CrashPlan;
 use super::{DemoContext, Phases};

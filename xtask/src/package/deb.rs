@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::contents::{self, Package};
 use super::programs::{Programs, TRAINER, required_glibc_version};

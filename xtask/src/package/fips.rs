@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use tributary_flights::python::runs;
+use tributary_installer::python::runs;
 
 use crate::support::command::capture;
 

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use tributary_flights::files;
+use tributary_installer::files;
 
 use self::portable::{GLIBC, Toolchain};
 pub use self::programs::build_fips_programs;

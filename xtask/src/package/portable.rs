@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tributary_flights::files;
-use tributary_flights::python::runs;
+use tributary_installer::files;
+use tributary_installer::python::runs;
 
 use crate::support::command::capture;
 use crate::support::repo::Repo;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::fips;
 use super::portable::Toolchain;

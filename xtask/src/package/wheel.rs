@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tributary_flights::{files, python};
+use tributary_installer::{files, python};
 
 use super::portable::{GLIBC, Toolchain};
 use crate::demo::Profile;

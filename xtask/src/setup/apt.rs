@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use tributary_flights::python::runs;
+use tributary_installer::python::runs;
 
 use crate::support::command::capture;
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use tributary_flights::libtorch::{self, TORCH, Workspace, stamp};
+use tributary_installer::libtorch::{self, TORCH, Workspace, stamp};
 
 use crate::support::command::capture;
 use crate::support::interrupt;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::python::{self, Venv};
 
 use crate::support::command::capture;

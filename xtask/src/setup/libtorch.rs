@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use tributary_flights::libtorch::{TORCH, stamp};
+use tributary_installer::libtorch::{TORCH, stamp};
 
 use super::assemble::{self, STAMP};
 use crate::support::repo::Repo;

@@ -1,7 +1,7 @@
 //! Checks the build prerequisites and reports all missing ones at once.
 
 use anyhow::{Result, bail};
-use tributary_flights::python::{self, runs};
+use tributary_installer::python::{self, runs};
 
 /// Checks cargo and the C and C++ compilers and, if something must be downloaded, Python with
 /// pip. The error lists everything that is missing and what to install.

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::python::{self, Venv};
 
 use crate::support::repo::Repo;

@@ -6,7 +6,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use tributary_flights::Cache;
+use tributary_installer::Cache;
 
 /// The repository and the user's cache.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import textwrap
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .._settings import SHORTCUTS
 from .arguments import KEYS
@@ -20,11 +20,13 @@ if TYPE_CHECKING:
 LEGEND_WIDTH = 48
 #: Epsilons that differ by this factor get a logarithmic axis.
 MIN_LOGARITHMIC_RATIO = 16
+#: The metrics that lie between 0 and 1.
+SHARES = ("accuracy", "auc", "macro_f1")
 #: The line style and the marker of each privacy unit.
 STYLES = {"agency": ("-.", "s"), "person": (":", "^")}
 
 
-def plot(sweep: Sweep, x: str, y: str | None, ax: Axes | None, epsilons: Sequence[float | None] | None) -> Axes:
+def plot(sweep: Sweep, x: str, y: str | None, ax: Axes | None, epsilons: Sequence[float | None] | None, file: Any) -> Axes:
     """Implements ``Sweep.plot``."""
     table, runs = sweep.table, sweep.runs
     # The names of runs with one mean differ in the seed alone.
@@ -52,6 +54,12 @@ def plot(sweep: Sweep, x: str, y: str | None, ax: Axes | None, epsilons: Sequenc
         _plot_means(ax, table.assign(place=places.where(first["what"] == "federated")), column, y)
     ax.set(xlabel="training round" if is_curve else x, ylabel=f"{y}, mean over {table['seeds'].max()} seeds")
     ax.legend(fontsize="small")
+    if y in SHARES:
+        # An interval from few seeds can reach beyond the values that are possible.
+        ax.set_ylim(max(ax.get_ylim()[0], 0), min(ax.get_ylim()[1], 1))
+    if file is not None:
+        figure: Any = ax.figure
+        figure.savefig(file)
     return ax
 
 
@@ -64,6 +72,7 @@ def _new_axes() -> Axes:
 
 
 def _plot_curves(ax: Axes, curves: pandas.DataFrame, table: pandas.DataFrame, metric: str) -> None:
+    ax.locator_params(axis="x", integer=True)
     for number, (row, result) in enumerate(table.iterrows()):
         line, colour = curves[(curves["row"] == row) & (curves["metric"] == metric)], f"C{number}"
         if len(line):

@@ -406,6 +406,7 @@ class Federation(ABC):
             options: ``algorithm``, ``local_epochs``, ``batch_size``, ``local_learning_rate``, ``proximal_mu`` and ``privacy_unit``, as in
                 ``tributary.fit``; and those of ``tributary job new``, such as ``text``, ``codes``, ``multilabel``, ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
+                ``name`` names the job and its model.
                 With ``base`` and no ``model``, the call is that of ``tune``.
         """
         if any(options.get(name) is not None for name in ("strategy", "callbacks")):
@@ -644,6 +645,8 @@ class Federation(ABC):
     ) -> Job | Plan:
         """Starts or plans a training job. ``own`` has the settings for the arguments that only the caller has."""
         changes, options = _settings.split(arguments, settings)
+        if (name := options.pop("name", None)) is not None:
+            changes["name"] = name
         if options.get("codes") is not None:
             options["codes"] = codes_file(options["codes"], temporary_folder())
         return self._fit(table, self._scoped({**options, "rounds": None, "epsilon": _epsilon(epsilon)}), {**own, **changes}, plan)

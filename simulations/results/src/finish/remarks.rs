@@ -98,7 +98,8 @@ fn still_learning(
             format!("loss on the held-out records fell by {:.1} %", fraction * 100.0)
         }
         Gain::Quality(gain) => {
-            format!("{} on the held-out records rose by {gain:.3}", summary.metric_name())
+            let moved = if summary.less_is_better() { "fell" } else { "rose" };
+            format!("{} on the held-out records {moved} by {gain:.3}", summary.metric_name())
         }
     };
     let epsilon = match (spec.privacy.mode.is_private(), spec.privacy.epsilon) {

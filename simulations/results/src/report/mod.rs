@@ -51,6 +51,8 @@ pub fn page(summary: &Summary, job_log: &JobLog) -> String {
         (sections::header(summary))
         main {
             (sections::figures(summary))
+            (sections::learning(summary))
+            (sections::description(summary))
             (sections::remarks(summary))
             @if let Some(scores) = &summary.classification {
                 (agencies::section(summary))
@@ -58,7 +60,6 @@ pub fn page(summary: &Summary, job_log: &JobLog) -> String {
                 (classification::classes(scores))
             }
             @if !summary.targets.is_empty() { (classification::targets(summary)) }
-            (sections::learning(summary))
             @if let Some(found) = &summary.calibration { (calibration::section(found)) }
             (evaluations::section(summary))
             (effects::section(summary))

@@ -20,23 +20,28 @@ pub fn header(summary: &Summary) -> Markup {
             p.kicker { "Tributary \u{b7} report of the job \u{201c}" (summary.job) "\u{201d}" }
             h1 { (title) }
             @if !rest.is_empty() { p.lead { b { (rest) } } }
-            p.lead { (result(summary)) }
-            @if !summary.personal.is_empty() {
-                p.lead {
-                    "Every agency keeps " (summary.personal.join(", ")) " as personalised parameters: the federation's metrics are means over the agencies' models."
-                }
-            }
-            p.lead { "The job: " (summary.description) }
-            @if !summary.scenario.is_empty() { p.lead { "The scenario: " (summary.scenario.join("; ")) "." } }
             @if summary.simulated {
                 p.banner {
-                    b { "A simulation." }
-                    " All agencies ran in one process with the code that real nodes run. Sampling and noise follow \
-                     from a known seed, so that the run can be repeated exactly: its noise protects nobody. The \
-                     privacy guarantee shown is that of a real run of the same job."
+                    b { "A simulation gives no real privacy." }
+                    " Anyone can repeat it from its seed, so its noise protects nobody. Any privacy guarantee below is \
+                     the one that real agencies would have with the same job."
                 }
             }
         }
+    }
+}
+
+/// Renders the result in words, and what was trained.
+pub fn description(summary: &Summary) -> Markup {
+    html! {
+        p.lead { (result(summary)) }
+        @if !summary.personal.is_empty() {
+            p.lead {
+                "Every agency keeps " (summary.personal.join(", ")) " as personalised parameters: the federation's metrics are means over the agencies' models."
+            }
+        }
+        p.lead { "The job: " (summary.description) }
+        @if !summary.scenario.is_empty() { p.lead { "The scenario: " (summary.scenario.join("; ")) "." } }
     }
 }
 

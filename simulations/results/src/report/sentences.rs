@@ -96,10 +96,11 @@ fn defect(summary: &Summary) -> Option<&'static str> {
 /// States the privacy guarantee and, unless the model `is_compared` already, how it compares with the baselines.
 fn overall_outcome(summary: &Summary, is_compared: bool) -> String {
     let (n, private) = (summary.agencies.len(), summary.epsilon.is_some());
-    let privacy_phrase = if private {
-        format!("with a privacy guarantee for every {}", privacy_unit(summary))
-    } else {
-        "without differential privacy".to_owned()
+    let unit = privacy_unit(summary);
+    let privacy_phrase = match (private, summary.simulated) {
+        (true, true) => format!("with simulated {unit}-level differential privacy"),
+        (true, false) => format!("with a privacy guarantee for every {unit}"),
+        (false, _) => "without differential privacy".to_owned(),
     };
     if summary.description == ADAPTATION {
         return format!("One agency adapted the model on its own records, {privacy_phrase}.");

@@ -323,6 +323,17 @@ fn simulated_run_is_labelled_as_a_simulation() {
         simulated.contains(simulation_warning)
             && simulated.contains("<pre>tributary model verify .</pre>")
     );
+    let claim = "with a privacy guarantee for every record";
+    let opening =
+        |simulated| headline(&Summary { simulated, pooled_test_auc: None, pooled_test_accuracy: None, ..example() });
+    assert!(opening(false).contains(claim) && !opening(true).contains(claim), "{}", opening(true));
+}
+
+#[test]
+fn the_first_section_is_the_learning_curve() {
+    let page = page(&example(), &example_job_log());
+    assert_eq!(page.find("<section"), page.find("<section id=\"learning-curve\""));
+    assert!(page.find("<svg") < page.find("The job: "));
 }
 
 #[test]

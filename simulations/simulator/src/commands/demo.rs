@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use tributary_federation::trainers::TrainerKind;
-use tributary_flights::Cache;
+use tributary_installer::Cache;
 use tributary_launcher::{interrupt, showcase};
 use tributary_results::report;
 use tributary_training::compute::Precision;

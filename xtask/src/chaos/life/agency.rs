@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::{Process, call, edit_config, run};
 
 use super::ledger::{LedgerTotals, keep_confirmed_entries};

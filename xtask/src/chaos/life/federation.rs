@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::{Value, json};
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::{Aggregator, Process, call, interrupt};
 
 use super::agency::{Agency, PATIENCE, Purpose, Stop};

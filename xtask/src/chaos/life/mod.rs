@@ -20,7 +20,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use serde::Serialize;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use self::agency::Purpose;
 use self::federation::Federation;

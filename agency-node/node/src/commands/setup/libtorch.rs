@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
-use tributary_flights::libtorch::{self, TORCH, Workspace};
-use tributary_flights::{files, pip};
+use tributary_installer::libtorch::{self, TORCH, Workspace};
+use tributary_installer::{files, pip};
 use tributary_messages::error;
 use tributary_process::format_error_chain;
 use tributary_training::Compute;

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::interrupt;
 
 use self::events::Event;

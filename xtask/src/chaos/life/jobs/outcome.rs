@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tributary_flights::files;
+use tributary_installer::files;
 
 use super::training::{EPSILON, Training, as_researcher, simulate};
 use crate::chaos::ledgers::{self, BudgetLedger, LOST, Round};

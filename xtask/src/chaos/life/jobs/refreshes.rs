@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use serde_json::Value;
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::Postgres;
 
 use super::stays::{CARD, KEY, Stays};

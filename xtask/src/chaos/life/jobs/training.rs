@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::Value;
-use tributary_flights::files;
+use tributary_installer::files;
 use tributary_launcher::{JobStatus, State, call, interrupt, run};
 
 use crate::chaos::draw::ChaosRng;
