@@ -1,1 +1,1 @@
-"""Sets the estimates of the study in ``python/notebooks/federation.ipynb`` beside those of R on the pooled data."""
+"""Sets the estimates of the study in ``examples/notebooks/federation.ipynb`` beside those of R on the pooled data."""

@@ -1,6 +1,6 @@
 """Prints the study's figures from R, from Tributary without noise, and from a run of the notebook.
 
-    python python/notebooks/nafld.py tables
+    python examples/notebooks/nafld.py tables
     python -m benchmarks.study tables --paper paper --repeats 20
 
 ``--paper`` is the folder that the notebook wrote. ``--repeats`` also runs its analyses on the local tables with as many
@@ -24,7 +24,7 @@ import pandas
 import tributary
 from tributary.federation import Rates, Regression, Subgroups, Survival, Table1
 
-NOTEBOOK = Path(__file__).resolve().parents[2] / "python/notebooks/federation.ipynb"
+NOTEBOOK = Path(__file__).resolve().parents[2] / "examples/notebooks/federation.ipynb"
 RESULT_CLASSES: dict[str, Callable[[Any], object]] = {
     "table1": Table1,
     "rates": Rates,

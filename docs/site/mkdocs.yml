@@ -61,8 +61,8 @@ extra:
       - tests/tests/evidence/README.md
       - proto/secagg/PROTOCOL.md
       - CHANGELOG.md
-      - changelogs/*
-    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, SECURITY.md, developers/*, benchmarks/*, tests/*]
+      - docs/changelogs/*
+    Developers: [ARCHITECTURE.md, CONTRIBUTING.md, SECURITY.md, docs/developers/*, benchmarks/*, tests/*]
   # Pages whose address differs from their path. The manual's front page opens the site, in place of the README.
   addresses: {docs/README.md: index.html, README.md: overview.html}
   # The files that pages can show as images.

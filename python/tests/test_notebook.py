@@ -10,7 +10,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-NOTEBOOK = Path(__file__).resolve().parent.parent / "notebooks" / "first-model.ipynb"
+NOTEBOOK = Path(__file__).resolve().parents[2] / "examples" / "notebooks" / "first-model.ipynb"
 #: What makes it small.
 SMALLER = {"rounds, seeds = 40, 5": "rounds, seeds = 10, 2", "[0.5, 1, 2, 4, 8]": "[1, 8]"}
 

@@ -196,7 +196,7 @@ fn a_study_is_compared_with_r() {
     if let Some(rscript) = tool::find("Rscript") {
         let tools = rscript.parent().map(Path::to_owned);
         let scripts = Scripts { tools, ..Scripts::for_statistics() };
-        scripts.run("../python/notebooks/nafld.py tables", "");
+        scripts.run("../examples/notebooks/nafld.py tables", "");
         scripts.run("study/__main__.py tables --repeats 1", "largest relative difference");
         scripts.run_to_target("benchmarks.hard_designs.features.speed", "--rows 20000");
     }

@@ -44,7 +44,7 @@ def accuracies(names):
 
 class Folders(unittest.TestCase):
     def test_each_example_is_short_and_is_documented_with_its_figures(self):
-        self.assertEqual({script.parent.name for script in EXAMPLES.glob("*/*.py")}, set(LINE_LIMITS))
+        self.assertEqual({script.parent.name for script in EXAMPLES.glob("*/*.py")} - {"notebooks"}, set(LINE_LIMITS))
         for example, limit in LINE_LIMITS.items():
             with self.subTest(example):
                 script, readme = script_of(example), (EXAMPLES / example / "README.md").read_text(encoding="utf-8")

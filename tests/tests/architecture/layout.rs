@@ -10,7 +10,7 @@ use tributary_tests::call::call;
 const MAX_ENTRIES: usize = 22;
 
 /// The folders of the root, apart from hidden ones.
-const ROOT_FOLDERS: &str = "agency-node aggregator benchmarks changelogs cli common deploy developers docs dp proto python \
+const ROOT_FOLDERS: &str = "agency-node aggregator benchmarks cli common deploy docs dp examples proto python \
                             simulations tests xtask";
 
 /// The files of the root, apart from hidden ones.

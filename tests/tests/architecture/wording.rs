@@ -91,7 +91,7 @@ fn no_logic_searches_for_a_phrase() {
     }
     assert!(
         found.is_empty(),
-        "branch on a typed reason or error, not on wording (developers/reasons.md):\n{}",
+        "branch on a typed reason or error, not on wording (docs/developers/reasons.md):\n{}",
         found.join("\n")
     );
     assert!(unused.is_empty(), "remove these from ALLOWED: {unused:?}");

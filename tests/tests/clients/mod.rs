@@ -45,8 +45,8 @@ const VISITS: Dataset = Dataset {
 const NAFLD: Dataset = Dataset {
     name: "nafld",
     agencies: &["centre", "east", "north", "south", "west"],
-    script: "python/notebooks/nafld.py",
-    card: "python/notebooks/nafld.card.toml",
+    script: "examples/notebooks/nafld.py",
+    card: "examples/notebooks/nafld.card.toml",
     options: &["--epsilon-limit", "4", "--unit", "person"],
     person: Some("id"),
 };

@@ -16,7 +16,7 @@ import nbformat
 import steward
 from nbclient import NotebookClient
 
-NOTEBOOK = Path(__file__).resolve().parents[3] / "python/notebooks/federation.ipynb"
+NOTEBOOK = Path(__file__).resolve().parents[3] / "examples/notebooks/federation.ipynb"
 
 #: A last cell, which checks that a script finds the same names in the rehearsal and in the real results.
 COMPARISON = """

@@ -11,8 +11,13 @@ use tributary_tests::{python, root, tool};
 
 const WORKFLOW: &str = ".github/workflows/release.yml";
 const WEEKLY: &str = ".github/workflows/weekly.yml";
-const WORKFLOWS: [&str; 5] =
-    [WORKFLOW, WEEKLY, ".github/workflows/ci.yml", ".github/workflows/advisories.yml", ".github/workflows/site.yml"];
+const WORKFLOWS: [&str; 5] = [
+    WORKFLOW,
+    WEEKLY,
+    ".github/workflows/ci.yml",
+    ".github/workflows/advisories.yml",
+    ".github/workflows/site.yml",
+];
 
 fn read(file: &str) -> String {
     fs::read_to_string(root().join(file)).unwrap()

@@ -10,7 +10,8 @@ use std::path::{Component, Path, PathBuf};
 use crate::architecture::files;
 
 /// The pages, or folders of pages, in which source paths are checked for existence. Those paths may omit `src/`.
-const PAGES_WITH_SOURCE_PATHS: [&str; 3] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "developers/"];
+const PAGES_WITH_SOURCE_PATHS: [&str; 3] =
+    ["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/developers/"];
 
 /// Returns the text of every Markdown page, keyed by its path from the repository root.
 pub fn pages() -> BTreeMap<String, String> {
@@ -24,7 +25,7 @@ pub fn pages() -> BTreeMap<String, String> {
 
 /// Returns whether a page belongs to the manual for users or to that for developers.
 pub fn is_in_manual(page: &str) -> bool {
-    page.starts_with("docs/") || page.starts_with("developers/")
+    page.starts_with("docs/") && !page.starts_with("docs/changelogs/")
 }
 
 /// Asserts that a generated page equals `text`, after rewriting it if `TRIBUTARY_UPDATE_DOCS` is set. `test` names the
@@ -76,7 +77,7 @@ fn every_guide_is_found_from_the_readme() {
             }
         }
     }
-    let guides = pages.keys().filter(|page| is_in_manual(page) || page.starts_with("changelogs/"));
+    let guides = pages.keys().filter(|page| page.starts_with("docs/"));
     let unreachable_pages: Vec<_> = guides.filter(|page| !found.contains(*page)).collect();
     assert!(
         unreachable_pages.is_empty(),

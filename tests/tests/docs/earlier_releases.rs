@@ -3,7 +3,7 @@
 use super::documents::{is_in_manual, pages};
 
 const PAGES_ABOUT_RELEASES: [&str; 3] =
-    ["CHANGELOG.md", "developers/formats.md", "docs/reference/upgrading.md"];
+    ["CHANGELOG.md", "docs/developers/formats.md", "docs/reference/upgrading.md"];
 
 /// Other software with similar version numbers, as it is written before the number.
 const OTHER_SOFTWARE: [&str; 2] = ["==", "pfl-research "];

@@ -88,10 +88,10 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 12] = [
 fn tutorial_runs_from_start_to_finish() {
     let dir = tempfile::tempdir().unwrap();
     // With 6,000 rows per agency, sampling and noise make the repaired model miss its gate in about 1 of 200 runs.
-    let files = page("tutorial-files.sh").replace("rows < 6000", "rows < 18000");
+    let files = page("../examples/guides/tutorial-files.sh").replace("rows < 6000", "rows < 18000");
     fs::write(dir.path().join("files.sh"), files).unwrap();
-    let tutorial =
-        page("start/first-federation.md").replace("../docs/tutorial-files.sh", "./files.sh");
+    let tutorial = page("start/first-federation.md")
+        .replace("../examples/guides/tutorial-files.sh", "./files.sh");
     let (chapters, stop) = tutorial.split_once(LAST_CHAPTER).unwrap();
     let guides = CONTINUATIONS.map(|name| format!("## {name}\n{}", page(name))).concat();
     let stdout = run_page(&[chapters, &guides, LAST_CHAPTER, stop].concat(), dir.path());

@@ -48,11 +48,13 @@ fn predictions(output: &str) -> Vec<&str> {
 #[ignore = "slow: trains two versions at real nodes"]
 fn a_batch_changes_only_by_a_promotion_a_rollback_or_a_recall() {
     let (dir, guide) = (tempfile::tempdir().unwrap(), page("train/production.md"));
-    let set_up =
-        format!("exec 2>&1\nexport XDG_CACHE_HOME=$PWD/cache\n{}", page("second-year-files.sh"));
+    let set_up = format!(
+        "exec 2>&1\nexport XDG_CACHE_HOME=$PWD/cache\n{}",
+        page("../examples/guides/second-year-files.sh")
+    );
     let script = guide
         .replace("study=$(", AWAIT_CARDS)
-        .replace("source ../docs/second-year-files.sh", &set_up)
+        .replace("source ../examples/guides/second-year-files.sh", &set_up)
         .replace("}' risks.csv", "}' risks.csv && echo \"predictions $(cksum < risks.csv)\"");
     let output = run_page(&(script + END), dir.path());
 

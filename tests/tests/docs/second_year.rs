@@ -20,8 +20,10 @@ fn a_spent_federation_trains_and_compares_version_2() {
 
     let checks =
         fs::read_to_string(tributary_tests::root().join("tests/guides/second_year.sh")).unwrap();
-    let mut guide = guide
-        .replace("source ../docs/second-year-files.sh", &(checks + &page("second-year-files.sh")));
+    let mut guide = guide.replace(
+        "source ../examples/guides/second-year-files.sh",
+        &(checks + &page("../examples/guides/second-year-files.sh")),
+    );
     for (heading, check) in CHECKS {
         assert!(guide.contains(heading), "{heading}");
         guide = guide.replace(heading, &format!("```sh\n{check}\n```\n{heading}"));

@@ -29,7 +29,10 @@ fn an_agency_learns_the_tasks_that_only_others_have_labelled() {
     let script = format!("'{}' '{}'/docs/", python.display(), tributary_tests::root().display());
     let guide = page("train/tasks.md").replace("python3 ../docs/", &script);
     // The federation's port is replaced by a free one only within the page.
-    let guide = guide.replace("source ../docs/tasks-files.sh", &page("tasks-files.sh"));
+    let guide = guide.replace(
+        "source ../examples/guides/tasks-files.sh",
+        &page("../examples/guides/tasks-files.sh"),
+    );
     let end = "```sh\ntributary predict doe-new.csv --model model.safetensors --out own.csv\nkill $(jobs -p)\nwait\n```\n";
     let stdout = run_page(&(guide + end), dir.path());
     let status = chapter(&stdout, "Train the shared model");

@@ -324,8 +324,14 @@ fn simulated_run_is_labelled_as_a_simulation() {
             && simulated.contains("<pre>tributary model verify .</pre>")
     );
     let claim = "with a privacy guarantee for every record";
-    let opening =
-        |simulated| headline(&Summary { simulated, pooled_test_auc: None, pooled_test_accuracy: None, ..example() });
+    let opening = |simulated| {
+        headline(&Summary {
+            simulated,
+            pooled_test_auc: None,
+            pooled_test_accuracy: None,
+            ..example()
+        })
+    };
     assert!(opening(false).contains(claim) && !opening(true).contains(claim), "{}", opening(true));
 }
 

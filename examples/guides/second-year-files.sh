@@ -1,4 +1,4 @@
-# Sourced by train/second-year.md and train/production.md: starts three agencies in the current folder, and spends their budgets on a first model.
+# Sourced by train/second-year.md and docs/train/production.md: starts three agencies in the current folder, and spends their budgets on a first model.
 
 agencies="nih va doe"
 
