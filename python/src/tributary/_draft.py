@@ -122,7 +122,7 @@ class Draft:
         own["table"], own["test"] = partitions.split_test(own["table"], own["test"])
         if partitions.is_pair(own["table"]) and roles["target"] is None:
             own["table"], roles["target"] = own["table"]
-        pooled = partitions.pool(own["table"], roles["target"], for_network=self._program is not None)
+        pooled = partitions.pool(own["table"], roles["target"], own["test"], for_network=self._program is not None)
         if pooled is None:
             return None
         if roles["site"] is not None:

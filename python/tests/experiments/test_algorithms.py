@@ -8,7 +8,7 @@ os.environ["FLWR_TELEMETRY_ENABLED"] = "0"
 
 import numpy
 import torch
-from datasets import Dataset, DatasetDict
+from datasets import ClassLabel, Dataset, DatasetDict
 from flwr.common import (
     Code,
     FitRes,
@@ -165,6 +165,29 @@ class Classes(unittest.TestCase):
         accuracy = ((binary.module(torch.tensor(test_x))[:, 0] > 0).numpy() == test_y % 2).mean()
         self.assertAlmostEqual(binary.run.summary["test_accuracy"], accuracy, places=6)
 
+    def test_accuracy_leaves_out_the_labels_that_the_loss_ignores(self):
+        for ignored, loss, is_in_training in [
+            (-100, None, False),
+            (255, nn.CrossEntropyLoss(ignore_index=255), True),
+            (0, nn.CrossEntropyLoss(ignore_index=0, reduction="sum"), True),
+            (1, lambda output, target: functional.cross_entropy(output, target, ignore_index=1), True),
+        ]:
+            with self.subTest(ignored=ignored):
+                (x, y), (test_x, test_y) = blobs(400), blobs(200, 1)
+                test_y[::3] = ignored
+                if is_in_training:
+                    y[::3] = ignored
+                fitted = fit(x, y, model=network(), loss=loss, test=(test_x, test_y), algorithm="fedavg", rounds=2)
+                is_correct = fitted.module(torch.tensor(test_x)).argmax(1).numpy() == test_y
+                self.assertAlmostEqual(fitted.run.summary["test_accuracy"], is_correct[test_y != ignored].mean(), places=6)
+
+    def test_log_probabilities_are_compared_with_a_constant_distribution(self):
+        module = network().append(nn.LogSoftmax(1))
+        fitted = fit(*blobs(400), model=module, loss=nn.NLLLoss(), test=blobs(200, 1), algorithm="fedavg")
+        calibration = fitted.run.summary["calibration"]
+        self.assertAlmostEqual(calibration["loss"]["constant"], numpy.log(4), delta=0.03)
+        self.assertFalse(calibration.get("is_worse_than_constant"))
+
     def test_equal_scores_do_not_all_count_as_correct(self):
         class Frozen:
             def server_step(self, model, update):
@@ -197,6 +220,14 @@ class FlowerDatasets(unittest.TestCase):
         sizes = [len(self.partitioner.load_partition(at)) for at in range(20)]
         self.assertEqual(list(fitted.run.summary["declared_records"].values()), sizes)
         self.assertEqual(fitted.run.summary["test_records"], 100)
+
+    def test_classes_that_are_numbered_differently_are_refused(self):
+        names = list("abcdefghij")
+        train, test = (self.data[split].cast_column("label", ClassLabel(names=own)) for split, own in [("train", names), ("test", names[::-1])])
+        with self.assertRaisesRegex(ValueError, "class 0 of 'label' is 'a' in the table, but 'j' in the test set"):
+            fit(train, "label", model=network(10), test=test)
+        with self.assertRaisesRegex(ValueError, "'j' in partition 2"):
+            fit([train, train, test], "label", model=network(10))
 
     def test_alpha_skews_the_labels_as_in_flower(self):
         shares = []

@@ -1,8 +1,10 @@
 """The arguments of an experiment in ``fit`` and ``sweep``, on the built-in perceptron."""
 
+import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import matplotlib
 import numpy
@@ -102,6 +104,8 @@ class Data(unittest.TestCase):
         ]:
             with self.assertRaisesRegex(ValueError, problem):
                 fit(partitions, "label")
+        with self.assertRaisesRegex(ValueError, r"\['north', 'south'\] would not be used"):
+            fit(dict(zip(["train", "test", "north", "south"], frames)), "label")
 
     def test_the_peers_dirichlet_and_shards_skew_the_labels(self):
         skewed = labels_by_agency(agencies=50, partition="dirichlet", alpha=0.3)
@@ -153,6 +157,32 @@ class Sweeps(unittest.TestCase):
         alone = fit(x, y, seed=3, algorithm="fedprox", proximal_mu=1, partition="dirichlet", alpha=0.2, **common)
         self.assertAlmostEqual(losses.iloc[-1], alone.run.summary["test_log_loss"], places=5)
         self.assertEqual(len(set(losses)), 6)
+
+    def test_none_in_a_list_is_a_cell_with_the_default(self):
+        common = {"table": blobs(300)[0], "target": blobs(300)[1], "epsilon": None, "rounds": 3, "algorithm": "fedavg"}
+        found = sweep(**common, clip_norm=[None, 0.01]).table
+        self.assertEqual(list(found["label"]), ["fedavg, default clip_norm", "fedavg, clip_norm 0.01"])
+        self.assertEqual(list(found["accuracy"]), [sweep(**common, clip_norm=each).table["accuracy"].item() for each in (None, 0.01)])
+        self.assertGreater(*found["accuracy"])
+
+    def test_a_setting_neither_hides_a_list_nor_spoils_other_algorithms(self):
+        common = {"table": blobs(300)[0], "target": blobs(300)[1], "epsilon": None, "rounds": 3}
+        with self.assertRaisesRegex(ValueError, "has a list of values, and one value in settings"):
+            sweep(**common, local_learning_rate=[0.01, 0.3], settings={"training.local.learning_rate": 0.1})
+        usual, slow = (
+            list(sweep(**common, algorithm=["fedavg", "fedadam"], settings=settings).table["accuracy"])
+            for settings in ({}, {"training.server.tau": 100.0})
+        )
+        self.assertEqual(usual[0], slow[0])
+        self.assertGreater(usual[1], slow[1])
+
+    def test_partition_names_a_rule_or_the_queue_of_slurm(self):
+        scenario = fit(*blobs(300), hidden=[4]).run.folder / "from-python/scenario.toml"
+        found = sweep(scenario, vary={"partition": "dirichlet", "alpha": [0.1, 10]})
+        self.assertEqual(list(found.runs["partition.alpha"]), [0.1, 10])
+        with mock.patch.object(sys.modules["tributary.sweep"], "call", side_effect=InterruptedError) as call, self.assertRaises(InterruptedError):
+            sweep(scenario, slurm=True, partition="gpu")
+        self.assertEqual(call.call_args.args[3]["partition"], "gpu")
 
     def test_an_algorithm_replaces_the_optimiser_of_a_saved_job(self):
         (x, y), vary = blobs(400), {"algorithm": "fedavg", "mode": "none", "training.local.batch_size": 1000}

@@ -191,6 +191,15 @@ class Limits(unittest.TestCase):
             again = command("run", Path(folder, "from-python/scenario.toml"), "--out", Path(folder, "again"))
             self.assertIn('needs the Python strategy "Step"', again.stderr)
 
+    def test_a_baseline_has_the_algorithm_and_the_minibatches_of_the_strategies(self):
+        strategies = {"baseline": None, "η": Step(), "μ": Mean()}
+        found = sweep(table=unequal_agencies(), test=TEST, strategy=strategies, epsilon=None, rounds=2, batch_size=8)
+        self.assertEqual(list(found.table["label"]), ["fedavg", "fedavg with η", "fedavg with μ"])
+        losses = found.curves.query("metric == 'loss' and round == 2")["mean"]
+        numpy.testing.assert_allclose(losses, [losses.iloc[0]] * 3, rtol=1e-4)
+        implied = sweep(table=unequal_agencies(), test=TEST, strategy=[None, Step()], epsilon=None, rounds=1)
+        self.assertEqual(list(implied.table["algorithm"]), ["fedavg"] * 2)
+
     def test_a_scenario_keeps_its_own_training_beside_a_strategy(self):
         model = fit(unequal_agencies(), test=TEST, local_epochs=1, local_learning_rate=0.01)
         scenario = model.run.folder / "from-python" / "scenario.toml"

@@ -100,7 +100,8 @@ impl AppliedNetwork<'_> {
         Ok(scoring.candidates(&output))
     }
 
-    /// Returns the mean of each of the network's own metrics over the `rows` that have a target. Other models have none.
+    /// Returns the mean of each of the network's own metrics over the `rows` that have a loss, as evaluation rounds do. Other models
+    /// have none.
     pub(super) fn own_metrics(
         &mut self,
         rows: &[u32],
@@ -110,7 +111,10 @@ impl AppliedNetwork<'_> {
             return Ok([None; MAX_METRICS]);
         }
         // A row's scores are its loss and then its metrics.
-        let scores = self.values(rows, self.data.input_width(), NetworkValues::Scores(&[]))?;
+        let mut scores = self.values(rows, self.data.input_width(), NetworkValues::Scores(&[]))?;
+        for row in scores.chunks_exact_mut(1 + count).filter(|row| row[0].is_nan()) {
+            row.fill(f32::NAN);
+        }
         let means = column_means(&scores, 1 + count);
         Ok(std::array::from_fn(|index| means.get(1 + index).copied()))
     }

@@ -248,6 +248,7 @@ impl From<JobOptions> for DraftRequest {
             epsilon: options.epsilon,
             family: options.family,
             evaluation: options.evaluate.then_some(Evaluations::Final),
+            later_changes: Vec::new(),
         }
     }
 }
@@ -298,7 +299,10 @@ pub(super) async fn draft(
         is_study_implied,
         spending: spending.as_ref(),
     };
-    let request = &with_kind_of_base(request.clone())?;
+    let request = &with_kind_of_base(DraftRequest {
+        later_changes: settings.set.clone(),
+        ..request.clone()
+    })?;
     let (text, notes) = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
     })?;

@@ -29,6 +29,8 @@ pub struct NetworkScoring<'a> {
     bounds: Vec<(f64, f64)>,
     /// The encoded range of the last target.
     target_range: (f64, f64),
+    /// Whether the candidates must be log-probabilities. Other constants could reach any loss, however low.
+    normalises: bool,
 }
 
 /// The results of an evaluation round, other than the model's loss.
@@ -54,14 +56,22 @@ impl<'a> NetworkScoring<'a> {
         let max_error = targets.into_iter().map(max_squared_error).fold(0.0, f64::max);
         let mut bounds = network.loss.as_ref().map_or(vec![(0.0, max_error)], |loss| loss.bounds());
         bounds.extend([*bounds.first()?; CANDIDATES]);
-        Some(Self { spec, network, bounds, target_range })
+        Some(Self {
+            spec,
+            network,
+            bounds,
+            target_range,
+            normalises: network.predicts_log_probabilities(),
+        })
     }
 
     /// As [`Self::new`], if the job's evaluation rounds use this vector. Before manifest version 15, they sum only the loss,
     /// up to [`LOSS_CAP`].
     #[must_use]
     pub fn for_rounds(spec: &'a JobSpec, version: Version) -> Option<Self> {
-        Self::new(spec).filter(|_| version.compares_networks_with_constants())
+        let mut scoring = Self::new(spec).filter(|_| version.compares_networks_with_constants())?;
+        scoring.normalises &= version.normalises_constant_predictions();
+        Some(scoring)
     }
 
     /// Returns the number of scores of a record.
@@ -107,7 +117,11 @@ impl<'a> NetworkScoring<'a> {
             (0..GRID_POINTS).map(|i| min + (max - min) * i as f64 / (GRID_POINTS - 1) as f64);
         let fills =
             grid.chain(LOGITS).flat_map(|fill| std::iter::repeat_n(fill as f32, output.len()));
-        fills.chain(output.iter().copied()).collect()
+        let mut candidates: Vec<f32> = fills.chain(output.iter().copied()).collect();
+        if self.normalises {
+            candidates.chunks_mut(output.len().max(1)).for_each(log_softmax);
+        }
+        candidates
     }
 
     /// Returns a record's vector, which is zero unless its loss is finite. An undefined metric counts as its lower bound,
@@ -191,6 +205,13 @@ impl<'a> NetworkScoring<'a> {
             noise: (max - min) * (loss_noise.powi(2) + noise(0.0).powi(2)).sqrt(),
         })
     }
+}
+
+/// Shifts scores so that their exponentials add up to 1.
+fn log_softmax(scores: &mut [f32]) {
+    let largest = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
+    let total: f32 = scores.iter().map(|score| (score - largest).exp()).sum();
+    scores.iter_mut().for_each(|score| *score -= largest + total.ln());
 }
 
 /// Returns the range of a feature's encoded values; for a standardised one, the range of most of them.

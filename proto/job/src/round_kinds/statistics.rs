@@ -13,6 +13,9 @@ use crate::plan::row_counts::RowCountPlan;
 use crate::plan::{OperationPlan, Plan};
 use crate::spec::JobSpec;
 
+/// The most columns that a warning names. A table of pixels has thousands.
+const MAX_NAMED_COLUMNS: usize = 10;
+
 /// A low but plausible variance of `u` for well-chosen bounds: a standard deviation of 0.1 times the width of the
 /// bounds, so `(0.1 * 2)^2`. The ratio of standard deviation to width is 0.29 for a uniform distribution, and 0.125 for
 /// a normal one with bounds at four standard deviations. The warning about an unmeasurable variance blames the noise if
@@ -135,7 +138,13 @@ impl OperationPlan {
                 below_noise.iter().filter(|(_, floor)| (*floor > MIN_TYPICAL_VARIANCE) == by_noise);
             let names: Vec<&str> =
                 affected.filter_map(|(at, _)| columns.get(*at).copied()).collect();
-            Some(names.join(", ")).filter(|names| !names.is_empty())
+            let (named, rest) = names.split_at(names.len().min(MAX_NAMED_COLUMNS));
+            let rest = if rest.is_empty() {
+                String::new()
+            } else {
+                format!(" and {} more columns", rest.len())
+            };
+            (!named.is_empty()).then(|| named.join(", ") + &rest)
         };
         let units = match self.unit {
             Unit::Record => "records",

@@ -5,6 +5,12 @@ use tributary_dp::Accountant;
 use super::Version;
 
 impl Version {
+    /// Whether a network that predicts log-probabilities is compared with constants that are log-probabilities too.
+    #[must_use]
+    pub fn normalises_constant_predictions(self) -> bool {
+        self >= Self::EIGHTEEN
+    }
+
     /// Whether software whose newest version is this one is older than release 0.8.0.
     #[must_use]
     pub fn predates_release_0_8(self) -> bool {

@@ -14,6 +14,7 @@ from typing import Any
 
 from .._arrays import _columns, _dataset_batches, _is_dataset
 from .._frames import library_of
+from .._progress import Display
 
 #: The most characters of a partition's key that its agency's name keeps.
 MAX_NAME_LENGTH = 32
@@ -38,6 +39,11 @@ def split_test(table: Any, test: Any) -> tuple[Any, Any]:
         return table, test
     if test is None and "test" not in table and len(table) > 1:
         raise ValueError(f'the data have the splits {[*table]}: pass the split "train" as the table, and another as test=')
+    if unused := [name for name in table if name != "train" and (name != "test" or test is not None)]:
+        if not hasattr(table, "column_names"):
+            raise ValueError(f'"train" names the training data, so {unused} would not be used: remove those, or rename "train" if it is an agency')
+        if test is None:
+            Display().say(f"The splits {unused} are not used.")
     return table["train"], table.get("test") if test is None else test
 
 
@@ -46,9 +52,11 @@ def is_pair(data: Any) -> bool:
     return isinstance(data, tuple) and len(data) == 2 and (getattr(data[0], "ndim", 0) >= 2 or _is_frame(data[0]))
 
 
-def pool(data: Any, target: Any, for_network: bool) -> Pooled | None:
-    """Joins partitioned data. Returns ``None`` for one table."""
+def pool(data: Any, target: Any, test: Any, for_network: bool) -> Pooled | None:
+    """Joins partitioned data, and checks that the ``test`` set numbers classes as they do. Returns ``None`` for one table."""
     partitions = _find_partitions(data)
+    tables_by_name = {f"partition {name}": table for name, table in partitions.items()} if partitions else {"the table": data}
+    _check_class_names({**tables_by_name, "the test set": test})
     if partitions is None:
         return None
     if len(partitions) < 3:
@@ -77,6 +85,21 @@ def pool(data: Any, target: Any, for_network: bool) -> Pooled | None:
     agencies = _name_agencies(list(partitions))
     sites = [agency for agency, size in zip(agencies, sizes) for _ in range(size)]
     return Pooled(_join(tables), target if targets is None else targets, agencies, sites)
+
+
+def _check_class_names(tables: Mapping[str, Any]) -> None:
+    """Refuses datasets of Hugging Face in which one number stands for different classes, because only the numbers are read."""
+    known: dict[tuple[str, int], tuple[str, str]] = {}
+    for place, table in tables.items():
+        features = getattr(table, "features", None) if _is_dataset(table) else None
+        for column, feature in features.items() if isinstance(features, Mapping) else ():
+            for number, name in enumerate(getattr(feature, "names", None) or ()):
+                first_name, first_place = known.setdefault((column, number), (name, place))
+                if name != first_name:
+                    raise ValueError(
+                        f"class {number} of {column!r} is {first_name!r} in {first_place}, but {name!r} in {place}: number the "
+                        "classes alike, for example with Dataset.align_labels_with_mapping"
+                    )
 
 
 def _find_partitions(data: Any) -> dict[Any, Any] | None:

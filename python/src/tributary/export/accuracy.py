@@ -12,6 +12,9 @@ from torch.nn import functional
 from .objective import Objective, Score, prediction_of
 from .state import unchanged
 
+#: The default ``ignore_index`` of PyTorch's losses.
+IGNORED_CLASS = -100
+
 
 def find_accuracy(objective: Objective, loss: Any, low: float, high: float) -> Score | None:
     """Returns the accuracy, if the objective's only target is a class label that lies between ``low`` and ``high``.
@@ -26,10 +29,8 @@ def find_accuracy(objective: Objective, loss: Any, low: float, high: float) -> S
         outputs = prediction_of(objective.call(list(objective.columns.values())), objective.prediction).numel()
     if outputs > 1:
         is_class = not target.is_floating_point() and high >= 1
-        # Classes beyond the outputs, like negative ones, can only be an ignored index.
-        is_ignored = getattr(loss, "ignore_index", None) == high
-        has_ignored = low < 0 or is_ignored
-        return functools.partial(_class_accuracy, has_ignored=has_ignored) if is_class and (outputs > high or is_ignored) else None
+        ignored = getattr(loss, "ignore_index", IGNORED_CLASS)
+        return functools.partial(_class_accuracy, ignored=ignored) if is_class and (outputs > high or ignored == high) else None
     if (low, high) != (0, 1):
         return None
     if isinstance(loss, nn.BCELoss) or loss is functional.binary_cross_entropy:
@@ -40,15 +41,15 @@ def find_accuracy(objective: Objective, loss: Any, low: float, high: float) -> S
     return None
 
 
-def _class_accuracy(output: Tensor, target: Tensor, *, has_ignored: bool) -> Tensor:
+def _class_accuracy(output: Tensor, target: Tensor, *, ignored: int) -> Tensor:
     """Like ``output.argmax(1) == target``, for which a graph has no step. Of equal scores, the first class wins."""
     scores, label = output.reshape(output.shape[0], -1), target.reshape(-1).float()
     count = scores.shape[1]
     is_best = (scores >= scores.amax(1, keepdim=True)).float()
     first_best = count - (is_best * (count - torch.arange(count, dtype=torch.float32))).amax(1)
     is_correct = (first_best == label).float()
-    # NaN leaves a record out of the mean.
-    return is_correct / ((label >= 0).float() * (label < count).float()) if has_ignored else is_correct
+    # NaN leaves a record out of the mean. Without the test for NaN, the export would turn an ignored record's result into 0.
+    return is_correct * (label != ignored).float() / ((1 - label.isnan().float()) * (label != ignored).float())
 
 
 def _binary_accuracy(output: Tensor, target: Tensor, *, threshold: float) -> Tensor:

@@ -93,6 +93,12 @@ pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec
         label += &label_suffix(&settings);
         let parts = label.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');
         let mut name = parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-");
+        // A strategy may be named by a Greek letter alone.
+        let strategy_letters =
+            job.training.strategy.iter().flat_map(|strategy| strategy.name.chars());
+        name.extend(
+            strategy_letters.filter(|c| !c.is_ascii()).map(|c| format!("-{:x}", u32::from(c))),
+        );
         if let Some(epsilon) = job.privacy.epsilon {
             name += &format!("-{epsilon}");
         }

@@ -12,6 +12,7 @@ use tributary_job::period::{self, Period};
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan, WrittenJob};
 use tributary_messages::{Diagnostic, note, warning};
+use tributary_settings::edit;
 
 use super::{DraftRequest, Scope, dataset_entries};
 use super::{Evaluations, unpinned};
@@ -324,7 +325,11 @@ impl<'a> AdjustableSettings<'a> {
 
     /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.
     fn resolve_spec(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
-        let mut spec = parse(text)?;
+        // With another privacy mode, the agencies will judge quite another job. The caller reports invalid changes.
+        let changes = &self.request.later_changes;
+        let has_other_mode = changes.iter().any(|setting| setting.key == "privacy.mode");
+        let changed = has_other_mode.then(|| parse(&edit::apply(text, changes, &[]).ok()?).ok());
+        let mut spec = changed.flatten().map_or_else(|| parse(text), Ok)?;
         crate::catalogue::job_cards::apply_cards(&mut spec, self.scope.entries);
         let records = |agency: &String| {
             let mut entries = dataset_entries(self.scope.entries, &self.request.dataset);

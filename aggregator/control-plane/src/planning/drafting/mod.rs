@@ -17,6 +17,7 @@ use tributary_drafting::{
     default_delta, draft_job, sanitise_name,
 };
 use tributary_messages::{Diagnostic, note};
+use tributary_settings::edit::Setting;
 use tributary_settings::nearest::nearest;
 
 use self::fitting::{AdjustableSettings, Attempt};
@@ -62,6 +63,8 @@ pub struct DraftRequest {
     pub family: Option<String>,
     /// The agencies that the researcher has chosen.
     pub agencies: AgencyChoice,
+    /// The settings that the caller will change in the job file. The draft does not contain them.
+    pub later_changes: Vec<Setting>,
 }
 
 /// The catalogue, project and study that constrain a draft.

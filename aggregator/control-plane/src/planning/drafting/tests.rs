@@ -485,6 +485,23 @@ fn draft_stays_within_the_studys_epsilon_columns_and_agencies() {
 }
 
 #[test]
+fn agencies_are_chosen_for_the_privacy_mode_that_the_caller_will_set() {
+    let entries = ["a", "b", "c"].map(|agency| {
+        let mut entry = entry(agency, Some(""), "silo");
+        let modes = vec!["record".to_owned(), "silo".to_owned()];
+        entry.report.limits = Some(Limits { modes, ..generous() }.to_json().into_bytes());
+        entry.report.manifest_version = 18;
+        entry
+    });
+    let mut request = draft_request("late");
+    assert!(draft_job(&request, &entries).unwrap_err().contains("the budget protects each silo"));
+    let changes = ["privacy.mode=silo", "training.algorithm=fedavg", "training.rounds=3"];
+    request.later_changes = changes.map(|change| change.parse().unwrap()).into();
+    let (text, _) = draft_job(&request, &entries).unwrap();
+    assert_eq!(JobSpec::from_toml(&text).unwrap().agencies, ["a", "b", "c"]);
+}
+
+#[test]
 fn a_job_can_be_drafted_before_its_agencies_have_pinned_each_other() {
     let mut entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(""), "record")).into();

@@ -192,7 +192,15 @@ impl Choices {
         };
         let dataset = self.value("dataset").to_owned();
         let agencies = parse_choice(&self.agencies(), self.value("periods"))?;
-        Ok(DraftRequest { dataset, options, epsilon, evaluation, family, agencies })
+        Ok(DraftRequest {
+            dataset,
+            options,
+            epsilon,
+            evaluation,
+            family,
+            agencies,
+            later_changes: Vec::new(),
+        })
     }
 
     /// Returns the ticked features of a job without a pretrained model.

@@ -116,6 +116,14 @@ impl Graph {
         self.loss.as_ref().map_or(last, |loss| loss.prediction as usize)
     }
 
+    /// Whether the prediction is one vector of log-probabilities, as the negative log-likelihood expects.
+    #[must_use]
+    pub fn predicts_log_probabilities(&self) -> bool {
+        let at = self.prediction_value().checked_sub(self.inputs.len());
+        matches!(at.and_then(|at| self.steps.get(at)), Some(Step::Softmax(step)) if step.log)
+            && self.prediction_shape().is_some_and(|shape| shape.len() == 1)
+    }
+
     /// Returns the shape of one record's prediction, without the batch dimension; `None` if the network reads texts or is
     /// invalid.
     pub fn prediction_shape(&self) -> Option<Vec<usize>> {
