@@ -8,7 +8,14 @@ from dataclasses import fields
 from typing import Any
 
 from .. import _settings
-from .arguments import LOCAL_ARGUMENTS, PARTITIONS, Method, Population, check_positive, take
+from .arguments import (
+    LOCAL_ARGUMENTS,
+    PARTITIONS,
+    Method,
+    Population,
+    check_positive,
+    take,
+)
 from .strategy import Strategy
 
 #: The arguments whose values decide which other arguments apply. Each of their combinations is an entry of its own.
