@@ -147,6 +147,22 @@ mod tests {
     use crate::fixtures::JOB;
 
     #[test]
+    fn a_steward_is_told_when_each_value_takes_two_numbers() {
+        let mentions_two_numbers = |text: &str| {
+            let plan =
+                Plan::expected(&JobSpec::from_toml(text).unwrap(), &[1000; 5], false).unwrap();
+            describe_disclosure(&plan, plan.main()).contains("two numbers")
+        };
+        let private = JOB.replace("rounds = 3", "rounds = 3\nexact_mean = true");
+        let noise = "\"record\"\nnoise_multiplier = 4.0\ndelta = 1e-6";
+        assert!(mentions_two_numbers(&private.replace(noise, "\"none\"")));
+        assert!(
+            !mentions_two_numbers(&private)
+                && !mentions_two_numbers(&JOB.replace(noise, "\"none\""))
+        );
+    }
+
+    #[test]
     fn a_steward_is_told_of_the_totals_of_words() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         let describe = |spec: &JobSpec| {

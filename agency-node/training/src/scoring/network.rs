@@ -100,7 +100,7 @@ impl AppliedNetwork<'_> {
         Ok(scoring.candidates(&output))
     }
 
-    /// Returns the mean of each of the network's own metrics over the `rows` that have a loss, as evaluation rounds do. Other models
+    /// Returns the mean of each of the network's own metrics over the `rows` that have a finite loss, as evaluation rounds do. Other models
     /// have none.
     pub(super) fn own_metrics(
         &mut self,
@@ -112,7 +112,7 @@ impl AppliedNetwork<'_> {
         }
         // A row's scores are its loss and then its metrics.
         let mut scores = self.values(rows, self.data.input_width(), NetworkValues::Scores(&[]))?;
-        for row in scores.chunks_exact_mut(1 + count).filter(|row| row[0].is_nan()) {
+        for row in scores.chunks_exact_mut(1 + count).filter(|row| !row[0].is_finite()) {
             row.fill(f32::NAN);
         }
         let means = column_means(&scores, 1 + count);

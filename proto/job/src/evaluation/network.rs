@@ -211,7 +211,7 @@ impl<'a> NetworkScoring<'a> {
 fn log_softmax(scores: &mut [f32]) {
     let largest = scores.iter().copied().fold(f32::NEG_INFINITY, f32::max);
     let total: f32 = scores.iter().map(|score| (score - largest).exp()).sum();
-    scores.iter_mut().for_each(|score| *score -= largest + total.ln());
+    scores.iter_mut().for_each(|score| *score = (*score - largest) - total.ln());
 }
 
 /// Returns the range of a feature's encoded values; for a standardised one, the range of most of them.
@@ -244,7 +244,9 @@ fn parabola_minimum(&[a, b, c, d, e]: &[f64; GRID_POINTS]) -> Option<f64> {
 mod tests {
     use super::*;
     use crate::evaluation::Bins;
+    use crate::family::ModelSpec;
     use crate::family::graph::tests::forecast;
+    use crate::family::graph::{Softmax, Step};
 
     #[test]
     fn best_constant_of_a_squared_error_is_the_variance() {
@@ -263,6 +265,20 @@ mod tests {
         assert!((scoring.in_loss_unit(sum[2] / 100.0 * LOSS_CAP) - 0.002).abs() < 1e-6);
         assert_eq!(scoring.read(&sum, &SumProperties { sigma: 50.0, ..source }, 1.96), None);
         assert_eq!(parabola_minimum(&[1.0, 0.5, 2.0, 20.0, 400.0]), None);
+    }
+
+    #[test]
+    fn constants_are_log_probabilities_for_a_log_softmax_from_version_18() {
+        let (mut job, mut network) = forecast();
+        network.steps.push(Step::Softmax(Softmax { x: 1, dim: 1, log: true }));
+        job.model = ModelSpec::Graph(network);
+        let are_normalised = |version| {
+            let candidates =
+                NetworkScoring::for_rounds(&job, version).unwrap().candidates(&[1e30, 1e30, -2.0]);
+            let total = |scores: &[f32]| scores.iter().map(|score| score.exp()).sum::<f32>();
+            candidates.chunks(3).all(|scores| (total(scores) - 1.0).abs() < 1e-6)
+        };
+        assert!(are_normalised(Version::EIGHTEEN) && !are_normalised(Version::SEVENTEEN));
     }
 
     #[test]

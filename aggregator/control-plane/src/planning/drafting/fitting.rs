@@ -325,11 +325,7 @@ impl<'a> AdjustableSettings<'a> {
 
     /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.
     fn resolve_spec(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
-        // With another privacy mode, the agencies will judge quite another job. The caller reports invalid changes.
-        let changes = &self.request.later_changes;
-        let has_other_mode = changes.iter().any(|setting| setting.key == "privacy.mode");
-        let changed = has_other_mode.then(|| parse(&edit::apply(text, changes, &[]).ok()?).ok());
-        let mut spec = changed.flatten().map_or_else(|| parse(text), Ok)?;
+        let mut spec = self.with_later_mode(text).map_or_else(|| parse(text), Ok)?;
         crate::catalogue::job_cards::apply_cards(&mut spec, self.scope.entries);
         let records = |agency: &String| {
             let mut entries = dataset_entries(self.scope.entries, &self.request.dataset);
@@ -338,6 +334,16 @@ impl<'a> AdjustableSettings<'a> {
         };
         let declared_records: Vec<u64> = spec.agencies.iter().map(records).collect();
         Ok((spec.resolve(&declared_records), declared_records))
+    }
+
+    /// Returns the job in the privacy mode that the caller will set, with the local training that the mode may need.
+    /// Returns `None` if the caller sets no mode, or if the result is not valid without the caller's other changes.
+    fn with_later_mode(&self, text: &str) -> Option<WrittenJob> {
+        let keys = ["privacy.mode", "training.algorithm", "training.local"];
+        let mut changes = self.request.later_changes.clone();
+        changes.retain(|setting| keys.iter().any(|key| setting.key.starts_with(key)));
+        changes.iter().find(|setting| setting.key == "privacy.mode")?;
+        parse(&edit::apply(text, &changes, &[]).ok()?).ok()
     }
 
     fn plan(&self, text: &str) -> Result<(JobSpec, Plan), String> {

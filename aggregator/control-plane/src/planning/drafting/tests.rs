@@ -495,7 +495,7 @@ fn agencies_are_chosen_for_the_privacy_mode_that_the_caller_will_set() {
     });
     let mut request = draft_request("late");
     assert!(draft_job(&request, &entries).unwrap_err().contains("the budget protects each silo"));
-    let changes = ["privacy.mode=silo", "training.algorithm=fedavg", "training.rounds=3"];
+    let changes = ["privacy.mode=silo", "training.algorithm=fedavg", "agencies=['x']"];
     request.later_changes = changes.map(|change| change.parse().unwrap()).into();
     let (text, _) = draft_job(&request, &entries).unwrap();
     assert_eq!(JobSpec::from_toml(&text).unwrap().agencies, ["a", "b", "c"]);
