@@ -271,7 +271,7 @@ def _export_with_classes(
     """
     import torch
 
-    from .export.accuracy import find_accuracy
+    from ._experiment.accuracy import find_accuracy
     from .export.objective import Objective, returned_loss
     from .export.state import unchanged
 

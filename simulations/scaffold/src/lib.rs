@@ -128,7 +128,9 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     }
     let mut listed = serde_json::json!(drafted.decisions);
     for (index, line) in summarise(&drafted.decisions).into_iter().enumerate() {
-        listed[index]["summary"] = line.into();
+        if line.as_ref() != Some(&drafted.decisions[index].text) {
+            listed[index]["summary"] = line.into();
+        }
     }
     write_file(&out.join(DECISIONS_FILE), format!("{listed:#}\n").as_bytes())?;
     Ok(DraftOutput {

@@ -70,7 +70,11 @@ fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
             "the CSV label must not change"
         );
         let csv = read("results.csv");
-        assert!(csv.lines().count() == 15 && csv.contains(",seconds,agencies,run,name\n"), "{csv}");
+        assert!(
+            csv.lines().count() == 15
+                && csv.contains(",seconds,agencies,run,name,algorithm,privacy_unit\n"),
+            "{csv}"
+        );
         for plot in ["comparison.svg", "learning.svg", "against-epsilon.svg"] {
             assert!(read(plot).contains("record"), "{plot}");
         }

@@ -79,7 +79,7 @@ fn archives_workbooks_and_fixed_width_text_are_read_as_by_pandas() {
 #[test]
 #[ignore = "slow: compares many files with pyreadstat"]
 fn files_of_sas_stata_and_spss_are_converted_as_pyreadstat_reads_them() {
-    run_python_tests(&["test_convert.py"]);
+    run_python_tests(&["conversion/test_convert.py"]);
 }
 
 #[test]

@@ -114,17 +114,10 @@ fn local_update(
     let shift = variates.map(scaffold::ControlVariates::shift);
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
-    let (normalisation, full_parameters) = (&state.normalisation, full_parameters.to_vec());
+    let (norm, start) = (&state.normalisation, full_parameters.to_vec());
     let trained = match input.custom_training {
-        Some(train) => train(&full_parameters, Source { dataset: data, rows }),
-        None => train_corrected(
-            input.trainer,
-            &sources,
-            normalisation,
-            full_parameters,
-            &settings,
-            correction,
-        ),
+        Some(train) => train(&start, Source { dataset: data, rows }),
+        None => train_corrected(input.trainer, &sources, norm, start, &settings, correction),
     };
     let trained_parameters = match trained {
         Ok(trained_parameters) => trained_parameters,

@@ -177,6 +177,18 @@ impl Job {
         }
     }
 
+    /// Collects what a kind of round needs to apply a sum.
+    fn round<'a>(
+        &'a self,
+        operation: &'a OperationPlan,
+        state: &'a ModelState,
+        sum: &'a [i64],
+        Summands { survivors, weight_share, .. }: Summands,
+    ) -> Round<'a> {
+        let (plan, spec) = (self.plan(), self.spec());
+        Round { plan, spec, operation, state, sum, survivors, weight_share, deferred_step: None }
+    }
+
     /// Describes the sum of the agencies with these roster indices.
     pub fn summands(&self, kind: AttemptKind, survivors: impl Iterator<Item = usize>) -> Summands {
         let (roster, training) = (&self.manifest.roster, &self.spec().training);
@@ -243,7 +255,7 @@ impl Job {
         }
         // The counts of units and for adaptive clipping are the sum's last coordinates.
         let last = operation.decode_range(&sum, sum.len().saturating_sub(2)..sum.len());
-        let round = Round::new(self, operation, state, &last, summands);
+        let round = self.round(operation, state, &last, summands);
         let (integers, mut next) = (operation.decode_lazily(&sum), state.clone());
         let unrotated = training::unrotate(&round, integers.clone());
         if recount::admit(&round, unrotated.as_deref(), &mut next) {
@@ -268,7 +280,7 @@ impl Job {
             training::skip(plan, &mut next);
             return Ok(next);
         }
-        let round = Round { deferred_step, ..Round::new(self, operation, state, sum, summands) };
+        let round = Round { deferred_step, ..self.round(operation, state, sum, summands) };
         Ok(operation.operation.apply(&round))
     }
 

@@ -28,7 +28,6 @@ use std::cell::Cell;
 
 use tributary_secagg::Lanes;
 
-use crate::job::Job;
 use crate::model::state::ModelState;
 use crate::operation::Operation;
 use crate::plan::attempt::Summands;
@@ -78,19 +77,6 @@ pub(crate) struct Round<'a> {
     pub(crate) weight_share: f64,
     /// If present, a training round leaves its mean gradient here instead of applying the job's optimiser.
     pub(crate) deferred_step: Option<&'a Cell<Option<Vec<f32>>>>,
-}
-
-impl<'a> Round<'a> {
-    pub(crate) fn new(
-        job: &'a Job,
-        operation: &'a OperationPlan,
-        state: &'a ModelState,
-        sum: &'a [i64],
-        Summands { survivors, weight_share, .. }: Summands,
-    ) -> Self {
-        let (plan, spec) = (job.plan(), job.spec());
-        Self { plan, spec, operation, state, sum, survivors, weight_share, deferred_step: None }
-    }
 }
 
 impl Operation {

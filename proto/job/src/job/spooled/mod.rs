@@ -15,7 +15,7 @@ use crate::model::state::ModelState;
 use crate::model::state::encoding::{hasher, write_floats};
 use crate::plan::attempt::{AttemptKind, Summands};
 use crate::plan::{OperationPlan, PlanError};
-use crate::round_kinds::{Round, StateAccess, recount, training};
+use crate::round_kinds::{StateAccess, recount, training};
 
 /// Size of the read buffer for hashing, in bytes.
 const HASH_CHUNK_BYTES: usize = 4 * CHUNK_LANES;
@@ -177,7 +177,7 @@ impl Job {
                 operation.decode_range(&chunk, chunk.len().saturating_sub(2)..chunk.len()),
             );
         }
-        let round = Round::new(self, operation, &state.outline, &last, summands);
+        let round = self.round(operation, &state.outline, &last, summands);
         let integers = || sum.pieces().map(|chunk| operation.from_lanes(&chunk));
         let unrotated = training::unrotate(&round, integers().flatten());
         let mut outline = state.outline.clone();

@@ -1,4 +1,4 @@
-"""Compares `tributary convert` with pandas and pyreadstat, on files that these two write: ``python test_convert.py``.
+"""Compares `tributary convert` with pandas and pyreadstat, on files that these two write: ``python -m unittest conversion/test_convert.py``.
 
 Runs the program that is installed with the package, or the one that ``TRIBUTARY_SIMULATE`` names.
 """
@@ -21,8 +21,9 @@ import pandas
 import pyarrow.parquet
 import pyreadstat
 import tomllib
-from conversion import sas_files
 from tributary._program import find
+
+from conversion import sas_files
 
 LEAP_DAY, MOMENT = datetime.date(2024, 2, 29), datetime.datetime(1959, 12, 31, 23, 59, 58)
 #: The column names are upper case and at most eight characters long, so every format stores them unchanged.

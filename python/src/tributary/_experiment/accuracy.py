@@ -9,8 +9,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from .objective import Objective, Score, prediction_of
-from .state import unchanged
+from ..export.objective import Objective, Score, prediction_of
+from ..export.state import unchanged
 
 #: The default ``ignore_index`` of PyTorch's losses.
 IGNORED_CLASS = -100
