@@ -42,7 +42,7 @@ class Sweeps(unittest.TestCase):
     def test_a_plot_has_a_line_over_epsilon_and_levels_for_what_has_none(self):
         axes = self.sweep.plot("epsilon", "accuracy")
         names = [text.get_text() for text in axes.get_legend().get_texts()]
-        self.assertEqual(names, ["pooled, no privacy", "none", "record"])
+        self.assertEqual(names, ["pooled, no privacy", "federated, no privacy", "federated, record-level privacy"])
         (bars,) = axes.containers
         self.assertEqual(list(bars.lines[0].get_xdata()), [1, 8])
         self.assertRaisesRegex(KeyError, "there is no column epsilons; the columns are problem", self.sweep.plot, "epsilons")

@@ -72,6 +72,9 @@ class Program:
     #: The earlier job's named classes by column, unless a new layer predicts them.
     _stage_classes: dict[str, list[str]] = field(default_factory=dict, init=False)
 
+    #: Whether a target of classes gets an accuracy. That changes the network's hash, which agencies' policies may list.
+    adds_accuracy: bool = field(default=True, init=False)
+
     #: After ``write``, the network and a number within the bounds of each of its columns.
     _exported: tuple[Network, dict[str, float]] | None = field(default=None, init=False)
 
@@ -220,7 +223,7 @@ class Program:
         errors: list[Exception] = []
         for example in itertools.islice(_examples(columns, self.targets, is_typed=loss is not self.loss), MAX_TRIALS):
             try:
-                return _export_with_classes(module, example, columns, options, self.loss)
+                return _export_with_classes(module, example, columns, options, self.loss, self.adds_accuracy)
             except Exception as error:
                 if not WRONG_TYPE.search(str(error)):
                     raise
@@ -263,11 +266,11 @@ def _copied(module: nn.Module) -> nn.Module:
 
 
 def _export_with_classes(
-    module: nn.Module, example: dict[str, Tensor], columns: Mapping[str, ArrayColumn], options: Mapping[str, Any], own_loss: Any
+    module: nn.Module, example: dict[str, Tensor], columns: Mapping[str, ArrayColumn], options: Mapping[str, Any], own_loss: Any, adds_accuracy: bool
 ) -> Network:
     """Exports with targets that the loss accepts. Their bounds may be an ignored class, far from the real ones.
 
-    A single target of classes also gets an accuracy, unless the user's metrics have one or leave no room for it.
+    With ``adds_accuracy``, a single target of classes gets an accuracy, unless the user's metrics have one or leave no room for it.
     """
     import torch
 
@@ -299,7 +302,7 @@ def _export_with_classes(
                 example = {**example, name: first[name]}
                 impossible += [(name, value)] if value in (low, high) else []
     metrics = dict(options["metrics"])
-    if len(targets) == len(options["target"]) == 1 and "accuracy" not in metrics and len(metrics) < MAX_METRICS:
+    if adds_accuracy and len(targets) == len(options["target"]) == 1 and "accuracy" not in metrics and len(metrics) < MAX_METRICS:
         objective, column = Objective.bind(module, example, targets, options["prediction"]), columns[targets[0]]
         # The export reports a module that fails on the example.
         with suppress(Exception):

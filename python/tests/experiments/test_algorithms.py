@@ -2,12 +2,15 @@
 
 import copy
 import os
+import tempfile
 import unittest
+from pathlib import Path
 
 os.environ["FLWR_TELEMETRY_ENABLED"] = "0"
 
 import numpy
 import torch
+import tributary
 from datasets import ClassLabel, Dataset, DatasetDict
 from flwr.common import (
     Code,
@@ -187,6 +190,21 @@ class Classes(unittest.TestCase):
         calibration = fitted.run.summary["calibration"]
         self.assertAlmostEqual(calibration["loss"]["constant"], numpy.log(4), delta=0.03)
         self.assertFalse(calibration.get("is_worse_than_constant"))
+
+    def test_a_federation_changes_the_network_only_for_a_named_algorithm(self):
+        with tempfile.TemporaryDirectory() as folder:
+            for name, (x, y) in zip("abc", unequal_agencies()[3:]):
+                Path(folder, name).mkdir()
+                numpy.savez(Path(folder, name, "blobs.npz"), x=x, y=y)
+                card = "columns.x.array = { shape = [6], min = -5, max = 5 }\ncolumns.y.number = { min = 0, max = 3 }\n"
+                Path(folder, name, "blobs.card.toml").write_text(f'title = "Blobs"\n{card}')
+            federation = tributary.local(folder)
+            plain, named = (
+                federation.fit("blobs", "y", model=network(), epsilon=1, rounds=2, plan=True, **more).job_file
+                for more in ({}, {"algorithm": "fedsgd"})
+            )
+        self.assertNotIn('"accuracy"', plain)
+        self.assertIn('"accuracy"', named)
 
     def test_equal_scores_do_not_all_count_as_correct(self):
         class Frozen:

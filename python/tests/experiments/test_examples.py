@@ -30,7 +30,7 @@ def script_of(example):
 
 
 def figures_of(example):
-    return re.findall(r'savefig\("([^"]+)"', script_of(example).read_text(encoding="utf-8"))
+    return re.findall(r'(?:savefig\(|file=)"([^"]+)"', script_of(example).read_text(encoding="utf-8"))
 
 
 def reduced(function, **smaller):

@@ -43,18 +43,18 @@ def plot(sweep: Sweep, x: str, y: str | None, ax: Axes | None, epsilons: Sequenc
     column = x if x in first else re.sub(r"^(training|privacy)\.", "", {**KEYS, **SHORTCUTS, "partition": "partition.by"}.get(x, x))
     if is_curve and y not in (metrics := sorted(set(sweep.curves["metric"]))):
         raise KeyError(f"there is no learning curve of {y}; there are curves of {', '.join(metrics) or 'no metric'}")
-    for name, there in () if is_curve else ((column, {*first, *table}), (y, table)):
+    for name, there in () if is_curve else ((column, dict.fromkeys([*first, *table])), (y, table)):
         if name not in there:
-            raise KeyError(f"there is no column {name}; the columns are {', '.join(sorted(map(str, there)))}")
-    ax = ax or _new_axes()
+            raise KeyError(f"there is no column {name}; the columns are {', '.join(map(str, there))}")
+    are_own_axes, ax = ax is None, ax or _new_axes()
     if is_curve:
         _plot_curves(ax, sweep.curves, table, y)
     else:
         places = first["target"].fillna(first["epsilon"]) if x == "epsilon" else (first if column in first else table)[column]
         _plot_means(ax, table.assign(place=places.where(first["what"] == "federated")), column, y)
-    ax.set(xlabel="training round" if is_curve else x, ylabel=f"{y}, mean over {table['seeds'].max()} seeds")
+    ax.set(xlabel="training round" if is_curve else column, ylabel=f"{y}, mean over {table['seeds'].max()} seeds")
     ax.legend(fontsize="small")
-    if y in SHARES:
+    if y in SHARES and are_own_axes:
         # An interval from few seeds can reach beyond the values that are possible.
         ax.set_ylim(max(ax.get_ylim()[0], 0), min(ax.get_ylim()[1], 1))
     if file is not None:
@@ -89,7 +89,8 @@ def _plot_means(ax: Axes, table: pandas.DataFrame, x: str, y: str) -> None:
     names = [setting.sub("", label) for label in table["label"]]
     for at, (what, unit, epsilon) in enumerate(zip(table["what"], table["privacy_unit"], table["target"])):
         if what == "federated" and isinstance(unit, str):
-            names[at] = names[at].replace("none", "federated", 1) if names[at].split(",")[0] == "none" else names[at]
+            # The privacy unit says as much as these modes' names.
+            names[at] = re.sub(r"^(none|record|person|silo)(?=,|$)", "federated", names[at])
             names[at] += ", no privacy" if unit == "none" else f", {unit}-level privacy"
         # Without privacy, epsilon is not a number.
         names[at] += f", epsilon {epsilon:g}" if x != "epsilon" and epsilon > 0 else ""

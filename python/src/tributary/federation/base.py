@@ -424,6 +424,8 @@ class Federation(ABC):
                 origin = self.job(origin)
             options["origin"] = origin.wait() if isinstance(origin, Job) else origin
             program = Program.take(model, target, options)
+            # A call without an algorithm keeps the network that the agencies' policies may have listed.
+            program.adds_accuracy = "training.algorithm" in settings
             cards = {entry["agency"]: entry["card"] for entry in self._entries(table) if entry.get("card")}
             persons = [options.get("person"), *(card.get("person") for card in cards.values())]
             columns = columns_of_cards((card.get("columns", {}) for card in cards.values()), persons)
