@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a failing unwrap in a test is a failing test")]
 
+use tributary_catalogue::{DatasetCard, RegistrationFacts};
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::query::{Noise, PreparedQuery};
-use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
 use tributary_sql::{Forecast, ParsedQuery};
 use tributary_wire::control::CatalogueEntry;
 

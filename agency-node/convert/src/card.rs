@@ -5,9 +5,9 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use tributary_catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_digest, card_path};
 use tributary_data::card_file::{find_card, is_card_file};
 use tributary_data::source::table_name;
-use tributary_job::catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_digest, card_path};
 
 use crate::labels::join_first;
 use crate::output::put_in_place;

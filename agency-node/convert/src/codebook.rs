@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, MAX_COLUMNS, MAX_VALUES};
+use tributary_catalogue::{CategoryCard, Codebook, ColumnCard, MAX_COLUMNS, MAX_VALUES};
 use tributary_value::matching::{exact_number, is_numeric_code};
 use tributary_value::terminal::printable;
 

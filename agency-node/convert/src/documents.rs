@@ -7,9 +7,9 @@ use std::process::Command;
 use std::{fs, io};
 
 use serde_json::json;
+use tributary_catalogue::card_path;
 use tributary_data::card_file::find_card;
 use tributary_data::source::{Description, Pattern, table_name};
-use tributary_job::catalogue::card_path;
 
 use crate::reader::interpreters;
 use crate::{ConvertError, Options};

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tributary_job::catalogue::{CARD_FILE_SUFFIX, Codebook, FROM_RECORDS_KEY, card_path};
+use tributary_catalogue::{CARD_FILE_SUFFIX, Codebook, FROM_RECORDS_KEY, card_path};
 
 use crate::source::{embedded_card, table_name};
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_value::calendar::Moment;
 use tributary_value::terminal::printable;
 

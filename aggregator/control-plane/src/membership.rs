@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::access::accounts::Account;
 use tributary_store::{PendingEvent, Store, StoreError};
 use tributary_transport::{Member, Role};

@@ -6,8 +6,8 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::spec::is_printable;
 use tributary_store::{StoreError, StoredProject};
 use tributary_transport::Member;

@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 use rand_core::RngCore;
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_coordinator::Capacity;
 use tributary_daemon::process::ErrorCode;
 use tributary_dp::Unit;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_job::plan::Needs;
 use tributary_job::spec::stage::Stage;
 use tributary_job::spec::{BoundsFrom, PrivacyMode};

@@ -6,6 +6,8 @@ pub mod edit;
 pub mod nearest;
 pub mod reference;
 mod schema_check;
+pub mod serde_defaults;
+pub mod validation;
 pub mod via_json;
 
 use schemars::JsonSchema;

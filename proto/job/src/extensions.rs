@@ -61,7 +61,7 @@ impl Extensions {
     }
 
     /// Moves a field of all columns into one extension.
-    pub(crate) fn put_by_column<C, T: Serialize + PartialEq>(
+    pub fn put_by_column<C, T: Serialize + PartialEq>(
         &mut self,
         name: &str,
         columns: &mut BTreeMap<String, C>,
@@ -73,7 +73,7 @@ impl Extensions {
     }
 
     /// Inverts [`Self::put_by_column`].
-    pub(crate) fn take_by_column<C, T: DeserializeOwned>(
+    pub fn take_by_column<C, T: DeserializeOwned>(
         &mut self,
         name: &str,
         columns: &mut BTreeMap<String, C>,
@@ -87,7 +87,7 @@ impl Extensions {
     }
 
     /// Checks that a reader who knows the extensions `known` may use the document.
-    pub(crate) fn check(&self, critical: &[String], known: &[&str]) -> Result<(), ExtensionError> {
+    pub fn check(&self, critical: &[String], known: &[&str]) -> Result<(), ExtensionError> {
         if let Some(name) = critical.iter().find(|name| !known.contains(&name.as_str())) {
             return Err(ExtensionError::UnknownCritical(name.clone()));
         }
@@ -108,38 +108,6 @@ pub fn plain_form(canonical: &str) -> Cow<'_, str> {
     let stripped = canonical.contains("\"extensions\":").then(strip).flatten();
     stripped.map_or(Cow::Borrowed(canonical), Cow::Owned)
 }
-
-/// Lists the typed fields of a document that are published as extensions, as `"name" => field`. An optional field
-/// of each column, listed as `"name" => field in columns`, is published as a map from the columns' names.
-macro_rules! extension_fields {
-    (
-        $document:ty { $($name:literal => $($field:ident).+),* $(,)? }
-        $(, $map_name:literal => $column_field:ident in $($columns:ident).+)*
-    ) => {
-        impl $document {
-            /// Moves the fields that are published as extensions into `extensions`.
-            ///
-            /// # Errors
-            /// If one cannot be written as JSON.
-            pub fn fold_extensions(&mut self) -> Result<(), $crate::extensions::ExtensionError> {
-                $(self.extensions.put($name, std::mem::take(&mut self.$($field).+))?;)*
-                $(self.extensions.put_by_column($map_name, &mut self.$($columns).+, |column| &mut column.$column_field)?;)*
-                Ok(())
-            }
-
-            /// Checks the extensions, and moves the known ones into their fields.
-            pub(crate) fn unfold_extensions(&mut self) -> Result<(), $crate::extensions::ExtensionError> {
-                self.extensions.check(&self.critical, &[$($name,)* $($map_name,)*])?;
-                $(if let Some(value) = self.extensions.take($name)? {
-                    self.$($field).+ = value;
-                })*
-                $(self.extensions.take_by_column($map_name, &mut self.$($columns).+, |column| &mut column.$column_field)?;)*
-                Ok(())
-            }
-        }
-    };
-}
-pub(crate) use extension_fields;
 
 fn malformed(name: &str) -> ExtensionError {
     ExtensionError::Malformed(name.to_owned())

@@ -4,16 +4,15 @@
 //!
 //! This crate uses no sockets, clocks, files or databases. Its modules are layered, and each uses only those before it:
 //!
-//! 1. `validation`, `operation`, `period`, `version`: errors, kinds of round, periods, and what each manifest version computes.
-//! 2. `data`, then `family` and `query`: the `[data]` section, the model families, and queries.
+//! 1. `operation`, `period`, `version`: kinds of round, periods, and what each manifest version computes.
+//! 2. `data`, then `family`: the `[data]` section and the model families. Queries are in `tributary-query`.
 //! 3. `spec`, then `manifest`: the whole job file with its defaults and checks, and its signed form.
 //! 4. `model`, then `evaluation`, `calibration` and `fairness`: the shared state, and the computations on sums.
 //! 5. `plan`, then `round_kinds`: a job's public parameters, and how each kind of round is planned and applied.
-//! 6. `job`, `catalogue`, `source`: what the other crates work with.
+//! 6. `job`, `source`: what the other crates work with.
 
 mod arithmetic;
 pub mod calibration;
-pub mod catalogue;
 mod data;
 pub mod evaluation;
 pub mod extensions;
@@ -25,13 +24,12 @@ pub mod model;
 mod operation;
 pub mod period;
 pub mod plan;
-pub mod query;
 mod round_kinds;
-mod serde_defaults;
 pub mod source;
 pub mod spec;
-mod validation;
 pub mod version;
+
+use tributary_settings::{serde_defaults, validation};
 
 pub use family::layout::ParameterLayout;
 pub use family::layout::personal::Personal;
@@ -54,4 +52,5 @@ pub use tributary_analysis_rounds as analyses;
 pub use tributary_analysis_rounds::account;
 pub use tributary_dp::{Wording, sum};
 pub use tributary_ledger::canonical_json;
+pub use tributary_query as query;
 pub use version::Version;

@@ -105,13 +105,13 @@ impl Period {
     }
 
     /// Returns the `months` months after this period, unless they go beyond the year 9999.
-    pub(crate) fn following(self, months: i32) -> Option<Self> {
+    pub fn following(self, months: i32) -> Option<Self> {
         let end = self.end + months;
         (end <= 10_000 * 12).then_some(Self { start: Some(self.end), end })
     }
 
     /// Returns the spans of this period's months that are in none of `others`.
-    pub(crate) fn without(self, others: &[Self]) -> Vec<Self> {
+    pub fn without(self, others: &[Self]) -> Vec<Self> {
         let (mut start, mut spans) = (self.start, Vec::new());
         for other in merge(others).into_iter().filter(|other| other.overlaps(self)) {
             let before = other.start.filter(|end| start < Some(*end));

@@ -290,7 +290,7 @@ impl SignedSource {
             signature.ok_or_else(|| SourceError("its signature is malformed".to_owned()))?;
         let statement = SourceStatement::verify(&self.statement, &signature, key)?;
         let card = self.card.as_ref().map(|card| {
-            let hash: Digest = crate::catalogue::card_digest(card.as_bytes());
+            let hash: Digest = card_digest(card.as_bytes());
             hash.to_string()
         });
         if card.is_some() && card != statement.card {
@@ -376,6 +376,12 @@ pub fn withdrawal_digest(agency: &str, dataset: &str, unix_seconds: u64) -> Dige
     tributary_secagg::hash("tributary/withdrawal/v1", &parts)
 }
 
+/// Returns the hash of a card's canonical JSON. A node signs this hash, and sends the hash in its `Hello` message when
+/// it connects.
+pub fn card_digest(canonical: &[u8]) -> Digest {
+    tributary_secagg::hash("tributary/card/v1", &[canonical])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -386,7 +392,7 @@ mod tests {
             job: "1f".repeat(32),
             agency: "nih".into(),
             dataset: "flights".into(),
-            card: Some(crate::catalogue::card_digest(b"{}").to_string()),
+            card: Some(card_digest(b"{}").to_string()),
             dataset_version: "51c0e7aa".into(),
             approval: ApprovalKind::Study,
             study: Some("77".repeat(32)),

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_job::Job;
-use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::source::SignedSource;
 use tributary_job::spec::DataSpec;
 

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::Classes;
 use tributary_data::source::{Number, Row};
 use tributary_drafting::{Decision, TableHints, Target, Topic};
 use tributary_federation::error::{SimulationError, join_truncated};
 use tributary_federation::tables::text_table::TextTable;
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_profile::training::{TrainingProposal, literal, reference};
 use tributary_profile::wording::count_of_rows;
 use tributary_value::matching::{ValueIndex, is_missing};

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::{CategoryCard, Codebook, ColumnCard, PICTURE};
 use tributary_data::source::{LABEL, Row};
 use tributary_drafting::{
     Decision, ProposedColumn, TableHints, Task, Topic, network_columns, several_network_targets,
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, PICTURE};
 use tributary_job::spec::ImageShape;
 use tributary_profile::conformance::ColumnCounter;
 use tributary_profile::training::{TrainingProposal, folder_classes};

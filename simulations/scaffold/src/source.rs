@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use tributary_catalogue::{Codebook, PICTURE, pixel_feature};
 use tributary_data::DataError;
 use tributary_data::source::{PERSON, column_key, list_of_field, table_name};
 use tributary_drafting::columns::Columns as CardColumns;
@@ -12,7 +13,6 @@ use tributary_drafting::{
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::TableFile;
-use tributary_job::catalogue::{Codebook, PICTURE, pixel_feature};
 use tributary_job::spec::ImageShape;
 use tributary_profile::counts::{Column, Columns, ColumnsBuilder};
 use tributary_profile::training::{TextSample, TrainingProposal};

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
+use tributary_catalogue::Codebook;
 use tributary_data::source::{Row, column_key};
 use tributary_drafting::{Code, CodeList, Decision, JobOptions, Topic};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
-use tributary_job::catalogue::Codebook;
 use tributary_profile::training::{CodeCounts, listed_values};
 
 /// The findings about the targets of a table.

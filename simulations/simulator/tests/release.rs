@@ -5,12 +5,12 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use tributary_catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_daemon::keys::release_key::ReleaseKey;
 use tributary_evidence::replay::Replay;
 use tributary_evidence::{SOURCES, WITHDRAWALS, sources};
 use tributary_federation::evidence::RunDir;
 use tributary_federation::rounds;
-use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_job::source::{
     ApprovalKind, SignedSource, SignedWithdrawal, SourceStatement, withdrawal_digest,
 };

@@ -23,7 +23,7 @@ const RULES: [Rule; 5] = [
             "Card::from_values",
         ],
         places: &[
-            "proto/job/src/catalogue/",
+            "proto/catalogue/src/",
             "agency-node/profile/",
             "aggregator/drafting/",
             // These copy what a SAS, Stata or SPSS file, an operator, a card or a proposal states.
@@ -56,7 +56,7 @@ const RULES: [Rule; 5] = [
     Rule {
         decision: "recognises a layout of texts by its column names",
         patterns: &["\"completion\"", "\"instruction\""],
-        places: &["proto/job/src/catalogue/purpose.rs"],
+        places: &["proto/catalogue/src/purpose.rs"],
     },
 ];
 

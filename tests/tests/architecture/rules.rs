@@ -11,7 +11,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ("tributary-secagg", &[], "the protocol must be reviewable in isolation"),
     ("tributary-ledger", &[], "hash-chained logs are verified independently of their content"),
     ("tributary-value", &[], "values must be parsed identically in every crate"),
-    ("tributary-settings", &[], "the settings parser is generic over all settings files"),
+    (
+        "tributary-settings",
+        &["tributary-value"],
+        "the settings parser is generic over all settings files",
+    ),
     ("tributary-dp", &[], "the privacy argument must not depend on who calls it"),
     (
         "tributary-analysis-rounds",
@@ -25,6 +29,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-analysis-rounds",
             "tributary-arguments",
             "tributary-drafting",
+            "tributary-catalogue",
             "tributary-job",
             "tributary-mixture",
             "tributary-model-files",
@@ -37,9 +42,33 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         "local and federated analyses share this crate, so it uses no records or services",
     ),
     (
+        "tributary-query",
+        &[
+            "tributary-analysis-rounds",
+            "tributary-dp",
+            "tributary-secagg",
+            "tributary-settings",
+            "tributary-value",
+        ],
+        "a query and its sensitivity must be reviewable without the code of training jobs",
+    ),
+    (
+        "tributary-catalogue",
+        &[
+            "tributary-dp",
+            "tributary-job",
+            "tributary-ledger",
+            "tributary-secagg",
+            "tributary-settings",
+            "tributary-value",
+        ],
+        "agencies and the aggregator must read cards and studies alike, without a file or service",
+    ),
+    (
         "tributary-job",
         &[
             "tributary-analysis-rounds",
+            "tributary-query",
             "tributary-settings",
             "tributary-value",
             "tributary-secagg",
@@ -50,7 +79,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-model-files",
-        &["tributary-files", "tributary-job", "tributary-render", "tributary-secagg"],
+        &[
+            "tributary-files",
+            "tributary-catalogue",
+            "tributary-job",
+            "tributary-render",
+            "tributary-secagg",
+        ],
         "released models must be readable without the rest of the system",
     ),
     ("tributary-messages", &[], "every interface renders the same diagnostics"),
@@ -103,18 +138,25 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tributary-data",
-        &["tributary-settings", "tributary-value", "tributary-job"],
+        &["tributary-settings", "tributary-value", "tributary-catalogue", "tributary-job"],
         "datasets are independent of trainers, and this crate must be unable to send records",
     ),
     (
         "tributary-profile",
-        &["tributary-data", "tributary-decisions", "tributary-job", "tributary-value"],
+        &[
+            "tributary-data",
+            "tributary-decisions",
+            "tributary-catalogue",
+            "tributary-job",
+            "tributary-value",
+        ],
         "a proposed card describes records, so this crate must be unable to send it",
     ),
     (
         "tributary-drafting",
         &[
             "tributary-decisions",
+            "tributary-catalogue",
             "tributary-job",
             "tributary-settings",
             "tributary-sql",
@@ -134,6 +176,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
             "tributary-arguments",
             "tributary-data",
             "tributary-value",
+            "tributary-catalogue",
             "tributary-job",
         ],
         "it sees records and writes them to a local file: it must have no way to send them",
@@ -164,6 +207,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
         &[
             "tributary-settings",
             "tributary-secagg",
+            "tributary-catalogue",
             "tributary-job",
             "tributary-ledger",
             "tributary-dp",
@@ -459,6 +503,7 @@ const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
             "tributary-ledger",
             "tributary-dp",
             "tributary-job",
+            "tributary-catalogue",
             "tributary-wire",
             "tributary-coordinator",
             "tributary-engine",

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::PathBuf;
 
+use tributary_catalogue::{DatasetCard, RegistrationFacts, Study, StudyRequester};
 use tributary_control_plane::config::Config as AggregatorConfig;
 use tributary_engine::policy::Policy;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{DatasetCard, RegistrationFacts, Study, StudyRequester};
 use tributary_node_daemon::config::Config as NodeConfig;
 use tributary_node_daemon::datasets::records::{Kind, Records, postgres};
 use tributary_scenario_loader::scenario::Scenario;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, canonical_key, exact_number, fold};
 

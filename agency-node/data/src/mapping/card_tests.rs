@@ -1,6 +1,6 @@
 //! Tests of reading a table with a dataset card.
 
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 
 use super::{CardRules, MappedTable, Mapping};
 use crate::source::{Batch, CsvTable, JsonLines, Number, Row, Table};

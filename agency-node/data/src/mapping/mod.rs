@@ -31,7 +31,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use encoding_rs::Encoding;
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 use tributary_job::spec::DataSpec;
 
 pub use self::card_rules::CardRules;

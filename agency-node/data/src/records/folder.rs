@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tributary_job::catalogue::PICTURE;
+use tributary_catalogue::PICTURE;
 
 use super::Records;
 use crate::DataError;

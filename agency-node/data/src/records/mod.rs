@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rand_core::{CryptoRng, RngCore};
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_job::spec::DataSpec;
 

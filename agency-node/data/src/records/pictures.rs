@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tributary_job::catalogue::{ArrayCard, PICTURE};
+use tributary_catalogue::{ArrayCard, PICTURE};
 use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape};
 
 use super::Records;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
+use tributary_catalogue::Codebook;
 use tributary_data::mapping::Mapping;
 use tributary_data::records::{Records, Registration, RegistrationError, Source, examine_rows};
 use tributary_data::source::non_records::{Depth, SkipRows};
 use tributary_data::source::{Number, ReadOptions, Row};
-use tributary_job::catalogue::Codebook;
 
 use super::sheet;
 use super::writers::{gzip, zip};

@@ -1,7 +1,7 @@
 //! Errors for invalid approvals, steward names and fingerprints, and for unreadable dataset cards and dataset versions.
 
 use serde::{Serialize, Serializer};
-use tributary_job::catalogue::CardError;
+use tributary_catalogue::CardError;
 
 use super::statement::StatementError;
 

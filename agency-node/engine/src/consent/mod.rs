@@ -22,7 +22,7 @@ pub mod witnesses;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_secagg::VerifyingKey;
 
 pub use approval_set::ApprovalSummary;

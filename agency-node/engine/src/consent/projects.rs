@@ -5,7 +5,7 @@
 //! required in addition to the job's own approval. Only the aggregator knows which users are members of the project.
 
 use time::OffsetDateTime;
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 
 use super::Consent;
 use super::error::VersionError;

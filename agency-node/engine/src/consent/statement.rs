@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_ledger::canonical_json;
 use tributary_secagg::{Digest, Identity, VerifyingKey};
 

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::card_digest;
+use tributary_catalogue::card_digest;
 use tributary_job::extensions::plain_form;
 use tributary_job::{Job, JobSpec};
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};

@@ -2,8 +2,8 @@
 
 use std::str::Utf8Error;
 
+use tributary_catalogue::CardError;
 use tributary_job::PlanError;
-use tributary_job::catalogue::CardError;
 use tributary_job::model::state::StateError;
 use tributary_model_files::description::DescriptionError;
 use tributary_model_files::export::ExportError;

@@ -148,7 +148,7 @@ pub struct Engine {
     offer_limiter: admission::rate_limit::OfferLimiter,
     study_replies: studies::StudyReplies,
     /// The limits and the pinned keys that were published to the aggregator in this session.
-    published: tributary_job::catalogue::PublishedPolicy,
+    published: tributary_catalogue::PublishedPolicy,
 }
 
 /// A stored job that cannot be resumed.

@@ -6,9 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{
-    Budget, Limits, Peers, PublishedPolicy, Remaining, is_publishable_name,
-};
+use tributary_catalogue::{Budget, Limits, Peers, PublishedPolicy, Remaining, is_publishable_name};
 use tributary_job::period::Period;
 use tributary_job::plan::memory::NodeCapacity;
 use tributary_wire::limits::MAX_LIMITS_BYTES;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use time::Duration;
-use tributary_job::catalogue::{Study, study_digest};
+use tributary_catalogue::{Study, study_digest};
 use tributary_job::spec::printable;
 use tributary_secagg::Digest;
 use tributary_wire::Text;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use time::OffsetDateTime;
+use tributary_catalogue::{Codebook, MAX_CARD_BYTES, SharedCodebook, card_path};
 use tributary_data::periods::DateSource;
-use tributary_job::catalogue::{Codebook, MAX_CARD_BYTES, SharedCodebook, card_path};
 use tributary_process::shell::quoted;
 
 use crate::state::storage::DatasetRow;

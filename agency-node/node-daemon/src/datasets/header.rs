@@ -5,10 +5,10 @@
 use std::fs::File;
 use std::path::Path;
 
+use tributary_catalogue::DatasetCard;
 use tributary_data::DataError;
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::{Cell, Format, Row, Table};
-use tributary_job::catalogue::DatasetCard;
 
 use crate::datasets::records::Kind;
 use crate::state::storage::DatasetRow;
@@ -111,7 +111,7 @@ fn empty_columns_problem(table: &mut dyn Table, columns: &[String]) -> Option<St
 mod tests {
     use super::*;
     use crate::state::storage::Source;
-    use tributary_job::catalogue::RegistrationFacts;
+    use tributary_catalogue::RegistrationFacts;
 
     const MAPPING: &str = "[columns.back]\nfrom = \"Readmit 30d\"\n";
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::DatasetCard;
+use tributary_catalogue::DatasetCard;
 
 use super::problem::Problem;
 use super::unstated;

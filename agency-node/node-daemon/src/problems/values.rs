@@ -1,6 +1,6 @@
 //! Turns the comparison of a table with its card and its declared size into problems and remarks.
 
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 use tributary_profile::conformance::{Conformance, Finding, FindingKind};
 
 use super::problem::{EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, Problem};

@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
+use tributary_catalogue::study_digest;
 use tributary_job::JobHash;
-use tributary_job::catalogue::study_digest;
 use tributary_wire::session::ToNode;
 
 use crate::consent::{MAX_WAITING, Requester};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::{ArrayCard, ColumnCard, NumberCard};
 use tributary_data::source::{ArrayProblem, Cell, Number, Row, UnmappedCodes, Zone};
-use tributary_job::catalogue::{ArrayCard, ColumnCard, NumberCard};
 use tributary_value::matching::{ValueIndex, exact_number, is_missing};
 
 use crate::lengths::{cell_text, count_characters};

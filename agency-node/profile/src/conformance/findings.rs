@@ -1,7 +1,7 @@
 //! Words the result of a comparison: a table of shares, and a sentence for each mismatch. Neither contains a cell.
 
+use tributary_catalogue::Codebook;
 use tributary_data::source::Inventory;
-use tributary_job::catalogue::Codebook;
 use tributary_value::matching::{exact_number, fold};
 use tributary_value::number::format_thousands;
 

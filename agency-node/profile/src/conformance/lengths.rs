@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{Codebook, ColumnCard, Purpose};
 use tributary_data::records::Records;
 use tributary_data::source::Table as _;
-use tributary_job::catalogue::{Codebook, ColumnCard, Purpose};
 use tributary_job::spec::text_length::{LONGER_SHARE, TextKind};
 use tributary_value::number::format_thousands;
 

@@ -13,13 +13,13 @@ mod spelling;
 #[cfg(test)]
 mod tests;
 
+use tributary_catalogue::{Codebook, ColumnCard, PICTURE, pixel_index};
 use tributary_data::DataError;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
 use tributary_data::source::{
     FILE_NAME, Inventory, Names, Notes, Row, Shape, SkippedRows, Table as _,
 };
-use tributary_job::catalogue::{Codebook, ColumnCard, PICTURE, pixel_index};
 
 pub use self::counter::{ColumnCounter, ColumnCounts};
 pub use self::findings::{Finding, FindingKind, format_share};

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::purpose::CONVERSATIONS;
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::DataError;
 use tributary_data::records::Records;
 use tributary_data::source::{Cell, Row, column_key};
-use tributary_job::catalogue::purpose::CONVERSATIONS;
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_value::matching::{exact_number, parse_bool};
 
 use super::spelling::Words;

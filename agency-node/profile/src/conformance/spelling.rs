@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::CategoryCard;
+use tributary_catalogue::CategoryCard;
 use tributary_value::matching::{ValueIndex, exact_number, fold, unaccented};
 
 use super::ColumnCounts;

@@ -1,7 +1,7 @@
 //! Tests the counts of a comparison and the proposed spellings and columns.
 
+use tributary_catalogue::CategoryCard;
 use tributary_data::records::Source;
-use tributary_job::catalogue::CategoryCard;
 
 use super::*;
 

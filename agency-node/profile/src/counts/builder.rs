@@ -5,8 +5,8 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore as _, SeedableRng as _};
+use tributary_catalogue::Codebook;
 use tributary_data::source::{Row, Table};
-use tributary_job::catalogue::Codebook;
 use tributary_value::matching::canonical_key;
 
 use super::{Column, Columns};

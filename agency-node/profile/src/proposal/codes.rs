@@ -1,7 +1,7 @@
 //! Recognises plain numbers that are codes or identifiers, such as ZIP codes, from the column's name and its values.
 
+use tributary_catalogue::MAX_VALUES;
 use tributary_decisions::split_words;
-use tributary_job::catalogue::MAX_VALUES;
 
 use crate::survey::Profile;
 

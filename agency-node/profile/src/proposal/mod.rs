@@ -12,11 +12,9 @@ mod values;
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES};
 use tributary_data::DataError;
 use tributary_data::source::Table;
-use tributary_job::catalogue::{
-    ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, MAX_VALUES,
-};
 use tributary_job::spec::text_length::TextKind;
 use tributary_value::calendar::Moment;
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{CategoryCard, ColumnCard};
+use tributary_catalogue::{CategoryCard, ColumnCard};
 use tributary_value::calendar::Moment;
 
 use super::date_bounds;

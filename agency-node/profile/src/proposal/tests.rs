@@ -1,8 +1,8 @@
 //! Tests of the proposed types, bounds, values and notes.
 
+use tributary_catalogue::NumberCard;
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::{CsvDialect, CsvTable, JsonLines};
-use tributary_job::catalogue::NumberCard;
 
 use super::*;
 

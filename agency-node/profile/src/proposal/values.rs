@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{MAX_VALUES, NumberCard};
 use tributary_data::missing_markers::is_real_value;
-use tributary_job::catalogue::{MAX_VALUES, NumberCard};
 use tributary_value::matching::{canonical_key, exact_number};
 use tributary_value::spellings::merge_value_lists;
 

@@ -9,9 +9,9 @@ mod profiler;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use tributary_catalogue::{ArrayCard, ColumnCard, MAX_VALUES, VectorCard};
 use tributary_data::DataError;
 use tributary_data::source::{Row, Table};
-use tributary_job::catalogue::{ArrayCard, ColumnCard, MAX_VALUES, VectorCard};
 use tributary_job::spec::MAX_INPUTS;
 
 pub(crate) use self::dates::Dates;

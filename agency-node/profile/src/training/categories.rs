@@ -4,8 +4,8 @@
 
 use std::fmt;
 
+use tributary_catalogue::{CategoryCard, ColumnCard};
 use tributary_decisions::{Decision, Topic};
-use tributary_job::catalogue::{CategoryCard, ColumnCard};
 use tributary_job::spec::MAX_NAME_BYTES;
 use tributary_value::matching::ValueIndex;
 use tributary_value::number::format_thousands;

@@ -3,9 +3,9 @@
 //! A *word* is a non-numeric cell, a *sentinel* is a placeholder number such as -999, and a *leak* is a column that
 //! reveals the target.
 
+use tributary_catalogue::ColumnCard;
 use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Decision, Reading, Reason, Topic};
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::Transform;
 use tributary_value::number::format_thousands;
 

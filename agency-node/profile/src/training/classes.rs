@@ -3,8 +3,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use tributary_catalogue::ColumnCard;
 use tributary_decisions::{Ask, Decision, Question, Topic};
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::MAX_CLASSES;
 use tributary_value::matching::parse_bool;
 

@@ -1,8 +1,8 @@
 //! Proposes a column of dates as the source of features.
 
+use tributary_catalogue::{ColumnCard, DateCard};
 use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Decision, Topic};
-use tributary_job::catalogue::{ColumnCard, DateCard};
 use tributary_value::calendar::Moment;
 
 use super::cleaning::Cleaning;

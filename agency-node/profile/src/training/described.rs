@@ -1,8 +1,8 @@
 //! Examines the columns that a card describes. The card decides how they are read, so this module only warns about
 //! cells that contradict it.
 
+use tributary_catalogue::ColumnCard;
 use tributary_decisions::{Decision, JobOptions, Kind, Reading, Topic};
-use tributary_job::catalogue::ColumnCard;
 
 use super::categories;
 use super::cleaning::Cleaning;

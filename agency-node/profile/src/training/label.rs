@@ -3,9 +3,9 @@
 //! A *word* is a non-numeric cell, a *limit* is a censored value such as `<6`, and a *sentinel* is a placeholder number
 //! such as -999.
 
+use tributary_catalogue::{ColumnCard, NumberCard};
 use tributary_data::mapping::MissingOption;
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, Question, Topic};
-use tributary_job::catalogue::{ColumnCard, NumberCard};
 use tributary_job::spec::DEFAULT_SEPARATORS;
 
 use super::bounds::rounded_outwards;

@@ -25,9 +25,9 @@ mod texts;
 
 use std::collections::BTreeSet;
 
+use tributary_catalogue::{CategoryCard, Codebook};
 use tributary_data::mapping::Mapping;
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints};
-use tributary_job::catalogue::{CategoryCard, Codebook};
 
 pub use self::code_lists::CodeCounts;
 pub use self::plan::{literal, reference};

@@ -1,7 +1,7 @@
 //! Proposes the target, its follow-up time and the features of a prediction job, in this order.
 
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_decisions::{Ask, Kind, LeftOut, ProposedColumn, Reading, Reason};
-use tributary_job::catalogue::{Codebook, ColumnCard};
 
 use super::categories::{self, Threshold};
 use super::choice::{self, Context, Feature};

@@ -1,9 +1,9 @@
 //! Proposes the targets whose rows no filter removes: those of a job with several tasks, where a record may lack any label,
 //! and those whose codes a public list gives.
 
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::missing_markers::is_doubtful_as_missing;
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, Topic};
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_value::matching::ValueIndex;
 
 use super::leaks::Outcomes;

@@ -2,10 +2,10 @@
 //!
 //! The job contains column names but no text, so the first rows suffice.
 
+use tributary_catalogue::Codebook;
 use tributary_data::language::conversation::parse_messages;
 use tributary_data::source::{Row, Table};
 use tributary_decisions::{Decision, LeftOut, ProposedColumn, Reason, Topic};
-use tributary_job::catalogue::Codebook;
 use tributary_job::spec::ChatRole;
 use tributary_value::matching::{is_missing, parse_bool};
 

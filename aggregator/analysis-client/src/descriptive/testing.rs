@@ -6,7 +6,7 @@ use clap::{Args, Command, FromArgMatches};
 use tributary_analysis_rounds::{
     Context, PublishedSum, Sensitivity, Table, Variable, VariableKind, sum_units,
 };
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 
 use crate::{ColumnInfo, ColumnKind, Outcome, Request, Schema};
 

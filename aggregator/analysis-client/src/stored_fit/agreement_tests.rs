@@ -3,11 +3,11 @@
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng as _;
 use serde_json::json;
+use tributary_catalogue::Codebook;
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::query::{compute_sums, read_analysis_table};
 use tributary_data::source::{CsvDialect, CsvTable, Table};
 use tributary_drafting::columns::Columns;
-use tributary_job::catalogue::Codebook;
 use tributary_job::query::{Accuracy, AnswerValue, Grid, Methods, QuerySpec};
 
 use super::{StoredColumn, StoredFit, Variables};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard, MAX_VALUES, NumberCard};
+use tributary_catalogue::{CategoryCard, Codebook, ColumnCard, MAX_VALUES, NumberCard};
 use tributary_value::spreadsheet::{escape_formula, is_formula};
 
 use super::measurement::{MAX_LOCAL_LIST, Measurement};

@@ -1,7 +1,7 @@
 //! Keeps synthetic dates valid where a column does not simply hold a range of days.
 
 use tributary_analysis_rounds::marginals::{BinnedColumn, CellValue};
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_value::calendar::{CivilDate, Moment};
 
 use super::measurement::Column;

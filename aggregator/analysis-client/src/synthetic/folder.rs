@@ -7,7 +7,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use tributary_job::catalogue::CARD_FILE_SUFFIX;
+use tributary_catalogue::CARD_FILE_SUFFIX;
 
 /// The file that maps each written path to the checksum of its content.
 const INDEX_FILE: &str = ".synthetic-files.json";

@@ -10,7 +10,7 @@ use tributary_analysis_rounds::marginals::{
     BinnedColumn, CellValue, Counts, MAX_DECIMALS, WeightedCell,
 };
 use tributary_analysis_rounds::{Context, VariableKind};
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 
 use super::card::describe_column;
 use crate::{ColumnInfo, ColumnKind, Schema};

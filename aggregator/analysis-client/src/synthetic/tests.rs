@@ -8,7 +8,7 @@ use std::path::Path;
 use tributary_analysis_rounds::{
     Context, PublishedSum, Sensitivity, Table, Variable, VariableKind, sum_units,
 };
-use tributary_job::catalogue::{Codebook, ColumnCard};
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_value::calendar::Moment;
 
 use super::*;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
+use tributary_catalogue::Study;
 use tributary_control_plane::api::released_peers::request_studies;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::studies::{self, StudyStatus};
-use tributary_job::catalogue::Study;
 use tributary_job::period::Period;
 use tributary_messages::warning;
 use tributary_wire::control::{

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use tributary_arguments::Output;
+use tributary_catalogue::{CARD_FILE_SUFFIX, SharedCodebook};
 use tributary_control_plane::data_dir::CODEBOOKS_FILE;
-use tributary_job::catalogue::{CARD_FILE_SUFFIX, SharedCodebook};
 use tributary_transport::MAX_CODEBOOKS;
 use tributary_wire::DatasetName;
 

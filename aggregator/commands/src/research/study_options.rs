@@ -2,10 +2,10 @@
 
 use anyhow::{Result, anyhow, ensure};
 use tributary_arguments::{SharedOption as _, parse_epsilon};
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_control_plane::planning::drafting::{dataset_entries, offered_columns};
 use tributary_control_plane::studies::proposal::propose;
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_wire::Text;
 use tributary_wire::control::CatalogueSearch;
 

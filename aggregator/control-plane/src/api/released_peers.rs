@@ -51,7 +51,7 @@ pub(super) async fn remove_extensions(
 
 #[cfg(test)]
 mod tests {
-    use tributary_job::catalogue::Study;
+    use tributary_catalogue::Study;
 
     use super::*;
     use crate::fixtures::studies::study;

@@ -4,7 +4,7 @@
 //! the agency. The dataset is therefore marked as live (`isLiveDataset`), for which Croissant requires no content hash.
 
 use serde_json::{Map, Value, json};
-use tributary_job::catalogue::{ColumnCard, DatasetCard};
+use tributary_catalogue::{ColumnCard, DatasetCard};
 
 use super::Entry;
 

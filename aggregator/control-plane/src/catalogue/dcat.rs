@@ -5,7 +5,7 @@
 //! only the card has one.
 
 use serde_json::{Value, json};
-use tributary_job::catalogue::DatasetCard;
+use tributary_catalogue::DatasetCard;
 
 use super::Entry;
 

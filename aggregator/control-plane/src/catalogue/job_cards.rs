@@ -1,7 +1,7 @@
 //! Finds the cards of a job's agencies, its defaults from them, and the points on which they differ about a training job's columns.
 
+use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::{Columns, Subject};
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::SpecError;
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::{Diagnostic, Level, note, warning};

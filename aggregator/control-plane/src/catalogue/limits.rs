@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{Budget, Limits, PublishedPolicy};
+use tributary_catalogue::{Budget, Limits, PublishedPolicy};
 use tributary_store::StoreError;
 
 use crate::project_file::Project;

@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
+use tributary_catalogue::{DatasetCard, Limits, card_digest};
 use tributary_daemon::process::ErrorCode;
-use tributary_job::catalogue::{DatasetCard, Limits, card_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::spec::SecureAggregationSpec;
 use tributary_secagg::VerifyingKey;

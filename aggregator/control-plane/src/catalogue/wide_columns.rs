@@ -2,8 +2,8 @@
 //!
 //! Both are read as plain numbers, so a node cannot tell that they mean something else than the model expects.
 
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::{FeatureSpec, ImageShape, printable};
 use tributary_messages::{Diagnostic, warning};
 
@@ -91,7 +91,7 @@ fn wide_column<'a>(feature: &FeatureSpec, card: &'a Codebook) -> Option<&'a Colu
 
 #[cfg(test)]
 mod tests {
-    use tributary_job::catalogue::{VectorCard, pixel_feature};
+    use tributary_catalogue::{VectorCard, pixel_feature};
 
     use super::*;
 

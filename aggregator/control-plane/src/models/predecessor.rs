@@ -3,7 +3,7 @@
 //! `tributary-job` decides whether the two jobs are compatible, and every agency checks that again.
 
 use bytes::Bytes;
-use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_job::check_continuation;
 use tributary_job::{
     Job, JobSpec, Manifest, Predecessor, RosterEntry, Start, StartError, StartModel, Version,

@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
+use tributary_catalogue::card_digest;
 use tributary_coordinator::Progress;
 use tributary_daemon::notifications::Sender;
-use tributary_job::catalogue::card_digest;
 use tributary_secagg::Identity;
 use tributary_store::{Commit, JobState, Offer, SignedCard, StoredAnswer};
 use tributary_wire::Text;

@@ -2,8 +2,8 @@
 //!
 //! Each operation makes several separate database writes, and can be repeated after an interruption.
 
+use tributary_catalogue::{StudyRequester, study_digest};
 use tributary_daemon::process::ErrorCode;
-use tributary_job::catalogue::{StudyRequester, study_digest};
 use tributary_messages::{Diagnostic, note};
 use tributary_store::{Store, StoreError, StoredProject, StoredStudy};
 use tributary_value::calendar::format_utc_date;

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::Study;
 use tributary_daemon::process::ErrorCode;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::Study;
 use tributary_messages::{Diagnostic, note};
 use tributary_store::{Store, StoreError};
 

@@ -1,7 +1,7 @@
 //! Ends a project's unfinished jobs and studies: all of them when the project closes, or those of removed members, who
 //! lose access and so could no longer cancel their own jobs or close their own studies.
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::{JobState, Store, StoreError};
 use tributary_transport::{Member, Role};
 

@@ -9,7 +9,7 @@ mod check;
 mod ending;
 mod status;
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::StoredStudy;
 use tributary_value::calendar::format_utc_date;
 

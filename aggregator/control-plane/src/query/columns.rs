@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{Codebook, ColumnCard, DatasetCard};
 use tributary_drafting::columns::Columns;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Codebook, ColumnCard, DatasetCard};
 
 use crate::catalogue::Entry;
 use crate::catalogue::job_cards::cards_of_job;

@@ -1,6 +1,6 @@
 //! Generates an example query from a dataset card's visible columns.
 
-use tributary_job::catalogue::DatasetCard;
+use tributary_catalogue::DatasetCard;
 use tributary_sql::ParsedQuery;
 
 /// Maximum number of groups in an example.

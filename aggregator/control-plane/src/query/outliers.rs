@@ -1,8 +1,8 @@
 //! Detects dataset cards whose column bounds are far wider than those of the other agencies. A column's widest bounds
 //! determine the noise, and extreme bounds make every query impossible, so one agency must not be able to impose them.
 
+use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::find_bounds;
-use tributary_job::catalogue::DatasetCard;
 
 /// How far a card's bounds may lie outside the median range, as a multiple of that range's width. The median range runs
 /// from the median of the cards' minima to the median of their maxima. If most agencies measure a column in minutes,

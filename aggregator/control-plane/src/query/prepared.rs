@@ -1,9 +1,9 @@
 //! A compiled query with the agencies that can answer it, and the reasons for omitting the others.
 
 use anyhow::{Context, bail, ensure};
+use tributary_catalogue::DatasetCard;
 use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_dp::Release;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::period::{self, Period};
 use tributary_job::query::{Person, QuerySpec};
 use tributary_job::spec::DEFAULT_QUERY_SURVIVORS;

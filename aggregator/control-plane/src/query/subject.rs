@@ -1,9 +1,9 @@
 //! The subject of a [`PreparedQuery`](super::PreparedQuery): an SQL query or a statistical analysis.
 
 use tributary_analysis_client::{AnalysisQuery, Schema, SqlQuery};
+use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::Columns;
 use tributary_job::Version;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::{Methods, QuerySpec};
 use tributary_sql::{Options, ParsedQuery};
 

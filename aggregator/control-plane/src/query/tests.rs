@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use tributary_catalogue::{DatasetCard, RegistrationFacts};
 use tributary_daemon::process::{CodedError, ErrorCode};
-use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
 use tributary_job::query::{Column, Key, Person};
 use tributary_job::spec::LabelValues;
 use tributary_job::{JobSpec, Manifest};

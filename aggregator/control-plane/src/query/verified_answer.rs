@@ -7,11 +7,11 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 use tributary_analysis_client::Outcome;
+use tributary_catalogue::DatasetCard;
 use tributary_drafting::columns::Columns;
 use tributary_evidence::RunDir;
 use tributary_evidence::replay::Replay;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::Answer;
 use tributary_secagg::VerifyingKey;
 use tributary_sql::Cost;

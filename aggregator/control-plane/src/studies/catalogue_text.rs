@@ -1,6 +1,6 @@
 //! Formats catalogue entries for the terminal and the portal.
 
-use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
+use tributary_catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_job::period;
 use tributary_render::{Section, Table};
 use tributary_secagg::VerifyingKey;

@@ -1,6 +1,6 @@
 //! Warns a submitter whose study ends before the job is expected to. The estimate uses only public numbers.
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_job::plan::Needs;
 use tributary_job::{JobSpec, Plan};
 use tributary_messages::{Diagnostic, warning};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{DatasetCard, TermsMatch, UnpublishedColumns, fit};
+use tributary_catalogue::{DatasetCard, TermsMatch, UnpublishedColumns, fit};
 use tributary_job::{JobSpec, Operation};
 use tributary_messages::{Diagnostic, note};
 use tributary_store::Store;

@@ -18,8 +18,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::{Study, TermsMatch, UnpublishedColumns, fit, study_digest};
 use tributary_daemon::process::ErrorCode;
-use tributary_job::catalogue::{Study, TermsMatch, UnpublishedColumns, fit, study_digest};
 use tributary_messages::{Diagnostic, note};
 use tributary_secagg::Digest;
 use tributary_settings::nearest::nearest;

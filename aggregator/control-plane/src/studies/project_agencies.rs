@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::{Store, StoreError};
 use tributary_wire::session::StudyAnswer;
 

@@ -1,7 +1,7 @@
 //! Default values of the portal's study form, and a check of whether every agency's terms of use exclude a study.
 
+use tributary_catalogue::{Study, StudyRequester, TermsMatch, fit};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, StudyRequester, TermsMatch, fit};
 use tributary_value::calendar::{SECONDS_PER_DAY, format_utc_date};
 
 use super::{addresses_agency, default_end_date};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::{Store, StoredStudy};
 use tributary_value::calendar::SECONDS_PER_DAY;
 

@@ -5,9 +5,9 @@
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tributary_catalogue::{Study, study_digest};
 use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, study_digest};
 use tributary_render::{Section, Table};
 use tributary_store::access::revoked_members::member_of;
 use tributary_value::calendar::{format_utc, format_utc_date};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tributary_job::catalogue::card_digest;
+use tributary_catalogue::card_digest;
 use tributary_job::{JobSpec, Operation};
 use tributary_messages::to_lines;
 use tributary_secagg::Identity;

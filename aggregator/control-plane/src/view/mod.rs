@@ -9,7 +9,7 @@ pub(crate) mod stored_job;
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::{
     Job, ListedJob, OfferedDataset, Store, StoreError, StoredProject, StoredStudy, StoredWithdrawal,
 };

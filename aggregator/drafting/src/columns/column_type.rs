@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_value::calendar::Moment;
 use tributary_value::matching::exact_number;
 use tributary_value::number::{NumberFormat, detect_format};

@@ -1,7 +1,7 @@
 //! Describes the columns that nodes compute from other columns, as dataset cards describe stored ones.
 
+use tributary_catalogue::{CategoryCard, ColumnCard, DateCard, NumberCard};
 use tributary_job::analyses::derived::{Domain, Output, Type};
-use tributary_job::catalogue::{CategoryCard, ColumnCard, DateCard, NumberCard};
 use tributary_job::query::Column;
 use tributary_value::calendar::Moment;
 

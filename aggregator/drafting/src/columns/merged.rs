@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::{ArrayCard, CategoryCard, ColumnCard, DateCard, NumberCard};
+use tributary_catalogue::{ArrayCard, CategoryCard, ColumnCard, DateCard, NumberCard};
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number};
 use tributary_value::spellings::merge_value_lists;

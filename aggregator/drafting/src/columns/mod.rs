@@ -13,7 +13,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{CategoryCard, Codebook, ColumnCard};
+use tributary_catalogue::{CategoryCard, Codebook, ColumnCard};
 
 pub use self::column_type::find_bounds;
 pub use self::disagreements::{Disagreement, Subject};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_job::query::{MAX_VALUES, Methods, TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_sql::Kind;

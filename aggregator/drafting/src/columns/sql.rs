@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_job::query::{MAX_VALUES, TimeUnit};
 use tributary_sql::{Kind, TimeDomain, Word};
 use tributary_value::calendar::Moment;

@@ -1,6 +1,6 @@
 //! Tests of merging codebooks, and of the warnings where they disagree.
 
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_sql::Kind;
 
 use super::*;

@@ -10,7 +10,7 @@ mod formula;
 mod tests;
 mod wording;
 
-use tributary_job::catalogue::ColumnCard;
+use tributary_catalogue::ColumnCard;
 use tributary_value::matching::{ValueIndex, exact_number};
 
 pub use self::formula::{FormulaEvent, Model, format_literal};

@@ -1,10 +1,10 @@
 //! Drafts a job that trains a classifier on a frozen encoder of texts or pictures. `tributary model pin` completes it
 //! from the encoder's files.
 
+use tributary_catalogue::purpose::PLAIN;
 use tributary_decisions::{
     Ask, Decision, JobOptions, Kind, LeftOut, Reason, TableHints, Topic, find_name,
 };
-use tributary_job::catalogue::purpose::PLAIN;
 use tributary_job::spec::text_length::TextKind;
 use tributary_job::spec::{BoundsFrom, FeatureSpec, ImageShape};
 

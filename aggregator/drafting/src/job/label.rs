@@ -1,7 +1,7 @@
 //! Derives the target of a job from the cards' description of its column and from the options.
 
+use tributary_catalogue::{ColumnCard, NumberCard};
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, TableHints, Topic};
-use tributary_job::catalogue::{ColumnCard, NumberCard};
 use tributary_value::matching::ValueIndex;
 
 use super::intervals::{intervals_from_events, intervals_up_to};

@@ -3,8 +3,8 @@
 //! The recognised layouts are plain texts, questions with answers, prompts with completions (as texts or as lists of
 //! messages), conversations, those of Alpaca and Dolly, and texts with labels.
 
+use tributary_catalogue::purpose::{ANSWERS, CONVERSATIONS, PLAIN, PROMPTS};
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints, find_name};
-use tributary_job::catalogue::purpose::{ANSWERS, CONVERSATIONS, PLAIN, PROMPTS};
 use tributary_job::spec::text_length::TextKind;
 use tributary_value::matching::{fold, parse_bool};
 

@@ -1,8 +1,8 @@
 //! Adds up the lengths of the columns that form a record, and tells the user what is known or assumed about them. Pinning
 //! derives the context from the total, so this module does not depend on the base model.
 
+use tributary_catalogue::ColumnCard;
 use tributary_decisions::{Decision, TableHints, Topic};
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::BoundsFrom;
 use tributary_job::spec::text_length::TextKind;
 use tributary_value::number::format_thousands;

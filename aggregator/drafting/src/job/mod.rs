@@ -18,8 +18,8 @@ mod tests;
 mod tuning;
 mod words;
 
+use tributary_catalogue::ColumnCard;
 use tributary_decisions::{Ask, Decision, JobOptions, LeftOut, Reason, TableHints, Topic};
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{BoundsFrom, SpecError};
 
 pub use self::classifier::{ClassifierDraft, EncoderInput};

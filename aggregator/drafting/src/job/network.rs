@@ -3,9 +3,9 @@
 //! The network comes from `tributary.export`, and is copied into the job unchanged.
 
 use toml::{Table, Value};
+use tributary_catalogue::ColumnCard;
 use tributary_decisions::{JobOptions, TableHints};
 use tributary_job::JobSpec;
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{BoundsFrom, FeatureSpec, SpecError};
 use tributary_value::matching::parse_bool;
 

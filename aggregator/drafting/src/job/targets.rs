@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{CategoryCard, ColumnCard};
 use tributary_decisions::{Ask, Code, Decision, JobOptions, Kind, TableHints, Topic};
-use tributary_job::catalogue::{CategoryCard, ColumnCard};
 use tributary_job::spec::{MAX_CODES, TargetSpec, describe_unoffered};
 use tributary_value::matching::ValueIndex;
 

@@ -1,8 +1,8 @@
 //! Tests of jobs that are drafted from cards alone, as for real agencies.
 
+use tributary_catalogue::Codebook;
 use tributary_decisions::{Kind, TuningOptions};
 use tributary_job::JobSpec;
-use tributary_job::catalogue::Codebook;
 use tributary_job::spec::LabelValues;
 
 use super::*;

@@ -1,9 +1,9 @@
 //! The study form, and its conversion to the file that `tributary study request` takes.
 
 use serde::{Deserialize, Serialize};
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_control_plane::studies::default_end_date;
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_settings::SettingError;
 
 /// The raw fields of the study form.

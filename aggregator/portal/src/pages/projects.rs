@@ -3,6 +3,7 @@
 
 use axum::extract::Path;
 use maud::{Markup, html};
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_control_plane::error::{OperationError, invalid};
 use tributary_control_plane::jobs::job_list::{self, JobFilter};
 use tributary_control_plane::jobs::status::JobStatus;
@@ -10,7 +11,6 @@ use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects::{self, ProjectStatus};
 use tributary_control_plane::studies::{self, StudyStatus};
 use tributary_control_plane::view::View;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::operators::operator_note;
 use tributary_render::{Table, Text, radio_buttons};
 

@@ -1,10 +1,10 @@
 //! Test fixtures: agencies that offer the dataset `flights`; an answered query; and a study.
 
 use serde_json::json;
+use tributary_catalogue::card_digest;
 use tributary_control_plane::query::{Noise, PreparedQuery};
 use tributary_control_plane::view::View;
 use tributary_coordinator::record::{KIND_END, KIND_EPOCH, KIND_MANIFEST, KIND_ROUND, RoundEntry};
-use tributary_job::catalogue::card_digest;
 use tributary_job::{AttemptKind, Job as Planned, Manifest, RosterEntry};
 use tributary_ledger::Chain;
 use tributary_secagg::messages::{ResultAck, SignedMessage as _};

@@ -1,6 +1,6 @@
 //! Tests of requesting, viewing and closing studies in the portal.
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_store::StoredAnswer;
 
 use super::*;

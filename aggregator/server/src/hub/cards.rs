@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
+use tributary_catalogue::{MAX_CARD_BYTES, card_digest};
 use tributary_control_plane::catalogue;
-use tributary_job::catalogue::{MAX_CARD_BYTES, card_digest};
 use tributary_job::extensions::plain_form;
 use tributary_secagg::VerifyingKey;
 use tributary_store::{Offer, SignedCard, StoreError};

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use tributary_catalogue::Study;
 use tributary_control_plane::unix_now;
-use tributary_job::catalogue::Study;
 use tributary_store::access::revoked_members::member_of;
 use tributary_value::calendar::format_utc_date;
 use tributary_wire::Text;

@@ -6,10 +6,10 @@
 
 use std::collections::HashMap;
 
+use tributary_catalogue::Study;
 use tributary_control_plane::project_file::Project;
 use tributary_control_plane::unix_now;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::Study;
 use tributary_store::{StoreError, StoredProject};
 use tributary_value::calendar::format_utc_date;
 use tributary_wire::reasons::WaitReason;

@@ -1,13 +1,13 @@
 //! Explains, in a training job's status, why an agency refused the job. Agencies send only a code and possibly a
 //! steward's message. [`tributary_control_plane::query`] does the same for queries.
 
+use tributary_catalogue::Study;
 use tributary_control_plane::query::OUTSIDE_PROJECT;
 use tributary_control_plane::studies::{self, is_over};
 use tributary_control_plane::unix_now;
 use tributary_control_plane::view::View;
 use tributary_coordinator::Event;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::Study;
 use tributary_store::Store;
 use tributary_value::terminal::printable;
 use tributary_wire::session::RefusalCode;

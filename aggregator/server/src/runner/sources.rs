@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
+use tributary_catalogue::find_card_form;
 use tributary_control_plane::models::lineage::sources::{find_card, parse_statement};
-use tributary_job::catalogue::find_card_form;
 use tributary_job::source::{SignedSource, SourceStatement};
 use tributary_job::{Version, canonical_json};
 use tributary_store::{Store, StoredSource};

@@ -19,7 +19,8 @@ pub fn count_elements(shape: &[u32]) -> usize {
     shape.iter().fold(1, |count, size| count.saturating_mul(*size as usize))
 }
 
-pub(crate) fn check_array(field: &str, shape: &[u32], min: f64, max: f64) -> Result<(), SpecError> {
+/// Checks the shape and the bounds of an array, which a job or a dataset card describes in `field`.
+pub fn check_array(field: &str, shape: &[u32], min: f64, max: f64) -> Result<(), SpecError> {
     let problem = format!("shape may have at most {MAX_ARRAY_DIMENSIONS} dimensions");
     require(shape.len() <= MAX_ARRAY_DIMENSIONS, field, problem)?;
     let problem = format!(

@@ -28,8 +28,7 @@ use serde::{Deserialize, Serialize};
 use crate::serde_defaults::is_default;
 use crate::validation::{ErrorCollector, SpecError};
 
-pub(crate) use array::check_array;
-pub use array::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, PICTURE, count_elements};
+pub use array::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, PICTURE, check_array, count_elements};
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use dates::DatePart;
 pub(crate) use embedding::check_norm;
@@ -57,9 +56,7 @@ pub const MAX_INPUTS: usize = 160_000;
 /// The limit on records per person of a job that sets neither a limit nor `row_account`.
 pub const DEFAULT_RECORDS_PER_PERSON: u32 = 16;
 
-/// Upper limit of `max_records_per_person`, and of the records of one privacy unit that a training round uses, because
-/// they must fit into one microbatch.
-pub const MAX_RECORDS_PER_PERSON: u32 = 256;
+pub use crate::query::MAX_RECORDS_PER_PERSON;
 
 /// Maximum documents, or persons with documents, of a node if a round may use [`MAX_RECORDS_PER_PERSON`] windows of each:
 /// see [`max_documents_per_node`](crate::plan::max_documents_per_node).

@@ -252,6 +252,24 @@ impl ParameterLayout {
 }
 
 impl ModelSpec {
+    /// Returns the name of the pretrained model, as a study lists it, or its hash if the job gives no name.
+    #[must_use]
+    pub fn base_name(&self) -> Option<&str> {
+        match self {
+            Self::Encoder(Encoder { base, origin, .. }) => {
+                origin.as_ref().map(|origin| origin.name.as_str()).or(base.as_deref())
+            }
+            Self::Graph(Graph { tensor_file: Some(carried), .. })
+                if carried.origin != Some(graph::TensorOrigin::Untrained) =>
+            {
+                Some(&carried.file.sha256)
+            }
+            Self::Graph(_) if self.carries_base() => None,
+            Self::Graph(Graph { base, .. }) => base.as_ref().map(|base| base.name.as_str()),
+            other => other.base_files().map(|base| base.name.as_str()),
+        }
+    }
+
     /// Returns the model as a `Family` trait object.
     pub fn family(&self) -> &dyn Family {
         match self {

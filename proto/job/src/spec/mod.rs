@@ -52,7 +52,9 @@ pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
 pub use crate::data::{
     DEFAULT_SEPARATORS, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task, describe_unoffered,
 };
-pub use crate::data::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, count_elements};
+pub use crate::data::{
+    MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, PICTURE, check_array, count_elements,
+};
 pub use crate::family::{
     CnnBlock, CnnShape, ENCODER_EPSILON, ImageShape, LoraSpec, LoraTarget, MAX_INTERVALS,
     ModelSpec, NormKind, masked_token_count,
@@ -65,7 +67,7 @@ pub use derived_defaults::epsilon_per_evaluation;
 pub use privacy::{AdaptiveClip, PrivacyMode, PrivacySpec};
 pub use query_job::DEFAULT_QUERY_SURVIVORS;
 pub use reads::ColumnRead;
-pub(crate) use reads::numbered;
+pub use reads::numbered;
 pub use secure_aggregation::{MAX_ATTEMPTS, SecureAggregationSpec};
 pub use training::algorithm::Preset;
 pub use training::strategy::StrategySpec;

@@ -24,12 +24,13 @@ pub struct ColumnRead<'a> {
 }
 
 impl<'a> ColumnRead<'a> {
-    pub(crate) fn one(name: &'a str) -> Self {
+    /// Creates a single column.
+    pub fn one(name: &'a str) -> Self {
         Self { name, count: None, is_person_id: false, is_key: false }
     }
 
     /// Creates an unbounded block, which matches the prefix followed by any number.
-    pub(crate) fn numbered(prefix: &'a str) -> Self {
+    pub fn numbered(prefix: &'a str) -> Self {
         Self { count: Some(u32::MAX), ..Self::one(prefix) }
     }
 
@@ -46,19 +47,19 @@ impl<'a> ColumnRead<'a> {
     }
 
     /// Returns the name or prefix, normalised by [`fold`].
-    pub(crate) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         fold(self.name)
     }
 
     /// Whether one of the columns matches `key`, a name normalised by [`fold`].
-    pub(crate) fn matches_key(&self, key: &str) -> bool {
+    pub fn matches_key(&self, key: &str) -> bool {
         let Some((name, count)) = self.block() else { return self.key() == key };
         numbered(key).any(|(other, number)| other == name && number < count)
     }
 
     /// Returns a block's prefix, normalised by [`fold`], and its column count; `None` for a single column. Trailing
     /// spaces in the prefix are kept, because the number follows them.
-    pub(crate) fn block(&self) -> Option<(String, u32)> {
+    pub fn block(&self) -> Option<(String, u32)> {
         let count = self.count?;
         let mut first = fold(&format!("{}0", self.name));
         first.pop();
@@ -68,7 +69,7 @@ impl<'a> ColumnRead<'a> {
 
 /// Returns every split of a name into prefix and column number: `px12` is number 12 of `px` and number 2 of `px1`, and
 /// `px07` is only number 7 of `px0`, because a column number has no leading zeros.
-pub(crate) fn numbered(key: &str) -> impl Iterator<Item = (&str, u32)> {
+pub fn numbered(key: &str) -> impl Iterator<Item = (&str, u32)> {
     let digits = key.bytes().rev().take_while(u8::is_ascii_digit).count();
     // A u32 has at most ten digits.
     (key.len() - digits.min(10)..key.len()).filter_map(|at| {

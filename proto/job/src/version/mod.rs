@@ -78,7 +78,7 @@ impl Version {
     pub const WITH_HEADROOM: Self = Self(9);
 
     /// The first version whose queries can read dates and have tight sensitivity; see
-    /// [`Self::has_tight_query_sensitivity`].
+    /// [`Rules`](crate::query::Rules).
     pub const WITH_DATES: Self = Self(10);
 
     /// The version for jobs with a target epsilon; see [`Self::accountant`].

@@ -3,6 +3,13 @@
 use tributary_dp::Accountant;
 
 use super::Version;
+use crate::query::Rules;
+
+impl From<Version> for Rules {
+    fn from(version: Version) -> Self {
+        if version >= Version::WITH_DATES { Self::FromVersion10 } else { Self::UpToVersion9 }
+    }
+}
 
 impl Version {
     /// Whether a network that predicts log-probabilities is compared with constants that are log-probabilities too.
@@ -284,20 +291,6 @@ impl Version {
     #[must_use]
     pub fn has_headroom(self) -> bool {
         self >= Self::WITH_HEADROOM
-    }
-
-    /// Whether a query's sensitivity is bounded jointly over all tables of sums (`Tally`) that the query computes. Up
-    /// to version 9, the per-table bounds were added.
-    #[must_use]
-    pub fn has_tight_query_sensitivity(self) -> bool {
-        self >= Self::WITH_DATES
-    }
-
-    /// Whether every agency randomly samples the rows that it uses for each person. A job of version 9 or earlier may
-    /// include nodes that have not been upgraded, and those nodes take each person's first rows.
-    #[must_use]
-    pub fn draws_rows_of_persons(self) -> bool {
-        self >= Self::WITH_DATES
     }
 
     /// Returns the privacy accountant. Versions up to 10 use only the Renyi divergence, which needs about 10 % more

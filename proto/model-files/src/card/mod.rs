@@ -24,10 +24,10 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use tributary_catalogue::InheritedTerms;
 use tributary_job::EvaluationPoint;
 use tributary_job::account::{Omission, RowAccount};
 use tributary_job::calibration::MeanCheck;
-use tributary_job::catalogue::InheritedTerms;
 use tributary_job::family::graph::Target;
 use tributary_job::period::Period;
 use tributary_job::plan::PlanError;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use serde::{Deserialize, Serialize};
-use tributary_job::catalogue::{InheritedTerms, Terms};
+use tributary_catalogue::{InheritedTerms, Terms};
 
 use super::lineage::{DatasetUse, Lineage};
 

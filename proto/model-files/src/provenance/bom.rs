@@ -1,8 +1,8 @@
 //! The CycloneDX 1.6 bill of materials: the model with its card, and each dataset with its custodian.
 
 use serde_json::{Map, Value, json};
+use tributary_catalogue::DatasetCard;
 use tributary_job::Wording;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::evaluation::Interval;
 use tributary_job::family::graph::Target;
 use tributary_job::spec::printable;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tributary_job::catalogue::card_digest;
+use tributary_catalogue::card_digest;
 use tributary_job::spec::stage::Stage;
 
 use super::in_toto::{self, Envelope};

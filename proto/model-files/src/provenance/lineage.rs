@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 
 use serde::{Deserialize, Serialize};
-use tributary_job::catalogue::{DatasetCard, InheritedTerms, Terms};
+use tributary_catalogue::{DatasetCard, InheritedTerms, Terms};
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_job::{Job, ModelState, RosterEntry};
 

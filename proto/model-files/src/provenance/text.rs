@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::iter::once;
 
-use tributary_job::catalogue::UseTerm;
+use tributary_catalogue::UseTerm;
 use tributary_job::source::ApprovalKind;
 use tributary_job::spec::printable;
 use tributary_render::{Section, Table, format_sections};

@@ -8,13 +8,13 @@ use tributary_analysis_client::{
     AnalysisQuery, Options, RatesArgs, RegressArgs, Request, SurvivalArgs, SynthesizeArgs,
     Table1Args,
 };
+use tributary_catalogue::Codebook;
 use tributary_data::query::read_analysis_table;
 use tributary_data::source::{CsvDialect, CsvTable};
 use tributary_dp::SecretRng;
 use tributary_drafting::columns::Columns;
 use tributary_federation::error::SimulationError;
 use tributary_job::analyses::Table;
-use tributary_job::catalogue::Codebook;
 use tributary_job::{JobSpec, Plan};
 use tributary_sql::DELTA;
 

@@ -3,8 +3,8 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use tributary_catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_path};
 use tributary_data::source::table_name;
-use tributary_job::catalogue::{Codebook, ColumnCard, FROM_RECORDS_KEY, card_path};
 use tributary_value::terminal::printable;
 
 use super::columns::{ColumnRequest, UnusedLevels};

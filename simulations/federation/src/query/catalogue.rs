@@ -8,8 +8,8 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use serde::Serialize;
+use tributary_catalogue::ColumnCard;
 use tributary_data::source::{column_key, table_name};
-use tributary_job::catalogue::ColumnCard;
 
 use super::card::write_pooled_card;
 use super::columns::{ColumnRequest, UnusedLevels};

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
+use tributary_catalogue::{Codebook, ColumnCard, NumberCard};
 use tributary_data::source::column_key;
 use tributary_drafting::columns::Columns;
-use tributary_job::catalogue::{Codebook, ColumnCard, NumberCard};
 use tributary_job::query::{Column, QuerySpec};
 use tributary_profile::conformance::ColumnCounts;
 use tributary_profile::wording::quote_texts;

@@ -3,9 +3,9 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
+use tributary_catalogue::ColumnCard;
 use tributary_data::DataError;
 use tributary_data::source::{Number, Row, Table};
-use tributary_job::catalogue::ColumnCard;
 use tributary_profile::conformance::{ColumnCounter, ColumnCounts};
 use tributary_profile::{DistinctLimits, Profile, Profiler};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rand_core::{CryptoRng, RngCore};
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::DataError;
 use tributary_data::query::{self, QuerySums};
 use tributary_data::source::column_format::ColumnFormat;
 use tributary_data::source::survey::{Ambiguity, Findings, Setting};
 use tributary_data::source::{Notes, Table};
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::query::{Grid, QuerySpec};
 use tributary_profile::DistinctLimits;
 

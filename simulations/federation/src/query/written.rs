@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::mapping::CardRules;
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_profile::{DistinctLimits, Note, NoteTopic, Profile, survey};
 
 use super::files::{Tables, map_agencies};

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
+use tributary_catalogue::Codebook;
 use tributary_data::DataError;
 use tributary_data::card_file::find_card;
 use tributary_data::mapping::{CardRules, MappedTable};
@@ -15,7 +16,6 @@ use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, read_in_any_format, rules_of, with_options,
 };
 use tributary_inference::{InferenceError, ReadSource, Source, records_with_detected_format};
-use tributary_job::catalogue::Codebook;
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::export::read_metadata;
 use tributary_model_files::reading::ReadingRules;

@@ -8,8 +8,8 @@ mod description;
 mod study;
 
 use serde::Serialize;
+use tributary_catalogue::UnpublishedColumns;
 use tributary_dp::{Adversary, Wording};
-use tributary_job::catalogue::UnpublishedColumns;
 use tributary_job::period::Period;
 use tributary_job::plan::{Needs, TableSize};
 use tributary_job::spec::printable;

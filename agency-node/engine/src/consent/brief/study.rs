@@ -4,7 +4,7 @@
 //! Everything else is derived from the study, the dataset's terms of use and the budget.
 
 use serde::Serialize;
-use tributary_job::catalogue::{Study, Terms, TermsMatch, UnpublishedColumns, UseTerm, fit};
+use tributary_catalogue::{Study, Terms, TermsMatch, UnpublishedColumns, UseTerm, fit};
 
 use crate::budget_ledger::{BudgetLedger, PeriodBudgets, most_used, project_key};
 use crate::consent::columns::CardLookup;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::{ColumnCard, DatasetCard, Study, UnpublishedColumns};
 use tributary_data::source::column_key;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{ColumnCard, DatasetCard, Study, UnpublishedColumns};
 
 use super::error::UnreadableCard;
 use crate::policy::Policy;

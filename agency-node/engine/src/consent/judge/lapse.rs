@@ -4,7 +4,7 @@
 //! nor an approval from before the lapse lets it go on. These functions are pure, like [`judge_job`].
 
 use time::OffsetDateTime;
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_wire::session::RefusalDetail;
 
 use super::{ApprovalBasis, JobCase, Verdict, judge_job, stewards_verdict};

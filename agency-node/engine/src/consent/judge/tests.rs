@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::ColumnCard;
 use tributary_job::card::CardSpec;
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::PrivacyMode;
 use tributary_secagg::Identity;
 

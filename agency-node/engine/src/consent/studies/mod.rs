@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
-use tributary_job::catalogue::{DatasetCard, Study, Terms, TermsMatch, fit};
+use tributary_catalogue::{DatasetCard, Study, Terms, TermsMatch, fit};
 
 use super::approval_set::{ApprovalSet, ApprovalSummary};
 use super::columns::{CardLookup, ColumnCheck};

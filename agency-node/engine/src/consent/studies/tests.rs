@@ -1,7 +1,7 @@
 //! Tests the verdicts on jobs that name a study (a data access request) and on jobs that do not.
 
+use tributary_catalogue::StudyRequester;
 use tributary_job::card::CardSpec;
-use tributary_job::catalogue::StudyRequester;
 use tributary_job::spec::PrivacyMode;
 use tributary_job::{JobSpec, Operation};
 use tributary_secagg::Identity;

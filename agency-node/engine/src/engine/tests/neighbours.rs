@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_job::catalogue::DatasetCard;
+use tributary_catalogue::DatasetCard;
 use tributary_job::version::MANIFEST_VERSION;
 use tributary_secagg::NodeSet;
 use tributary_wire::session::{FromNode, JobDecision};

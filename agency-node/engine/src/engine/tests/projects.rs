@@ -2,7 +2,7 @@
 //! agencies, epsilon limit and end date. An agency joins by approving the project's charter, which the aggregator sends
 //! to the node in a study offer.
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_wire::session::{JobDecision, RefusalCode, StudyAnswer};
 
 use super::consent::{ConsentFixture, charge_count, refusal_code_of, run_with_upload_hook};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{Study, StudyRequester};
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_wire::session::{FromNode, JobDecision, RefusalCode, StudyAnswer, ToNode, Welcome};
 use tributary_wire::{PROTOCOL_VERSION, Text};
 

@@ -1,8 +1,8 @@
 //! Renders a [`StudyBrief`], the summary that a data steward reads before approving a study (a data access request that
 //! covers several jobs) or a project.
 
+use tributary_catalogue::{Research, Study, UnpublishedColumns};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Research, Study, UnpublishedColumns};
 use tributary_render::{Section, Table, Text};
 
 use super::{approvals_section, requester};

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
+use tributary_catalogue::Study;
 use tributary_daemon::detached;
 use tributary_job::Manifest;
-use tributary_job::catalogue::Study;
 use tributary_wire::session::{FromNode, JobDecision, RefusalCode, RefusalDetail, StudyAnswer};
 
 use self::retries::{HookAction, RetrySchedule};

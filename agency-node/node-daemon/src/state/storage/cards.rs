@@ -1,4 +1,4 @@
-//! Stores dataset cards as text, which `tributary_job::catalogue` interprets.
+//! Stores dataset cards as text, which `tributary_catalogue` interprets.
 
 use std::collections::BTreeMap;
 

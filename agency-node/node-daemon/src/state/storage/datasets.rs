@@ -1,8 +1,8 @@
 //! Stores the paths, formats and mappings of registered datasets, without interpreting them.
 
+use tributary_catalogue::DatasetCard;
 use tributary_data::mapping::CardRules;
 use tributary_files::Flush;
-use tributary_job::catalogue::DatasetCard;
 use tributary_ledger::Entry;
 
 use super::ledger::insert_entry;

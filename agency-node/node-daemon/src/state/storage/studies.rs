@@ -1,5 +1,5 @@
 //! Stores the studies (data access requests) that were offered to this node, and tracks which are pending (awaiting a
-//! data steward's decision). Each is stored as text, which `tributary_job::catalogue` interprets.
+//! data steward's decision). Each is stored as text, which `tributary_catalogue` interprets.
 //!
 //! Decisions about studies share the table `decision` with decisions about jobs, so its column `job` may hold a study's
 //! hash.
@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use sqlx::sqlite::SqliteConnection;
-use tributary_job::catalogue::{Study, study_digest};
+use tributary_catalogue::{Study, study_digest};
 
 use super::{Storage, StorageError};
 

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, bail};
+use tributary_catalogue::DatasetCard;
 use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
 use tributary_data::periods::PeriodFilter;
 use tributary_data::records::RegistrationError;
 use tributary_job::WrittenJob;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PLACEHOLDER_RECORDS;
 use tributary_messages::warning;
 

@@ -1,10 +1,10 @@
 //! Keeps a dataset's confirmed key consistent with a new card or mapping. This module confirms no key.
 
 use anyhow::ensure;
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_data::mapping::identities::Identifier;
 use tributary_data::periods::PeriodFilter;
 use tributary_data::source::Table as _;
-use tributary_job::catalogue::{Codebook, DatasetCard};
 
 use crate::datasets::records::Records;
 use crate::state::storage::{DatasetRow, FirstMonthList, Storage};

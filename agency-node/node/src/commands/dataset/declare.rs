@@ -6,8 +6,8 @@
 //! manifest, even after a change.
 
 use anyhow::{Context as _, bail, ensure};
+use tributary_catalogue::DatasetCard;
 use tributary_job::Manifest;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::plan::MAX_RECORDS_PER_NODE;
 use tributary_messages::warning;
 

@@ -4,8 +4,8 @@
 //! codebook's names and values. An option such as `--accept-mapping` is no agreement, because it precedes the facts.
 
 use anyhow::ensure;
+use tributary_catalogue::FROM_RECORDS_KEY;
 use tributary_data::card_file::is_from_records;
-use tributary_job::catalogue::FROM_RECORDS_KEY;
 use tributary_messages::{say, warning};
 use tributary_profile::conformance::Renames;
 

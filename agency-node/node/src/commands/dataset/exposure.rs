@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tributary_catalogue::{ColumnCard, DatasetCard};
 use tributary_data::source::column_key;
-use tributary_job::catalogue::{ColumnCard, DatasetCard};
 
 use crate::datasets::records::Records;
 

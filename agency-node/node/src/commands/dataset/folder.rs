@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::Context;
+use tributary_catalogue::Codebook;
 use tributary_data::mapping::Mapping;
 use tributary_data::source::{Description, Format, Inventory, LABEL, Part, Pattern};
-use tributary_job::catalogue::Codebook;
 use tributary_messages::say;
 
 use super::table_location::merge_file_settings;

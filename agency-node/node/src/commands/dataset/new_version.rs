@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
+use tributary_catalogue::DatasetCard;
 use tributary_data::mapping::CardRules;
-use tributary_job::catalogue::DatasetCard;
 
 use crate::datasets::{duplicates, version};
 use crate::state::audit::{self, Event};

@@ -7,9 +7,9 @@ use std::num::NonZeroU8;
 
 use anyhow::{Context, bail, ensure};
 use time::{Duration, OffsetDateTime};
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_data::mapping::identities::Repeats;
 use tributary_data::periods::{DateRule, DateSource, PeriodCounts, PeriodFilter};
-use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_job::period::{self, Period};
 use tributary_ledger::Entry;
 use tributary_messages::warning;

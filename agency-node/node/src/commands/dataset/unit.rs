@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use tributary_catalogue::DatasetCard;
 use tributary_data::periods::DateRule;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
 
 use super::{card, fit, format_detection};

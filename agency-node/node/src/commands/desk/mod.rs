@@ -27,11 +27,11 @@ use axum::http::HeaderMap;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use tokio::net::TcpListener;
+use tributary_catalogue::MAX_CARD_BYTES;
 use tributary_daemon::web::{
     self, IdleTimeout, NOTICE_PATH, Notice, PageContent, SIGN_IN_LINK_PATH, SIGN_OUT_FORM_PATH,
     Session, Sessions, Tls,
 };
-use tributary_job::catalogue::MAX_CARD_BYTES;
 use tributary_render::{SITE_STYLE, STYLE_PATH};
 use zeroize::Zeroizing;
 

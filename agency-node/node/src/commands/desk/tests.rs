@@ -534,7 +534,7 @@ async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token()
 #[tokio::test(flavor = "multi_thread")]
 async fn study_text_is_html_escaped() {
     let (_root, dir, _) = node_with_pending_job().await;
-    let inject_script = |study: &mut tributary_job::catalogue::Study| {
+    let inject_script = |study: &mut tributary_catalogue::Study| {
         study.title = SCRIPT.into();
         study.purpose = format!("To learn {SCRIPT}");
     };

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use tributary_arguments::Wait;
+use tributary_catalogue::DatasetCard;
 use tributary_files::{create_folder, if_exists, save};
 use tributary_job::Job;
-use tributary_job::catalogue::DatasetCard;
 use tributary_messages::warning;
 use tributary_model_files::bundle::{self, DOCUMENTS, Form};
 use tributary_model_files::export::read_metadata;

@@ -1,7 +1,7 @@
 //! `tributary node reference`: the settings of each file that a node reads.
 
+use tributary_catalogue::DatasetCard;
 use tributary_data::mapping::Mapping;
-use tributary_job::catalogue::DatasetCard;
 use tributary_settings::reference::{markdown, schema_markdown};
 
 use crate::config::Config;

@@ -8,9 +8,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
-use tributary_job::catalogue::{
-    ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, NumberCard,
-};
+use tributary_catalogue::{ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, NumberCard};
 use tributary_messages::say;
 use tributary_profile::propose_codebook;
 

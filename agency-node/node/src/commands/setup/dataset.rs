@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use toml::Table;
-use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
+use tributary_catalogue::{Codebook, Purpose, SharedCodebook};
 use tributary_messages::{note, say, warning};
 
 use super::Steps;

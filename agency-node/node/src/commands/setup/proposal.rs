@@ -4,8 +4,8 @@
 //! default of a prompt, or advice to a script, and takes no effect unless the agency confirms it or passes its options.
 
 use anyhow::ensure;
+use tributary_catalogue::Purpose;
 use tributary_dp::gaussian_membership_accuracy;
-use tributary_job::catalogue::Purpose;
 use tributary_messages::note;
 
 use super::options::Answers;

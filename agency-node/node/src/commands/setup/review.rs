@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum as _;
 use toml::Table;
-use tributary_job::catalogue::{Codebook, DatasetCard, RegistrationFacts, SharedCodebook};
+use tributary_catalogue::{Codebook, DatasetCard, RegistrationFacts, SharedCodebook};
 use tributary_messages::say;
 use tributary_value::terminal::align_columns;
 

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use tributary_catalogue::{Codebook, Purpose, SharedCodebook};
 use tributary_data::source::Format;
-use tributary_job::catalogue::{Codebook, Purpose, SharedCodebook};
 use tributary_messages::say;
 use tributary_wire::DatasetName;
 

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_catalogue::{Calendar, Codebook};
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::data_dir::CODEBOOKS_FILE;
 use tributary_control_plane::text::join_truncated;
 use tributary_control_plane::view::View;
 use tributary_daemon::doctor::Report;
-use tributary_job::catalogue::{Calendar, Codebook};
 use tributary_job::period::{self, Period};
 use tributary_store::Store;
 use tributary_value::calendar::Moment;

@@ -6,7 +6,7 @@ mod words;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use tributary_job::catalogue::{ColumnCard, DatasetCard};
+use tributary_catalogue::{ColumnCard, DatasetCard};
 
 use self::words::{index_terms, matches_term, search_terms, singular};
 use super::Entry;

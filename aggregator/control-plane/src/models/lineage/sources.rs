@@ -1,8 +1,8 @@
 //! Loads a job's source statements, in which each agency signs the dataset version and approval that it used, and loads
 //! the withdrawals of the job's datasets.
 
+use tributary_catalogue::find_card_form;
 use tributary_job::Job;
-use tributary_job::catalogue::find_card_form;
 use tributary_job::source::{SignedSource, SignedWithdrawal, SourceStatement, Withheld};
 use tributary_store::{Store, StoreError, StoredSource, StoredWithdrawal};
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_job::catalogue::{InheritedTerms, Study, Terms, TermsMatch, fit};
+use tributary_catalogue::{InheritedTerms, Study, Terms, TermsMatch, fit};
 use tributary_messages::{Diagnostic, warning};
 use tributary_model_files::provenance::Lineage;
 use tributary_store::{Job, Store};

@@ -1,8 +1,8 @@
 //! Tests of lineage on a store with synthetic job logs and signed source statements.
 
+use tributary_catalogue::card_digest;
 use tributary_coordinator::record::{KIND_ROUND, RoundEntry};
 use tributary_evidence::WITHDRAWALS;
-use tributary_job::catalogue::card_digest;
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement, withdrawal_digest};
 use tributary_job::{Job as Planned, JobSpec, Manifest, RosterEntry, Start, canonical_json};
 use tributary_ledger::Chain;
@@ -340,7 +340,7 @@ async fn evidence_includes_verified_withdrawals_of_the_jobs_dataset() {
 
 #[tokio::test]
 async fn terms_of_the_first_stage_bind_every_later_stage_and_head() {
-    use tributary_job::catalogue::{Study, Terms};
+    use tributary_catalogue::{Study, Terms};
 
     let (_dir, store) = store().await;
     let encoder = add_job_with_rounds(&store, "encoder", None, &[&["north"]]).await;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::Limits;
 use tributary_drafting::{DEFAULT_FAMILY, DraftedJob, EpsilonTarget, Reason, Task};
-use tributary_job::catalogue::Limits;
 use tributary_job::period::{self, Period};
 use tributary_job::spec::{PLACEHOLDER_RECORDS, SecureAggregationSpec};
 use tributary_job::{JobSpec, Operation, Plan, WrittenJob};

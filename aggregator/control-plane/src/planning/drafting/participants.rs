@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_drafting::columns::Columns;
 use tributary_drafting::{find_name, network_columns, several_network_targets, text_column};
 use tributary_job::Version;
-use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_settings::nearest::nearest;
 
 use super::DraftRequest;

@@ -1,7 +1,7 @@
 //! Tests of jobs drafted from dataset cards, read back with the job file parser.
 
+use tributary_catalogue::{DatasetCard, Limits, RegistrationFacts};
 use tributary_drafting::{Kind, TuningOptions};
-use tributary_job::catalogue::{DatasetCard, Limits, RegistrationFacts};
 use tributary_job::spec::{BoundsFrom, FeatureSpec, LabelValues, PrivacyMode, Transform};
 use tributary_job::{JobSpec, WrittenJob};
 use tributary_messages::to_lines;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::Budget;
 use tributary_dp::account::{AccountTerms, Spent, UNPRICED};
 use tributary_dp::{GaussianLimit, JobPrivacy, Part, ReleaseSeries};
 use tributary_job::Plan;
-use tributary_job::catalogue::Budget;
 
 /// Computes the privacy cost ("price") of one job, and caches it for each distinct budget.
 pub(super) struct CostCalculator<'a> {

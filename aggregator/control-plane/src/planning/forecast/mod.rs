@@ -8,9 +8,9 @@ mod spending;
 #[cfg(test)]
 mod tests;
 
+use tributary_catalogue::{Budget, Limits};
 use tributary_daemon::process::ErrorCode;
 use tributary_dp::Unit;
-use tributary_job::catalogue::{Budget, Limits};
 use tributary_job::period::{self, Period};
 use tributary_job::{JobSpec, Plan};
 

@@ -1,7 +1,7 @@
 //! Tests of the forecast of which agencies will refuse a job, and of the visibility of remaining budgets.
 
+use tributary_catalogue::Remaining;
 use tributary_job::WrittenJob;
-use tributary_job::catalogue::Remaining;
 use tributary_secagg::Identity;
 use tributary_store::Offer;
 use tributary_wire::control::CatalogueEntry;

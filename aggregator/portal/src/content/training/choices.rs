@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use tributary_catalogue::ColumnCard;
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::OperationError;
 use tributary_control_plane::planning::drafting::{self, DraftRequest, Evaluations, Scope};
@@ -10,7 +11,6 @@ use tributary_control_plane::planning::forecast::Spending;
 use tributary_control_plane::project_file::NO_PROJECT;
 use tributary_control_plane::projects;
 use tributary_drafting::{FAMILIES, JobOptions, TuningOptions};
-use tributary_job::catalogue::ColumnCard;
 use tributary_job::spec::{MAX_DESCRIPTION_CHARS, is_printable};
 use tributary_messages::Diagnostic;
 

@@ -5,6 +5,7 @@ use axum::extract::Query;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_control_plane::catalogue::Entry;
 use tributary_control_plane::error::{OperationError, invalid};
 use tributary_control_plane::studies::SubmittedStudy;
@@ -12,7 +13,6 @@ use tributary_control_plane::studies::proposal::{Proposal, excluded_everywhere, 
 use tributary_control_plane::view::View;
 use tributary_control_plane::{catalogue, submission, unix_now};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_render::forms::{self, Field};
 use tributary_render::{checkboxes, message, radio_buttons};
 use tributary_settings::SettingError;

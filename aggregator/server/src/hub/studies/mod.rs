@@ -10,11 +10,11 @@ mod requesters;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
+use tributary_catalogue::{Study, study_digest};
 use tributary_control_plane::audit::{Actor, AuditEvent, SERVICE};
 use tributary_control_plane::studies::{OUTDATED, can_read, is_over};
 use tributary_control_plane::unix_now;
 use tributary_job::JobSpec;
-use tributary_job::catalogue::{Study, study_digest};
 use tributary_store::{StoreError, StoredAnswer};
 use tributary_value::calendar::format_utc_date;
 use tributary_value::terminal::printable;

@@ -2,7 +2,7 @@
 //!
 //! The fixture's training job has the identifier `long`, and its queries have the identifiers `short` and `next`.
 
-use tributary_job::catalogue::{Study, card_digest, study_digest};
+use tributary_catalogue::{Study, card_digest, study_digest};
 use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_job::source::{ApprovalKind, SourceStatement};
 use tributary_job::{JobHash, MAX_WAITING_QUERIES};

@@ -4,7 +4,7 @@ use crate::Job;
 use crate::manifest::Manifest;
 use crate::plan::tests::{JOB, charged, job as training, manifest};
 use crate::plan::{Operation, Plan};
-use crate::query::tests::spec as query;
+use crate::query::samples::spec as query;
 use crate::query::{AnswerValue, Figure};
 use crate::spec::JobSpec;
 use crate::version::Version;

@@ -163,7 +163,7 @@ proptest! {
 #[test]
 fn version_12_queries_are_limited_only_by_lane_capacity() {
     let agencies = ["a", "b", "c"].map(str::to_owned);
-    let spec = JobSpec::from_query(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
+    let spec = JobSpec::from_query(crate::query::samples::spec(), "d", &agencies, 1e-6).unwrap();
     let chosen_version = |rows: u64, newest_supported: u32| {
         let version = Version::known_for(&spec, &[5, rows, 5], false, newest_supported);
         Plan::derive(&spec, &[5, rows, 5], version, false, [0; 32]).map(|_| version.number())

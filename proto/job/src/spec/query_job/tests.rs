@@ -4,7 +4,7 @@ use super::*;
 use crate::manifest::{Manifest, Start};
 use crate::plan::tests::{JOB, manifest};
 use crate::query::Person;
-use crate::query::tests::{by_port, spec as query};
+use crate::query::samples::{by_port, spec as query};
 
 /// A query in job file syntax.
 const QUERY_JOB: &str = r#"

@@ -1,6 +1,6 @@
 //! Tests that a lineage and its text contain only what was signed.
 
-use tributary_job::catalogue::{DatasetCard, RegistrationFacts, card_digest};
+use tributary_catalogue::{DatasetCard, RegistrationFacts, card_digest};
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_job::{Job, Manifest, ModelState, Start};
 use tributary_secagg::Identity;
@@ -189,7 +189,7 @@ fn continued_model_inherits_its_predecessors_lineage() {
 fn a_card_on_a_trained_base_may_be_stricter_than_its_own_datasets() {
     let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
     let origin = |[permissions, modifiers, markings, withdrawn]: [&str; 4]| card::Origin {
-        terms: tributary_job::catalogue::InheritedTerms {
+        terms: tributary_catalogue::InheritedTerms {
             permissions: words(permissions),
             modifiers: words(modifiers),
         },

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
+use tributary_catalogue::{Codebook, PICTURE, pixel_index};
 use tributary_data::card_file::CardFile;
 use tributary_data::mapping::{MappedTable, Mapping};
 use tributary_data::source::survey::{Ambiguity, Findings, Notation};
@@ -12,7 +13,6 @@ use tributary_data::source::{
     self, Container, CsvDialect, Format, Pattern, ReadOptions, Table, column_key,
 };
 use tributary_data::{Assets, DataError, Dataset};
-use tributary_job::catalogue::{Codebook, PICTURE, pixel_index};
 use tributary_job::spec::{DataSpec, FeatureSpec, ImageShape, LabelSpec};
 use tributary_value::calendar::Moment;
 

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use toml::Value;
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::card_file::{CardFile, find_card, is_card_file};
 use tributary_data::mapping::identities::{KeyRule, UnitSource};
 use tributary_data::mapping::{CardRules, Mapping, MappingError, MissingOption};
@@ -27,7 +28,6 @@ use tributary_data::source::{
     CsvDialect, Description, Format, Layout, Part, Pattern, Positions, Shape, open_unpacked,
     table_files, unpacked_name,
 };
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::{JobSpec, PrivacyMode};
 
 use self::encoding::is_utf8;

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_data::mapping::CardRules;
 use tributary_data::source::column_key;
 use tributary_data::source::survey::Notation;
-use tributary_job::catalogue::{Codebook, ColumnCard};
 use tributary_job::spec::DataSpec;
 use tributary_model_files::export::read_metadata;
 use tributary_model_files::provenance::MODEL;

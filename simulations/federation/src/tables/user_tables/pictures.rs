@@ -4,8 +4,8 @@
 
 use std::path::Path;
 
+use tributary_catalogue::{ArrayCard, Codebook, PICTURE};
 use tributary_data::source::{Content, Folder, Format, ReadOptions, Shape};
-use tributary_job::catalogue::{ArrayCard, Codebook, PICTURE};
 use tributary_job::spec::{ImageShape, ModelSpec};
 
 use super::{NumberColumns, TableFile, TableFormat};

@@ -39,7 +39,7 @@ pub use self::transaction_log::TransactionLog;
 use crate::error::DataError;
 use crate::source::row::{Defect, Row};
 use crate::source::{Format, ReadOptions, Table, decode};
-use tributary_job::catalogue::{PICTURE, pixel_index};
+use tributary_catalogue::{PICTURE, pixel_index};
 use tributary_settings::nearest::nearest;
 
 /// The column with a file's name without its folders, which stays when the file is edited or gets another label. It serves

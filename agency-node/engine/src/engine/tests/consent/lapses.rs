@@ -1,7 +1,7 @@
 //! Tests of which approvals resume a training job whose consent has lapsed.
 
+use tributary_catalogue::{Study, StudyRequester};
 use tributary_job::Operation;
-use tributary_job::catalogue::{Study, StudyRequester};
 use tributary_wire::session::{JobDecision, RefusalCode, RefusalDetail};
 
 use super::ConsentFixture;

@@ -1,7 +1,7 @@
 //! Tests of the source statement, an agency's signed declaration of its dataset and approval, which accompanies each
 //! acceptance of a job.
 
-use tributary_job::catalogue::card_digest;
+use tributary_catalogue::card_digest;
 use tributary_job::source::{ApprovalKind, SourceStatement};
 use tributary_secagg::VerifyingKey;
 use tributary_wire::session::{FromNode, JobDecision};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use toml::{Table, Value};
+use tributary_catalogue::{Codebook, ColumnCard, SharedCodebook};
 use tributary_data::source::column_key;
-use tributary_job::catalogue::{Codebook, ColumnCard, SharedCodebook};
 use tributary_messages::{note, warning};
 use tributary_process::shell::quoted;
 use tributary_value::terminal::align_columns;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use tributary_catalogue::Codebook;
 use tributary_data::card_file::find_card;
-use tributary_job::catalogue::Codebook;
 use tributary_messages::say;
 
 use super::codebook;

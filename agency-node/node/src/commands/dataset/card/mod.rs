@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use tributary_data::source::Shape;
-use tributary_job::catalogue::{
+use tributary_catalogue::{
     CardError, Codebook, ColumnCard, DatasetCard, RegistrationFacts, Study, card_digest, card_path,
 };
+use tributary_data::source::Shape;
 use tributary_messages::warning;
 use tributary_profile::conformance::{self, Conformance};
 use tributary_settings::SettingError;

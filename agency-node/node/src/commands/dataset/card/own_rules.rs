@@ -3,8 +3,8 @@
 //! A rule is the agency's own unless it came from the codebook that the node had before.
 
 use anyhow::ensure;
+use tributary_catalogue::{Codebook, ColumnCard, DatasetCard, ReadingRule};
 use tributary_data::source::column_key;
-use tributary_job::catalogue::{Codebook, ColumnCard, DatasetCard, ReadingRule};
 
 use crate::datasets::records::Records;
 

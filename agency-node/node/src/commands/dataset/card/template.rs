@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use tributary_job::catalogue::MAX_COLUMNS;
+use tributary_catalogue::MAX_COLUMNS;
 use tributary_job::spec::is_printable;
 
 const TEMPLATE: &str = r#"title = ""
@@ -76,7 +76,7 @@ pub(crate) fn toml_key(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tributary_job::catalogue::{DatasetCard, RegistrationFacts};
+    use tributary_catalogue::{DatasetCard, RegistrationFacts};
 
     use super::*;
 

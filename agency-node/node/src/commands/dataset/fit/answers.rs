@@ -1,7 +1,7 @@
 //! Parses the operator's corrections to a proposed mapping, such as `days = los; sex: 1 = male, 2 = female`.
 
 use anyhow::{Context, bail, ensure};
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 use tributary_profile::conformance::match_spelling;
 
 use super::MappingEdits;

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use tributary_job::catalogue::{Codebook, DatasetCard};
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_messages::{say, warning};
 use tributary_process::shell::quoted;
 use tributary_profile::conformance::Conformance;

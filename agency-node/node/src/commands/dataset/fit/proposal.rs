@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
-use tributary_job::catalogue::Codebook;
+use tributary_catalogue::Codebook;
 use tributary_messages::{say, warning};
 use tributary_profile::conformance::{
     self, Conformance, Renames, format_share, propose_renames, propose_values,

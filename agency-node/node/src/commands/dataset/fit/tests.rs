@@ -1,6 +1,6 @@
 //! Tests that proposed and corrected rules make a table fit its card, and that a codebook reveals no hidden column.
 
-use tributary_job::catalogue::SharedCodebook;
+use tributary_catalogue::SharedCodebook;
 use tributary_profile::conformance;
 
 use super::answers::Corrections;

@@ -11,9 +11,9 @@ mod repeats;
 mod tests;
 
 use anyhow::{Context, ensure};
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_data::source::{FILE_NAME, Table as _};
 use tributary_job::Manifest;
-use tributary_job::catalogue::{Codebook, DatasetCard};
 use tributary_messages::say;
 
 pub(crate) use self::repeats::{REPEATS, parse_repeats};

@@ -6,7 +6,7 @@ use axum::extract::{Form, Path};
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::Deserialize;
-use tributary_job::catalogue::{CardError, DatasetCard};
+use tributary_catalogue::{CardError, DatasetCard};
 use tributary_render::forms::{self, Field};
 use tributary_render::message;
 

@@ -1,7 +1,7 @@
 //! The card of a dataset as others see it in the catalogue.
 
 use maud::{Markup, html};
-use tributary_job::catalogue::{ColumnCard, DatasetCard};
+use tributary_catalogue::{ColumnCard, DatasetCard};
 use tributary_render::{Table, facts};
 use tributary_value::number::format_thousands;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Extension;
 use maud::html;
-use tributary_job::catalogue::DatasetCard;
+use tributary_catalogue::DatasetCard;
 use tributary_render::{Table, Text};
 
 use super::{PageResult, RequestContext, run_blocking};

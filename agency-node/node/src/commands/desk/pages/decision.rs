@@ -7,7 +7,7 @@ use axum::extract::{Form, Path};
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde::{Deserialize, Deserializer};
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_render::forms::{self, Field};
 use tributary_render::{checkboxes, facts, for_operators, message};
 use zeroize::Zeroizing;

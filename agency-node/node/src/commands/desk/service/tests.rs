@@ -188,7 +188,7 @@ async fn only_the_datasets_steward_sees_facts_about_its_records_after_a_passkey_
     // The largest x in the table is 9.
     let mut cards = crate::fixtures::queries::card("x = { number = { min = 0, max = 9 } }");
     let canonical = cards.remove("d").unwrap();
-    let card = tributary_job::catalogue::DatasetCard::from_canonical(&canonical);
+    let card = tributary_catalogue::DatasetCard::from_canonical(&canonical);
     let text = card.unwrap().to_toml().unwrap();
     dir.storage().await.unwrap().publish_card("d", 1, &canonical).await.unwrap();
     // Returns whether the pages show each of five facts that can only come from reading the dataset.
@@ -240,8 +240,7 @@ async fn a_card_changes_only_with_the_passkey() {
     let jane = signed_in(&dir, "jane").await;
     let withdraw = async || jane.form("/cards/d", &[("what", "withdraw")]).await;
     assert!(withdraw().await.contains("A sign-in alone is not enough"));
-    let text =
-        tributary_job::catalogue::DatasetCard::from_canonical(&card).unwrap().to_toml().unwrap();
+    let text = tributary_catalogue::DatasetCard::from_canonical(&card).unwrap().to_toml().unwrap();
     let fields = [("what", "publish"), ("text", &*text.replace("a number", "another"))]
         .map(|(name, value)| (name, value.to_owned()));
     let publish = async || {

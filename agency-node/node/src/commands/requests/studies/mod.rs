@@ -7,7 +7,7 @@ pub(crate) mod texts;
 
 use anyhow::{Context, bail, ensure};
 use time::Duration;
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 use tributary_render::format_sections;
 
 use super::RequestStatus;

@@ -4,12 +4,12 @@
 //! These are exact facts about the records, for the steward's terminal and desk only. They are not part of a study's brief,
 //! and must never be stored, logged or sent, or decide a reply.
 
+use tributary_catalogue::purpose::CONVERSATIONS;
+use tributary_catalogue::{ColumnCard, DatasetCard, Purpose};
 use tributary_data::DataError;
 use tributary_data::language::preview::preview_cell;
 use tributary_data::records::Records;
 use tributary_data::source::{Row, Table as _};
-use tributary_job::catalogue::purpose::CONVERSATIONS;
-use tributary_job::catalogue::{ColumnCard, DatasetCard, Purpose};
 use tributary_profile::conformance::format_share;
 use tributary_profile::{cell_text, count_characters};
 use tributary_render::Section;

@@ -1,9 +1,9 @@
 //! The check of `doctor` that puts a default query and a default job through the engine's admission control, so that the
 //! report states what would happen and not only whether each setting is valid.
 
+use tributary_catalogue::DatasetCard;
 use tributary_daemon::doctor::{Outcome, Report};
 use tributary_job::Job;
-use tributary_job::catalogue::DatasetCard;
 use tributary_wire::session::RefusalCode;
 
 use super::NodeDiagnostics;

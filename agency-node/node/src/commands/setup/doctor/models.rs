@@ -1,8 +1,8 @@
 //! The checks of `doctor` for datasets of texts and pictures: whether the policy allows pretrained models, whether a
 //! confined trainer is there, and whether approved jobs have their base models.
 
+use tributary_catalogue::{DatasetCard, Purpose};
 use tributary_daemon::doctor::Report;
-use tributary_job::catalogue::{DatasetCard, Purpose};
 use tributary_training::TrainerKind;
 use tributary_training::trainers::Machine;
 

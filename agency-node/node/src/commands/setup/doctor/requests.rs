@@ -4,8 +4,8 @@
 
 use anyhow::Context;
 use toml::{Table, Value};
+use tributary_catalogue::{DatasetCard, Purpose};
 use tributary_job::analyses::Methods;
-use tributary_job::catalogue::{DatasetCard, Purpose};
 use tributary_job::period::Period;
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::{DEFAULT_DELTA, DEFAULT_JOB_EPSILON, DEFAULT_QUERY_NOISE};

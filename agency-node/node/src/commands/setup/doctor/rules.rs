@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use tributary_catalogue::DatasetCard;
 use tributary_daemon::doctor::Report;
 use tributary_job::Operation;
-use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
 use tributary_ledger::Entry;
 use tributary_process::shell::quoted;

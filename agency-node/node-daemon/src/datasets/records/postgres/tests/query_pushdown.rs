@@ -242,7 +242,7 @@ fn card_rules_give_the_same_sums_in_the_database_as_at_the_node() {
                 [columns.dose]\nnumber = { min = 0, max = 1000, coded = { \"7\" = 900 } }\n\
                 [columns.cost]\nmissing = [\"1\", \"unknown\"]\n\
                 [columns.ward]\ncategory = { values = [\"heart\"], codes = [\"WARD 3\"] }";
-    let codebook = tributary_job::catalogue::Codebook::from_toml(card).unwrap();
+    let codebook = tributary_catalogue::Codebook::from_toml(card).unwrap();
     let plain = server.records_with(None, QUERY, "", "").snapshot().unwrap();
     let local_snapshot = plain.clone().with_codebook(&codebook);
     let is_large = |column: &str| Filter::Compare {

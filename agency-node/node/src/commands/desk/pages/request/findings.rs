@@ -1,7 +1,7 @@
 //! The outcome of each check of a request, and whatever is unusual about it.
 
 use maud::{Markup, html};
-use tributary_job::catalogue::UnpublishedColumns;
+use tributary_catalogue::UnpublishedColumns;
 use tributary_render::{Section, message};
 
 use crate::budget_ledger::format_share;

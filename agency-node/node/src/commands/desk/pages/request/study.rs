@@ -1,6 +1,6 @@
 //! The page of a study or a project.
 
-use tributary_job::catalogue::Study;
+use tributary_catalogue::Study;
 
 use super::findings::{self, Findings, Outcome, sentence};
 use super::risk::Risk;
