@@ -24,6 +24,12 @@ fn every_example_runs_at_a_reduced_size() {
 
 #[test]
 #[ignore = "slow: it needs PyTorch"]
+fn the_examples_train_at_daemons_tune_a_language_model_and_serve_a_model() {
+    run("experiments/test_workflow_examples.py");
+}
+
+#[test]
+#[ignore = "slow: it needs PyTorch"]
 fn the_guide_leads_from_one_call_to_three_real_daemons() {
     run("experiments/test_guide.py");
 }

@@ -1,4 +1,4 @@
-"""Runs each script of ``examples/`` with one seed and fewer rounds, and checks what it is meant to show.
+"""Checks the folders of ``examples/``, and runs each experiment with one seed and fewer rounds to check what it is meant to show.
 
 Needs PyTorch, scikit-learn, matplotlib, Flower, TensorBoard and MLflow.
 """
@@ -21,12 +21,18 @@ ROOT = Path(__file__).resolve().parents[3]
 EXAMPLES = ROOT / "examples"
 #: The most lines of each example's script, including blank ones.
 LINE_LIMITS = {"paper-experiment": 20, "server-step": 40, "local-training": 40, "aggregation": 40, "flower-krum": 40, "live-logging": 40}
+#: The same for each script of the examples that draw no figure, which ``test_workflow_examples.py`` runs.
+WORKFLOW_LINE_LIMITS = {"real-daemons": 75, "language-model": 45, "mlflow-serving": 40}
 ENVIRONMENT = {"MPLBACKEND": "agg", "FLWR_TELEMETRY_ENABLED": "0", "MLFLOW_DISABLE_TELEMETRY": "true"}
 
 
 def script_of(example):
     (script,) = (EXAMPLES / example).glob("*.py")
     return script
+
+
+def readme_of(example):
+    return (EXAMPLES / example / "README.md").read_text(encoding="utf-8")
 
 
 def figures_of(example):
@@ -43,19 +49,28 @@ def accuracies(names):
 
 
 class Folders(unittest.TestCase):
-    def test_each_example_is_short_and_is_documented_with_its_figures(self):
-        self.assertEqual({script.parent.name for script in EXAMPLES.glob("*/*.py")} - {"notebooks"}, set(LINE_LIMITS))
-        for example, limit in LINE_LIMITS.items():
+    def test_each_example_is_short_and_is_documented(self):
+        limits = LINE_LIMITS | WORKFLOW_LINE_LIMITS
+        self.assertEqual({script.parent.name for script in EXAMPLES.glob("*/*.py")} - {"notebooks"}, set(limits))
+        for example, limit in limits.items():
             with self.subTest(example):
-                script, readme = script_of(example), (EXAMPLES / example / "README.md").read_text(encoding="utf-8")
-                lines = script.read_text(encoding="utf-8").splitlines()
-                self.assertLessEqual(len(lines), limit)
-                self.assertLessEqual(max(map(len, lines)), 120)
+                scripts, readme = list((EXAMPLES / example).glob("*.py")), readme_of(example)
+                for script in scripts:
+                    lines = script.read_text(encoding="utf-8").splitlines()
+                    self.assertLessEqual(len(lines), limit)
+                    self.assertLessEqual(max(map(len, lines)), 120)
+                    self.assertIn(script.name, readme)
                 self.assertIn(f"({example}/README.md)", (EXAMPLES / "README.md").read_text(encoding="utf-8"))
-                self.assertIn(f"python {script.name}", readme)
+                commands = set(re.findall(r"^python (\S+)", readme, re.MULTILINE))
+                self.assertTrue(commands)
+                self.assertLessEqual(commands, {script.name for script in scripts})
+
+    def test_each_experiment_shows_its_figures(self):
+        for example in LINE_LIMITS:
+            with self.subTest(example):
                 self.assertTrue(figures_of(example))
                 for figure in figures_of(example):
-                    self.assertIn(f"]({figure})", readme)
+                    self.assertIn(f"]({figure})", readme_of(example))
                     self.assertTrue((EXAMPLES / example / figure).is_file())
 
     def test_the_manual_has_the_plots_of_the_paper_experiment(self):
