@@ -5,7 +5,7 @@ from __future__ import annotations
 import numbers
 import os
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -52,10 +52,15 @@ class Given:
     @cached_property
     def known_labels(self) -> dict[str, Any]:
         """For a table in memory, maps the text of each distinct target value to that value in its original type."""
-        if self.labels is None:
-            return {} if isinstance(self._table, (str, os.PathLike)) else self._labels_of_other_frame()
-        labels = (value for value in self.labels.values if isinstance(value, Hashable))
+        labels = (value for value in self.values_of(self.roles.get("target", "")) if isinstance(value, Hashable))
         return {cell_text(value): value for value in dict.fromkeys(labels) if not is_missing(value)}
+
+    def values_of(self, name: str) -> Iterable[Any]:
+        """The values of a column in their own types. A file has none, nor has a table without that column."""
+        if self.columns:
+            column = self._find(name)
+            return () if column is None else column.values
+        return self._table[name].dropna() if name in getattr(self._table, "columns", ()) else ()
 
     def label_text(self, label: Any) -> str | None:
         """A target value as it is written in the table's file: ``1`` becomes ``1.0`` in a column of floats."""
@@ -89,9 +94,6 @@ class Given:
     def _modelled(self) -> list[Column]:
         """The target and the possible features."""
         return [column for column in self.columns if column is self.labels or column.name not in self.roles.values()]
-
-    def _labels_of_other_frame(self) -> dict[str, Any]:
-        return {str(value): value for value in self._table[self.roles["target"]].dropna().unique()}
 
     def _split_targets(self, value: Any) -> list[Any]:
         """Each of several targets: the names in a list, or the columns of a frame. A list with a value for each row is one target."""

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._messages import warn
 from ._models import tables
 from ._models.files import CARD_JSON, MODEL_FILE, ModelFiles, read_description
+from ._models.labels import find_labels
 from ._models.verbs import ModelVerbs
 from ._program import call
 from ._progress import Display, display
 from ._scenario import AnyPath, temporary_folder
 from ._texts import texts_file
 from .fitting import adapt_network
+
+if TYPE_CHECKING:
+    from ._models.labels import Labels
 
 
 @dataclass(frozen=True, repr=False)
@@ -28,6 +32,8 @@ class Adapted(ModelVerbs):
 
     #: The folder with the model and its card.
     folder: Path
+    #: The labels in the types of the agency's records, or else of the shared model.
+    _typed_labels: Labels | None = field(default=None, compare=False)
 
     def __repr__(self) -> str:
         return f"<adapted without differential privacy: {self.folder}>"
@@ -104,6 +110,8 @@ def adapt(
         shared = {"test": test, "learning_rate": learning_rate, "seed": seed, "out": out, "progress": progress}
         more.update({} if target is None else {"target": target})
         return adapt_network(model, data, head=head, **shared, **more)
+    # The records are read again for the types of their labels.
+    data = list(data) if isinstance(data, Iterator) else data
     folder = temporary_folder() if out is None else Path(out).expanduser()
     shown = display(progress)
     shown.on_warning = None
@@ -116,7 +124,13 @@ def adapt(
         output = call("model adapt", files, folder, {**options, "strength": strength, **more}, shown)
     warn(output.warnings)
     Display().say(output.text.rstrip())
-    return Adapted(folder.absolute())
+    own, shared_labels = [table for table in (data, validation) if table is not None], None
+    if isinstance(model, ModelVerbs):
+        own, shared_labels = [model._named(table) for table in own], model._labels()
+    adapted = Adapted(folder.absolute(), find_labels(read_description(folder / MODEL_FILE), own, shared_labels))
+    # Reading the model keeps copies of its files, so that a pickle outlives a temporary folder.
+    _ = adapted.description
+    return adapted
 
 
 def _to_file(model: AnyPath, table: Any, folder: Path, options: dict[str, Any]) -> Path:

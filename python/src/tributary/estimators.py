@@ -40,6 +40,7 @@ from ._frames import (
     write_csv,
 )
 from ._messages import SimulatedPrivacyWarning, spell, warn
+from ._models.frames import build_frame
 from ._models.scores import most_probable
 from ._program import call
 from ._progress import without_progress
@@ -112,7 +113,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
         """The trees as an XGBoost booster, and ``X`` as its inputs, for SHAP: see ``Model.to_xgboost``."""
         table = self._table(X)
         booster, inputs = self.model_.to_xgboost(table)
-        return booster, inputs.set_axis(X.index) if library_of(X) == "pandas" else inputs
+        return booster, build_frame(X, inputs)
 
     def _features(self, X: Any, reset: bool) -> list[Column]:
         """The columns of ``X``, checked as scikit-learn checks them."""

@@ -42,7 +42,8 @@ class Model(ModelVerbs):
         regression model returns the predicted value. A count model returns the expected count for the row's exposure if
         both the model and the table have exposures, and otherwise for an exposure of 1.
 
-        A model with several targets returns a data frame with a column for each output, such as ``series=0810``.
+        A model with several targets returns a data frame with the table's index, and with a column for each output, such as
+        ``series=0810``.
 
         A custom network with its own loss returns its output as it is, ``[rows, *shape]``. One that was exported with
         ``target="features"`` or ``"inputs"`` returns the target columns, in their own units.

@@ -57,13 +57,13 @@ class Coding(unittest.TestCase):
             answers, loaded = adapted.predict(new), tributary.load_model(adapted.save(folder)).predict(new)
         self.assertTrue(adapted.predict_proba(new).equals(loaded))
         coded = adapted.code(new, review_below={"died": 0.5})
-        self.assertEqual(coded.loc[0, ["code.code", "died.code", "died.review"]].tolist(), ["999", "True", False])
+        self.assertEqual(coded.loc[0, ["code.code", "died.code", "died.review"]].tolist(), [999, True, False])
         self.assertNotIn("code.review", coded)
         self.assertEqual(coded.loc[0, "code.confidence"], loaded.loc[0, "code=999"])
         code, died = adapted.scores["tasks"]
         self.assertEqual((code["adapted"], died["adapted"], died["shared"]), (1, 1, None))
         self.assertLess(code["shared"], 0.8)
-        self.assertEqual([str(answers[column][0]) for column in ("code", "died")], ["999", "True"])
+        self.assertEqual(answers.to_dict("list"), {"code": [999], "died": [True]})
 
     def test_a_list_of_names_or_a_frame_gives_several_targets(self) -> None:
         table = reports()

@@ -16,7 +16,7 @@ from .tables import NUMBER, column_rules
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-#: The spellings of false and true that the programs accept, in the form of ``_spelling``.
+#: The spellings of false and true that the programs accept, in the form of ``to_spelling``.
 BOOLEANS: dict[float | str, bool] = {0: False, "false": False, "f": False, "no": False, "n": False}
 BOOLEANS.update({1: True, "true": True, "t": True, "yes": True, "y": True})
 
@@ -104,7 +104,7 @@ def decode_targets(files: ModelFiles, truth: Sequence[Any], options: Mapping[str
     return [decoded.get(cell_text(value), value) for value in truth]
 
 
-def _spelling(label: Any) -> float | str:
+def to_spelling(label: Any) -> float | str:
     """A label in the form in which the programs compare it: as a number, or without regard to case and blanks."""
     text = " ".join(cell_text(label).split()).casefold()
     return float(text) if NUMBER.fullmatch(text) else text
@@ -112,9 +112,9 @@ def _spelling(label: Any) -> float | str:
 
 def _find_label(value: Any, known: Sequence[Any]) -> Any:
     """The one label of which ``value`` is a spelling, or ``None``. Labels that are all booleans match any word for them."""
-    spelling = _spelling(value)
-    found = [label for label in known if _spelling(label) == spelling]
-    meanings = [BOOLEANS.get(_spelling(label)) for label in known]
+    spelling = to_spelling(value)
+    found = [label for label in known if to_spelling(label) == spelling]
+    meanings = [BOOLEANS.get(to_spelling(label)) for label in known]
     if not found and meanings in ([True], [False, True], [True, False]):
         found = [label for label, meaning in zip(known, meanings) if meaning == BOOLEANS.get(spelling)]
     return found[0] if len(found) == 1 else None

@@ -19,6 +19,8 @@ from .._scenario import AnyPath, temporary_folder
 from .._units import in_column_order, scales
 from . import coding, prediction, scores, tables, targets
 from .files import CARD_FILE, CARD_JSON, ModelFiles
+from .frames import build_frame
+from .labels import find_labels, single_classes
 
 if TYPE_CHECKING:
     import numpy
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 
     from ..fitting import Fitted
     from ..tuning import Tuned
+    from .labels import Labels
     from .tables import Table
 
 
@@ -37,6 +40,8 @@ class ModelVerbs:
 
     #: The column names that an array to predict may stand for, besides ``columns``.
     _layouts: Sequence[Sequence[str]] = ()
+    #: The labels in the types of the table that the model learned from. A model from a file or from an earlier release has none.
+    _typed_labels: Labels | None = None
 
     def __fspath__(self) -> str:
         """A folder with the model's files, so that the model can be the ``base`` of a later stage."""
@@ -55,10 +60,7 @@ class ModelVerbs:
     @cached_property
     def classes_(self) -> NDArray[Any] | None:
         """The labels, in the order of the columns of ``predict_proba``; ``None`` unless the model is a classifier."""
-        import numpy
-
-        labels = scores.labels(self.description)
-        return None if labels is None else numpy.array(labels)
+        return single_classes(self.description, self._typed_labels or find_labels(self.description))
 
     @property
     def card(self) -> str:
@@ -91,12 +93,12 @@ class ModelVerbs:
         Arguments are those of ``Model.predict``. An array may also have the columns that ``fit`` was given, with or without
         the target. The label of a row without a usable text or vector is ``None``.
 
-        With several targets, the result is a data frame with a column for each. A list of codes has those whose probability
-        is at least one half.
+        With several targets, the result is a data frame with a column for each, and with the table's index. A list of codes
+        has those whose probability is at least one half.
         """
         if targets.targets_of(self.description):
             outputs = cast("pandas.DataFrame", self._outputs(table, more))
-            return cast("NDArray[Any]", targets.answers(self.description, outputs))
+            return cast("NDArray[Any]", build_frame(table, targets.answers(self.description, outputs, self._labels())))
         if self.classes_ is None:
             return self._outputs(table, more)
         return scores.most_probable(self.classes_, self.predict_proba(table, **more))
@@ -104,7 +106,8 @@ class ModelVerbs:
     def predict_proba(self, table: Table, **more: Any) -> NDArray[numpy.float32]:
         """The probability of each label, ``[rows, labels]`` in the order of ``classes_``.
 
-        With several targets, the result is a data frame with a column for each output, such as ``hospital`` or ``series=0810``.
+        With several targets, the result is a data frame with the table's index, and with a column for each output, such as
+        ``hospital`` or ``series=0810``.
         """
         import numpy
 
@@ -132,7 +135,10 @@ class ModelVerbs:
                 ``review_reason``. ``compare`` derives the threshold. A dictionary gives one for each of several targets.
             more: Further options of ``tributary predict``, such as ``id="case"``.
         """
-        return coding.code(self._stored, self._named(table), self.classes_, review_below, {"top": top, **more})
+        columns, notes = coding.code(self._stored, self._named(table), self._labels(), review_below, {"top": top, **more})
+        frame = build_frame(table, columns)
+        frame.attrs["notes"] = notes
+        return frame
 
     def score(self, table: Table, y: Any = None, **more: Any) -> float:
         """Returns the accuracy of a classifier, or the R squared of a regression, as scikit-learn does.
@@ -246,13 +252,11 @@ class ModelVerbs:
         whose numbers are too large for 32 bits is shifted by an offset, which appears in its name. A date column
         becomes its parts, such as ``month(admitted)``. Needs xgboost and pandas.
         """
-        import pandas
         import xgboost
 
         content, rows = prediction.export_booster(self._stored, self._named(table), more)
         booster = xgboost.Booster(model_file=bytearray(content))
-        index = table.index if isinstance(table, pandas.DataFrame) else None
-        return booster, pandas.DataFrame(rows, index=index, columns=list(booster.feature_names or []))
+        return booster, build_frame(table, rows, booster.feature_names or [])
 
     def importances(self) -> dict[str, float]:
         """For boosted trees, each column's share of the total gain of all splits, as XGBoost computes it from the export.
@@ -274,7 +278,6 @@ class ModelVerbs:
         Raises ``ValueError`` if the model predicts a label. Needs pandas.
         """
         import numpy
-        import pandas
 
         network = self.description["model"]
         if "loss" in network:
@@ -290,7 +293,7 @@ class ModelVerbs:
             if scale:
                 numbers = scale.zero + scale.one * column
                 told[scale.column] = numpy.expm1(numbers) if scale.log else numbers
-        return pandas.DataFrame(told)
+        return build_frame(answers, told)
 
     @property
     def feature_importances_(self) -> NDArray[numpy.float64]:
@@ -331,6 +334,12 @@ class ModelVerbs:
         """The summary of the simulation that trained the model, if the model has one."""
         return {}
 
+    def _labels(self) -> Labels:
+        """The labels of each target, in their own types if the model knows those."""
+        if self.classes_ is not None:
+            return {self.description["data"]["label"]["column"]: self.classes_}
+        return self._typed_labels or find_labels(self.description)
+
     def _named(self, table: Table) -> Table:
         return tables.with_names(self.description, table, self._layouts)
 
@@ -339,6 +348,6 @@ class ModelVerbs:
 
     def _outputs(self, table: Table, options: dict[str, Any]) -> NDArray[numpy.float32]:
         rows = prediction.predict(self._stored, self._named(table), options)
-        if targets.targets_of(self.description):
-            return cast("NDArray[numpy.float32]", targets.probabilities(self.description, rows))
+        if names := [name for target in targets.targets_of(self.description) for name in targets.output_names(target)]:
+            return cast("NDArray[numpy.float32]", build_frame(table, rows, names))
         return rows if tables.has_own_loss(self.description) or rows.shape[1] > 1 else rows[:, 0]
