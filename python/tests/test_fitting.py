@@ -8,6 +8,7 @@ import io
 import os
 import pickle
 import shutil
+import re
 import subprocess
 import sys
 import tempfile
@@ -59,13 +60,27 @@ class Fitting(unittest.TestCase):
         expected, printed = first_block("start/first-model.md", "text"), io.StringIO()
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.folder)
-        for name in ("visits.csv", "today.csv"):
+        for name in ("small-clinics.csv", "later.csv", "today.csv"):
             Path(name).write_text(build_tables()[name], encoding="utf-8")
         with contextlib.redirect_stdout(printed), contextlib.redirect_stderr(printed), warnings.catch_warnings():
             warnings.simplefilter("always", tributary.TributaryWarning)
             warnings.showwarning = lambda message, category, *_: print(f"{category.__name__}: {message}")
             exec(example, {})
-        self.assertEqual(printed.getvalue(), expected)
+        self.assertEqual(re.sub(r"(?m)^(results +)/.*/", r"\1.../", printed.getvalue()), expected)
+
+    def test_columns_with_one_reason_share_a_line_unless_verbose(self):
+        frame = loans().assign(**{f"constant{at}": at for at in range(6)})
+        for at in range(5):
+            frame[f"gap{at}"] = pandas.Series(numpy.arange(len(frame)) % (7 + at) / 3).where(frame["branch"] != frame["branch"].iloc[0])
+        for verbose, constants, gaps in ((False, 1, 1), (True, 6, 5)):
+            with contextlib.redirect_stderr(io.StringIO()) as printed, warnings.catch_warnings(record=True) as warned:
+                warnings.simplefilter("always")
+                model = tributary.fit(frame, target="defaulted", site="branch", verbose=verbose, **OPTIONS)
+            self.assertEqual(len(re.findall(r'(?m)^Column "constant', printed.getvalue())), constants)
+            self.assertEqual(sum("is missing at" in str(each.message) for each in warned), gaps)
+            self.assertEqual("\nrisk " in printed.getvalue(), verbose)
+            self.assertTrue(printed.getvalue().endswith(f"results    {model.report}\n"))
+            self.assertEqual(sum("is missing at" in text for text in model.run.summary["table_warnings"]), 5)
 
     def test_the_example_tables_overwrite_no_other_table(self):
         command = [sys.executable, "-m", "tributary.example", self.folder]
@@ -161,7 +176,7 @@ class Fitting(unittest.TestCase):
                 numpy.testing.assert_allclose(run.gains["accuracy"], is_right.groupby(test["site"]).mean())
                 alone = numpy.average(run.gains["accuracy_alone"], weights=run.gains["test_records"])
                 self.assertAlmostEqual(run.automation["accuracy_alone"][0], alone)
-                self.assertRegex(printed.getvalue(), r"(?m)^On their own records, \d of 3 agencies are clearly better off")
+                self.assertRegex(printed.getvalue(), r"(?m)^On the agencies' own test records, the shared model's \w+ is")
 
     def test_a_question_names_the_argument_that_answers_it(self):
         frame = loans().assign(status=lambda rows: 1 + rows["defaulted"], days=lambda rows: rows["number"] % 90 + 1)

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use tributary_catalogue::ColumnCard;
+use tributary_decisions::{Decision, Topic};
 use tributary_value::calendar::Moment;
 use tributary_value::terminal::printable;
 
@@ -12,6 +13,9 @@ use crate::wording::format_number;
 
 /// Maximum number of columns in the note. A table of pixels has thousands.
 const MAX_COLUMNS: usize = 100;
+
+/// Maximum number of columns in the short form of a decision.
+const MAX_SHOWN_COLUMNS: usize = 10;
 
 /// The ranges, by the column's name and whether it holds dates.
 #[derive(Debug, Default)]
@@ -28,7 +32,17 @@ impl Ranges {
 
     /// Returns the note for a result, unless no column has a range.
     pub fn to_note(&self) -> Option<String> {
-        let ranges = self.0.iter().take(MAX_COLUMNS).map(|((name, are_dates), (min, max))| {
+        self.describe(MAX_COLUMNS)
+    }
+
+    /// Returns the note as one of a draft's decisions.
+    pub fn to_decision(&self) -> Option<Decision> {
+        let decision = Decision::about_job(Topic::Ranges, &self.to_note()?);
+        Some(Decision { short_text: self.describe(MAX_SHOWN_COLUMNS), ..decision })
+    }
+
+    fn describe(&self, max_columns: usize) -> Option<String> {
+        let ranges = self.0.iter().take(max_columns).map(|((name, are_dates), (min, max))| {
             let [min, max] = [*min, *max].map(|end| {
                 if *are_dates {
                     Moment { days: end as i64, seconds: None }.to_string()
@@ -38,8 +52,8 @@ impl Ranges {
             });
             format!("{} {min} to {max}", printable(name))
         });
-        let rest = (self.0.len() > MAX_COLUMNS)
-            .then(|| format!("and {} more", self.0.len() - MAX_COLUMNS));
+        let rest = (self.0.len() > max_columns)
+            .then(|| format!("and {} more", self.0.len() - max_columns));
         let ranges = ranges.chain(rest).collect::<Vec<_>>().join("; ");
         (!ranges.is_empty()).then(|| format!("Ranges in the files: {ranges}."))
     }

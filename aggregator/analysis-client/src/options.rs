@@ -28,7 +28,8 @@ pub struct Options {
     #[arg(long, value_name = "NAME = EXPRESSION")]
     pub derive: Vec<String>,
     /// Weight the rows by overlap weights from a propensity model. FILE has the JSON of a logistic regression of the
-    /// treatment. With table1 this gives the balance table, by default of the model's covariates by treatment.
+    /// treatment. With `tributary table1`, the result is a covariate balance table, which by default compares the
+    /// propensity model's covariates between the treatment groups.
     #[arg(long, value_name = "FILE")]
     pub overlap: Option<PathBuf>,
     /// The column with the person identifier. The person then becomes the privacy unit, and standard errors are

@@ -7,6 +7,12 @@ pub(crate) const ABOUT: &str = "Train models and run queries on data that stays 
 pub(crate) const FOOTER: &str =
     "Start with `tributary demo`. `tributary help COMMAND` explains a command.
 
+Terms:
+  agency      an organisation that holds data (a client or site elsewhere)
+  aggregator  the central service that coordinates the agencies
+  scenario    a file that describes a simulation of a training job
+  evidence    a job's signed settings and log, and the sums of its rounds
+
 Exit codes:
   0  success; all checks passed
   1  missing or invalid input, or a failed operation; see the error message

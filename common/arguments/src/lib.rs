@@ -8,11 +8,19 @@ mod device;
 mod output;
 mod wait;
 
-use clap::Arg;
+use clap::{Arg, Args};
 
 pub use self::device::DeviceOption;
 pub use self::output::{Format, Output, TextOrJson};
 pub use self::wait::Wait;
+
+/// `--verbose`, for the commands that draft and simulate a job.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct Detail {
+    /// Print a line for every column and score. By default, columns with the same decision or warning share one line.
+    #[arg(long)]
+    pub verbose: bool,
+}
 
 /// Declares a shared option on a field that has its own help, as in `#[arg(plan_option())]`.
 pub trait SharedOption {

@@ -55,6 +55,9 @@ pub struct Decision {
     /// The explanation, as whole sentences on one line. It names no command-line option, because other front ends name
     /// their options differently.
     pub text: String,
+    /// What to show by default instead of a text that lists many columns.
+    #[serde(skip)]
+    pub short_text: Option<String>,
     /// The option that overrides the decision, as `--flag VALUE`. The value is not quoted for a shell.
     pub option: Option<String>,
     /// Whether the user should check the decision before trusting the model.
@@ -65,7 +68,7 @@ impl Decision {
     /// Creates a decision about a column, without an option and without a warning.
     pub fn new(topic: Topic, column: &str, text: impl AsRef<str>) -> Self {
         let (column, text) = (Some(column.to_owned()), printable(text.as_ref()));
-        Self { topic, column, text, option: None, warning: false }
+        Self { topic, column, text, short_text: None, option: None, warning: false }
     }
 
     /// Creates a decision that concerns no single column.

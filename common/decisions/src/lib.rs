@@ -18,4 +18,4 @@ pub use self::hints::{ProposedColumn, TableHints};
 pub use self::kind::Kind;
 pub use self::left_out::{LeftOut, Reason};
 pub use self::options::{EarlierModel, JobOptions, Reading, TuningOptions, find_name};
-pub use self::summary::summarise;
+pub use self::summary::{Reasoned, shorten, summarise};

@@ -106,7 +106,7 @@ causes! {
     DatasetUnreadable = "dataset-unreadable", Some(NodeOperator), "the dataset at {} to become readable";
     TableChanged = "table-changed", Some(NodeOperator), "the table with which it began at {}, because that has changed";
     NotResumed = "not-resumed", Some(NodeOperator), "{} to repair or abandon a stored job that cannot be resumed";
-    ModelMissing = "model-missing", Some(NodeOperator), "{} to fetch the pretrained model";
+    ModelMissing = "model-missing", Some(NodeOperator), "{} to fetch the model's files";
     Failures = "failures", Some(NodeOperator), "{} to complete a round that keeps failing";
     Participation = "participation", Some(NodeOperator), "{} to take part";
     Hours = "hours", None, "the operating hours of {}";

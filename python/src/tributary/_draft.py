@@ -114,7 +114,7 @@ class Draft:
         decisions = _training.draft(file, folder, epsilon, options, settings)
         if self._agencies:
             decisions = [each for each in decisions if each["column"] != given.roles["site"]]
-        return given, self._program, _training.show_decisions(decisions)
+        return given, self._program, _training.show_decisions(decisions, bool(self.options.get("verbose")))
 
     def _read_partitions(self) -> list[str] | None:
         """Separates a test set from the table and joins its partitions. Returns the partitions' agencies, if it has any."""

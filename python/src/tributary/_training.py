@@ -16,8 +16,6 @@ from ._program import Output, call
 from ._progress import Display, without_progress
 from ._settings import as_options
 
-#: Decisions that are printed for one topic. Warnings and columns that are left out are always shown.
-MAX_NOTES_PER_TOPIC = 10
 CLASS_WEIGHTS = "data.label.class_weights"
 #: The estimators' warning for a simulated model that is trained with differential privacy.
 SIMULATED_NOISE = (
@@ -62,7 +60,7 @@ def read_decisions(folder: Path) -> list[dict[str, Any]]:
     return decisions
 
 
-def show_decisions(decisions: Sequence[Mapping[str, Any]]) -> tuple[dict[str, Any], ...]:
+def show_decisions(decisions: Sequence[Mapping[str, Any]], verbose: bool = False) -> tuple[dict[str, Any], ...]:
     """Prints decisions, issues as warnings those that may make the model wrong, and returns all with Python's arguments.
 
     The decision about privacy is left to the summary that follows the training.
@@ -70,23 +68,15 @@ def show_decisions(decisions: Sequence[Mapping[str, Any]]) -> tuple[dict[str, An
     spelled = tuple({**each, "option": each["option"] and as_argument(each["option"])} for each in decisions)
     # Of several decisions with one reason, only the first has a summary, which names the others' columns.
     summaries = [each.pop("summary", each["text"]) for each in spelled]
-    printed: Counter[str] = Counter()
-    hidden = 0
-    for decision, summary in zip(spelled, summaries):
-        if summary is None:
+    texts = [each["text"] for each in spelled]
+    for decision, shown in zip(spelled, texts if verbose else summaries):
+        if shown is None:
             continue
-        text = summary + (f" [{decision['option']}]" if decision["option"] else "")
+        text = shown + (f" [{decision['option']}]" if decision["option"] else "")
         if decision["warning"]:
             warn([Message.of({"code": decision["topic"]}, text)])
-        elif decision["topic"] == "privacy":
-            continue
-        elif decision["topic"] == "left_out" or printed[decision["topic"]] < MAX_NOTES_PER_TOPIC:
-            printed[decision["topic"]] += 1
+        elif decision["topic"] != "privacy":
             Display().say(text)
-        else:
-            hidden += 1
-    if hidden:
-        Display().say(f"{hidden} more decisions like these are in the model's `decisions` attribute.")
     return spelled
 
 

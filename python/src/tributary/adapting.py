@@ -77,8 +77,8 @@ def adapt(
 ) -> Any:
     """Adapts a classifier or a tuned language model to one agency's records, on this machine and without noise.
 
-    A classifier gets a regression on its scores and the agency's own features. A language model is trained further.
-    ``model.adapt(data)`` calls this function. It returns an ``Adapted``.
+    For a classifier, a regression corrects the shared model's scores with the agency's own features. A language model
+    is trained further. ``model.adapt(data)`` calls this function. It returns an ``Adapted``.
 
     If ``model`` is a custom network, ``head`` may be a module that contains its weights. The call then is
     ``fit(data, model=head, base=model, epsilon=None, ...)``, takes the other arguments of ``fit``, and returns its result.
@@ -86,8 +86,9 @@ def adapt(
     Args:
         model: The result of ``fit`` or ``tune``, the model of a real job, or the folder of a run, an export or a release.
         data: The agency's records, in any form that ``fit`` or ``tune`` accepts, with the columns that the model reads.
-        validation: For a classifier, labelled records that the shared model has not seen. They choose its strength, and are
-            then learned too. For a language model, the texts that end the training; by default a tenth of ``data``.
+        validation: For a classifier, labelled records that the shared model has not seen. They first serve to choose
+            ``strength``, and the adapted model then learns from them too. For a language model, the validation texts
+            for early stopping; by default a tenth of ``data``.
         test: The records on which the models are scored. The default for a language model is a tenth of ``data``.
         target: One or several further columns for a classifier to learn. In ``"COLUMN=VALUE"``, that value means yes.
         strength: The weight of the shared model, from 0 to 1. The default is the best on the validation records.

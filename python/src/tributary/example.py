@@ -17,6 +17,8 @@ FIRST_DAY = date(2018, 1, 1)
 
 DESCRIPTION = """\
 visits.csv                  5,000 stays at five clinics: PatientID, clinic, ward, age, days, back (readmitted)
+small-clinics.csv           100 stays at each of 30 clinics: clinic, ward, age, days, back
+later.csv                   2,000 further stays, to test a model on: ward, age, days, back
 today.csv                   three new stays to predict: ward, age, days
 reports.jsonl               200 short texts: report, summary
 cohort/AGENCY/stays.csv     two stays for each patient: patient, day, ward, age, sex, days, cost, back
@@ -28,6 +30,8 @@ def build_tables() -> dict[str, str]:
     """Returns the text of each table by its relative path. The tables are the same in every call."""
     tables = {
         "visits.csv": _visits(random.Random(1)),
+        "small-clinics.csv": _small_clinics(random.Random(2)),
+        "later.csv": _later_stays(random.Random(3)),
         "today.csv": iter(["ward,age,days", "surgery,82,12", "medicine,25,2", "medicine,60,7"]),
         "reports.jsonl": _reports(),
     }
@@ -74,10 +78,29 @@ def _visits(chance: random.Random) -> Iterator[str]:
     """Stays of all clinics in one table. The oldest ages are top-coded, as in many real tables."""
     yield "PatientID,clinic,ward,age,days,back"
     for patient in range(5000):
-        clinic, ward = chance.choice(["nih", "va", "doe", "hhs", "usda"]), chance.choice(["surgery", "medicine"])
-        age, days = chance.randint(18, 89), chance.randint(1, 14)
-        back = "yes" if age + days * (6 if ward == "surgery" else 2) > chance.gauss(90, 45) else "no"
+        clinic = chance.choice(["nih", "va", "doe", "hhs", "usda"])
+        ward, age, days, back = _draw_stay(chance)
         yield f"{patient},{clinic},{ward},{age if age < 89 else '89+'},{days},{back}"
+
+
+def _small_clinics(chance: random.Random) -> Iterator[str]:
+    """Stays of clinics that each have too few to learn a good model alone."""
+    yield "clinic,ward,age,days,back"
+    for stay in range(3000):
+        yield ",".join(map(str, (f"clinic-{stay % 30 + 1:02}", *_draw_stay(chance))))
+
+
+def _later_stays(chance: random.Random) -> Iterator[str]:
+    """A test table for a model of the clinics' stays."""
+    yield "ward,age,days,back"
+    for _ in range(2000):
+        yield ",".join(map(str, _draw_stay(chance)))
+
+
+def _draw_stay(chance: random.Random) -> tuple[str, int, int, str]:
+    """The ward, age, days and readmission of a stay. Older patients come back more often, as do those with long stays."""
+    ward, age, days = chance.choice(["surgery", "medicine"]), chance.randint(18, 89), chance.randint(1, 14)
+    return ward, age, days, "yes" if age + days * (6 if ward == "surgery" else 2) > chance.gauss(90, 45) else "no"
 
 
 def _reports() -> Iterator[str]:

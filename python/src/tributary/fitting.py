@@ -132,6 +132,7 @@ def fit(
     settings: Optional[Mapping[str, Any]] = None,
     out: Optional[AnyPath] = None,
     progress: bool = True,
+    verbose: bool = False,
     **more: Any,
 ) -> Fitted:
     """Trains a model in a simulated federation, from a table and its target column.
@@ -147,10 +148,10 @@ def fit(
             ``(inputs, targets)`` for each agency, or a ``FederatedDataset`` or partitioner of Flower Datasets.
         target: The column to predict: a binary or multiclass label, a number, or a count. With a table in memory,
             ``target``, ``duration``, ``site``, ``person`` and ``exposure`` may each be a sequence with one value per
-            row instead of a column name. A list of names, or a frame, gives several targets, each of which holds classes,
-            yes or no, or lists of codes. An empty cell is then a missing label.
+            row instead of a column name. A list of names, or a frame, gives several targets, each of which is
+            multiclass, binary or multi-label. An empty cell is then a missing label.
         text: A column of texts, or several, to read as hashed words beside the other columns. Name the most telling one
-            first. The model is then a regression, whose weights start from the titles or names of the classes.
+            first. The model is then linear, and each class's initial weights favour the words of its title or name.
             With the further argument ``base``, the name or folder of a text encoder, the model also reads the texts' embedding.
         codes: A public list of the target's codes: a file or a frame with the columns ``code`` and ``title``, and ``target`` if
             there are several, or a dictionary of titles by code. Every listed code is learned, however rare.
@@ -215,7 +216,8 @@ def fit(
         member: The file to read in a zip archive that has several.
         layout: For fixed-width text, a CSV file with the columns ``name``, ``start`` and ``end`` or ``width``.
         lines_above: The number of lines or rows above the header, where it is not found automatically.
-        positions: Whether the positions of ``layout`` count ``"characters"`` or ``"bytes"``, if the lines do not show it.
+        positions: Whether the positions of ``layout`` count ``"characters"`` or ``"bytes"``. An error asks for it if
+            that cannot be decided.
         pattern: The files of a folder that hold its records, such as ``"*.csv"`` or ``"*/{label}/*.png"``.
         picture: The size to which a folder's pictures are converted, such as ``"224x224x3"``.
         skip_rows: The rows to skip because they are not records, such as ``"ward=Total"``. If the table has such
@@ -227,6 +229,7 @@ def fit(
         out: Results folder; files of an earlier run in it are replaced, but model objects that earlier calls returned
             are unaffected. The default is a temporary folder. The subfolder ``from-python`` contains the job file.
         progress: Whether to show progress and notes. Decisions and warnings are always shown.
+        verbose: Whether to print a line for every column and score. By default, columns with the same decision or warning share one line.
         more: The settings ``depth``, ``learning_rate``, ``weight_decay``, ``trees_per_round``, ``hidden``, ``intervals``, ``clip_norm``,
             ``passes``, ``delta``, ``sampling_rate``, ``max_records_per_person`` and ``test_share``, and options of ``tributary run``,
             such as ``rounds=200``. Other libraries' names for these work too, such as ``max_depth``, ``n_estimators``,
@@ -238,7 +241,7 @@ def fit(
     Raises:
         SimulationError: If the simulator fails.
     """
-    arguments = {name: value for name, value in locals().items() if name != "more"} | more
+    arguments = {name: value for name, value in locals().items() if name != "more"} | more | {"verbose": bool(verbose)}
     method, population = take(Method, arguments), take(Population, arguments)
     strategies = [] if strategy is None else [Strategy(strategy)]
     listeners, has_strategy = list_callbacks(callbacks), strategy is not None

@@ -46,7 +46,7 @@ def simulate(
         cluster: A Dask cluster, client or address. Its workers train the models that need libtorch.
         callbacks: Functions that receive the test metrics after each training round, as in ``fit``.
         progress: Whether to show progress and the summary. With tqdm installed, progress is a bar in a notebook or a terminal.
-        more: Further options of ``tributary run``, such as ``trainer="reference"``, or ``assets="folder"`` with the
+        more: Further options of ``tributary run``, such as ``verbose=True``, ``trainer="reference"``, or ``assets="folder"`` with the
             tokenizer and base model that the job names.
 
     Interrupting the call stops the simulation and leaves the results folder incomplete. Repeating the call resumes from
@@ -103,7 +103,10 @@ def run_draft(
 
 def print_summary(output: Output) -> None:
     """Prints the summary of a run, as the command does."""
-    Display().say("\n".join(output.last("summary")["lines"]))
+    summary = output.last("summary")
+    # The log of a local job may come from a release whose event had only "lines".
+    lines = [*summary["shown"], f"results    {summary['report']}"] if "shown" in summary else summary["lines"]
+    Display().say("\n".join(lines))
 
 
 def run_scenario(

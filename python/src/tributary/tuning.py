@@ -36,7 +36,7 @@ class Tuned(ModelVerbs):
         verdicts = {site["agency"]: site["gain_on_base"]["verdict"] for site in sites if "gain_on_base" in site}
         if verdicts:
             gaining = sum(verdict == "better" for verdict in verdicts.values())
-            clauses.append(f"beats its base at {gaining} of {len(self.run.summary['agencies'])} agencies")
+            clauses.append(f"beats the base model at {gaining} of {len(self.run.summary['agencies'])} agencies")
         if losing := [agency for agency, verdict in verdicts.items() if verdict == "worse"]:
             clauses.append(f"worse at {', '.join(losing)}")
         clauses.append(f"tuned by a simulated federation: {self.run.folder}")
@@ -85,6 +85,7 @@ def tune(
     settings: Mapping[str, Any] | None = None,
     out: AnyPath | None = None,
     progress: bool = True,
+    verbose: bool = False,
     **more: Any,
 ) -> Tuned | Fitted:
     """Tunes a pretrained model in a simulated federation. Most need the extra ``torch`` or ``transformers``.
@@ -124,6 +125,7 @@ def tune(
         settings: Overrides of job and scenario settings, such as ``{"training.learning_rate": 0.001}``.
         out: The results folder. The default is a temporary folder, which is removed when Python ends.
         progress: Whether to show progress and notes. Warnings are always shown.
+        verbose: Whether to print a line for every column and score. By default, columns with the same decision or warning share one line.
         more: ``learning_rate``, ``clip_norm``, ``delta``, ``sampling_rate``, ``test_share``, and options of
             ``tributary run``, such as ``rounds=20``.
 
@@ -147,9 +149,9 @@ def tune(
     drafted = _training.draft(table, folder / GIVEN, epsilon, options, changes, output)
     if rank is not None:
         _settings.check_rank(output.last("draft"), changes)
-    decisions = _training.show_decisions(drafted)
+    decisions = _training.show_decisions(drafted, verbose)
     is_classifier = output.last("draft")["is_classifier"]
-    run = run_draft(folder, {"no_comparisons": not is_classifier, **more}, progress, tune)
+    run = run_draft(folder, {"no_comparisons": not is_classifier, "verbose": bool(verbose), **more}, progress, tune)
     model = _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
     # Reading the model keeps copies of its files, which a later run may replace.
     _ = model.description

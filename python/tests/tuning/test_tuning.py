@@ -125,7 +125,7 @@ class Tuning(unittest.TestCase):
                     own = [json.loads(row["messages"]) for row in csv.DictReader(file)]
                 change = answer_loss(loaded, tokenizer, own) - answer_loss(model, tokenizer, own)
                 self.assertAlmostEqual(math.log(tuned.ratios_to_base["b"]), change, places=3)
-                verdict = re.match(r"<(beats its base at \d of 3 agencies)", repr(tuned))[1]
+                verdict = re.match(r"<(beats the base model at \d of 3 agencies)", repr(tuned))[1]
                 self.assertIn(f"<h1>The shared model {verdict}", (out / "report.html").read_text(encoding="utf-8"))
 
                 question = conversation(1)[:-1]

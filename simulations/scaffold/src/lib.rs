@@ -18,13 +18,10 @@ mod stage;
 mod targets;
 mod tuning;
 
-use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use tributary_data::source::Format;
-use tributary_drafting::{
-    Ask, Decision, DraftedJob, JobOptions, Task, Topic, is_classifier, summarise,
-};
+use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, is_classifier, summarise};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{
     NumberColumns, PictureReader, TableFormat, with_options,
@@ -48,9 +45,6 @@ const DECISIONS_FILE: &str = "decisions.json";
 /// The top-level keys that `--set` and `--unset` change in the scenario. All others belong to the job.
 const SCENARIO_KEYS: [&str; 8] =
     ["seed", "partition", "tables", "participation", "faults", "attacks", "defence", "defense"];
-
-/// Maximum number of notes printed per topic. Warnings and notes on excluded columns are always printed.
-const MAX_NOTES_PER_TOPIC: usize = 10;
 
 /// The result of `tributary new`.
 #[derive(Debug)]
@@ -100,13 +94,16 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     events::emit("draft", serde_json::json!({ "is_classifier": is_classifier }));
 
     make_folder(&out)?;
-    let text = scenario_text(
+    let mut text = scenario_text(
         &options.table,
         &out,
         drafted.site.as_deref(),
         &drafted.tables,
         drafted.skips_unlisted_labels,
     )?;
+    if let Some(test) = &options.test {
+        text = split::with_test_table(&text, test, &out)?;
+    }
     let (job_text, text) =
         (with_settings(&drafted.job, options, false)?, with_settings(&text, options, true)?);
     write_file(&job, job_text.as_bytes())?;
@@ -134,7 +131,7 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     }
     write_file(&out.join(DECISIONS_FILE), format!("{listed:#}\n").as_bytes())?;
     Ok(DraftOutput {
-        report_lines: report_lines(&drafted, &job, &scenario),
+        report_lines: report_lines(&drafted, &job, &scenario, options.detail.verbose),
         scenario,
         decisions: drafted.decisions,
     })
@@ -271,20 +268,19 @@ impl DraftContents {
     }
 }
 
-fn report_lines(drafted: &DraftContents, job: &Path, scenario: &Path) -> Vec<String> {
-    let decisions = &Decision::one_per_reason(&drafted.decisions);
-    let mut notes: HashMap<Topic, usize> = HashMap::new();
-    let is_printed = |decision: &&Decision| {
-        let count = notes.entry(decision.topic).or_default();
-        *count += usize::from(!decision.warning);
-        decision.warning || decision.topic == Topic::LeftOut || *count <= MAX_NOTES_PER_TOPIC
-    };
-    let printed = decisions.iter().filter(is_printed);
-    let mut lines: Vec<String> =
-        printed.map(|decision| decision.to_diagnostic().to_string()).collect();
-    if lines.len() < decisions.len() {
-        let (unprinted, file) = (decisions.len() - lines.len(), job.with_file_name(DECISIONS_FILE));
-        lines.push(format!("{unprinted} more notes like these are in {}.", file.display()));
+fn report_lines(
+    drafted: &DraftContents,
+    job: &Path,
+    scenario: &Path,
+    verbose: bool,
+) -> Vec<String> {
+    let all = &drafted.decisions;
+    let shown = if verbose { all.clone() } else { Decision::one_per_reason(all) };
+    let mut lines =
+        Vec::from_iter(shown.iter().map(|decision| decision.to_diagnostic().to_string()));
+    if shown != *all {
+        let file = job.with_file_name(DECISIONS_FILE);
+        lines.push(format!("--verbose prints every decision, and {} lists them.", file.display()));
     }
     let results = scenario.with_file_name("results");
     lines.extend([

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_catalogue::{CategoryCard, Codebook, ColumnCard, PICTURE};
 use tributary_data::source::{LABEL, Row};
 use tributary_drafting::{
-    Decision, ProposedColumn, TableHints, Task, Topic, network_columns, several_network_targets,
+    Decision, ProposedColumn, TableHints, Task, network_columns, several_network_targets,
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
@@ -103,7 +103,7 @@ fn describe_ranges(
     for (counts, card) in counters.into_iter().map(ColumnCounter::finish).zip(cards) {
         ranges.add(&counts.name, card, counts.range);
     }
-    Ok(ranges.to_note().map(|text| Decision::about_job(Topic::Ranges, &text)))
+    Ok(ranges.to_decision())
 }
 
 /// Completes the table's card for the columns `names`.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_arguments::{SharedOption as _, parse_epsilon};
+use tributary_arguments::{Detail, SharedOption as _, parse_epsilon};
 use tributary_drafting::hours::parse_hours;
 use tributary_drafting::{CodeList, EpsilonTarget, FAMILIES, JobOptions, Kind, TuningOptions};
 use tributary_federation::tables::user_tables::TableFormat;
@@ -17,19 +17,20 @@ pub struct Options {
     /// `visits.csv`, decides how the columns that it describes are read.
     #[arg(value_name = "TABLE")]
     pub table: PathBuf,
-    /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
-    /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
-    /// Repeat the option, or write `a,b`, for several targets. Each of them holds classes, yes or no, or lists of codes, and
-    /// any of its cells may be empty.
+    /// The column to predict. With a language model as --base, the column of texts, answers or conversations to
+    /// fine-tune on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or
+    /// `label`. Repeat the option, or write `a,b`, for several targets. Each of these must then be a multiclass, binary
+    /// or multi-label column, and any of its cells may be empty.
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network", "describe"])]
     pub target: Vec<String>,
-    /// Read a column of texts as hashed words, beside the other columns. The model is then a regression, whose weights start
-    /// from the classes' titles or names. Repeatable; name the most telling text first. An encoder as --base adds the
-    /// texts' embedding.
+    /// Use a column of texts as a hashed bag of words, in addition to the other features. The model is then linear, and
+    /// each class's initial weights favour the words of its title (see --codes) or name. Repeatable; name the most
+    /// informative column first. If --base is a text encoder, the model also reads the texts' embedding.
     #[arg(long, value_name = "COLUMN")]
     pub text: Vec<String>,
-    /// A public list of the target's codes: a table with the columns `code` and `title`, and `target` if the job has
-    /// several. Every listed code is learned, however rare.
+    /// A public list of the target's classes, such as diagnosis codes: a table with the columns `code` (the class) and
+    /// `title` (its description), and a column `target` if the job has several targets. Every listed code is learned,
+    /// however rare.
     #[arg(long, value_name = "FILE")]
     pub codes: Option<PathBuf>,
     /// A target whose cells list any number of codes, as in `0801;0850`, `a|b` or `["a", "b"]`. Repeatable.
@@ -71,8 +72,8 @@ pub struct Options {
     #[arg(long, value_name = "VALUE", requires = "duration", allow_hyphen_values = true)]
     pub event: Option<String>,
     /// The positive class: the target value whose probability is predicted. All other classes count as negative
-    /// [default: the card's `event`; for two classes the one that means yes, or else the second on the card or the rarer
-    /// one].
+    /// [default: the value that the dataset card gives as `event`. Otherwise, of two classes, the one that means yes;
+    /// failing that, the second that the card lists or, if no card lists them, the rarer one].
     #[arg(long, value_name = "VALUE", conflicts_with = "event", allow_hyphen_values = true)]
     pub positive: Option<String>,
     /// How to interpret the target column. By default, this is inferred from the column's values.
@@ -119,8 +120,9 @@ pub struct Options {
     /// The model family [default: trees, or mlp with --text or several targets].
     #[arg(long, value_name = "FAMILY", value_parser = PossibleValuesParser::new(FAMILIES))]
     pub family: Option<String>,
-    /// Shorten the job until its estimated time on one processor core of the largest agency is at most this many hours, and
-    /// say how much noise that adds.
+    /// Limit the job's estimated time, on one processor core of the largest agency, to this many hours. If necessary,
+    /// the command lowers the held-out share, the sampling rate or the number of rounds, and reports by what factor the
+    /// noise in the mean update grows.
     #[arg(long, value_name = "HOURS", value_parser = parse_hours, allow_negative_numbers = true)]
     pub hours: Option<f64>,
     /// Change a setting of the job or the scenario, as in `--set training.rounds=25` or `--set partition.agencies=8`.
@@ -134,9 +136,16 @@ pub struct Options {
     /// is derived from the table's file name].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
+    /// A separate test table, with the same columns. All of TABLE is then used for training [default: a fifth of TABLE is
+    /// held out].
+    #[arg(long, value_name = "FILE")]
+    pub test: Option<PathBuf>,
     /// Overwrite job.toml and scenario.toml if they already exist in the output folder.
     #[arg(replace_option())]
     pub replace: bool,
+    /// Whether to print every decision.
+    #[command(flatten)]
+    pub detail: Detail,
     /// Format settings that cannot be detected from the file.
     #[command(flatten)]
     pub tables: TableFormat,

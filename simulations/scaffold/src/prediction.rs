@@ -52,7 +52,7 @@ fn describe_ranges(
             ranges.add(name, card, column.profile.range(card));
         }
     }
-    ranges.to_note().map(|text| Decision::about_job(Topic::Ranges, &text))
+    ranges.to_decision()
 }
 
 /// Describes the counted columns for a job with these options.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::user_tables::{NumberColumns, TableFormat};
+use tributary_settings::edit;
 
 use crate::{Options, with_source};
 
@@ -44,7 +45,6 @@ pub fn scenario_text(
 ) -> Result<String, SimulationError> {
     let mut tables = tables.clone();
     tables.pattern = tables.describe(table)?.pattern;
-    let absolute = |path: &Path| path.canonicalize().map_err(SimulationError::io(path));
     let table = toml::Value::from(relative(&absolute(table)?, &absolute(out)?));
     let mut text = format!(
         "# `tributary run scenario.toml --out results` trains the job with these records.\njob = \"job.toml\"\nseed = \
@@ -58,6 +58,21 @@ pub fn scenario_text(
     }
     text += &tables.section().map(|section| format!("\n{section}")).unwrap_or_default();
     Ok(text)
+}
+
+/// Adds a separate test table to the text of a scenario in the folder `out`.
+pub(crate) fn with_test_table(
+    text: &str,
+    test: &Path,
+    out: &Path,
+) -> Result<String, SimulationError> {
+    let value = relative(&absolute(test)?, &absolute(out)?).into();
+    edit::apply(text, &[edit::Setting { key: "partition.test".to_owned(), value }], &[])
+        .map_err(|error| SimulationError::Settings(error.to_string()))
+}
+
+fn absolute(path: &Path) -> Result<PathBuf, SimulationError> {
+    path.canonicalize().map_err(SimulationError::io(path))
 }
 
 /// Returns `path` relative to `folder`, or unchanged if they share only the root directory.

@@ -123,9 +123,11 @@ fn tutorial_runs_from_start_to_finish() {
 fn the_commands_of_the_first_model_print_what_the_guide_shows() {
     let (dir, guide) = (tempfile::tempdir().unwrap(), page("start/first-model.md"));
     let (_, commands) = guide.split_once("## On the command line").unwrap();
-    let output =
-        run_script(&format!("python3 -m tributary.example\n{}", script(commands)), dir.path());
-    for shown in [page("start/install.md").as_str(), commands, &page("train/tables.md")] {
+    let tables = page("train/tables.md");
+    let (draft, _) = tables.split_once("\n## ").unwrap();
+    let scripts = format!("python3 -m tributary.example\n{}\n{}", script(commands), script(draft));
+    let output = run_script(&scripts, dir.path());
+    for shown in [page("start/install.md").as_str(), commands, &tables] {
         assert_shown_output(shown, &output);
     }
     assert!(!output.contains(" records)\n"), "a routine run lists no single agencies: {output}");

@@ -11,24 +11,27 @@ pub struct Request {
     /// The folder for the adapted model, which must be empty or not exist yet.
     #[arg(long, value_name = "DIR", default_value = "adapted")]
     pub out: PathBuf,
-    /// For a classifier, labelled records that the shared model has not seen: they choose its strength, and are then learned
-    /// too [default: at a node, those that the job held out]. For a language model, the texts that choose the parameters and
-    /// end the training [default: a tenth of DATA].
+    /// For a classifier, labelled records on which the shared model has not trained. They first serve as the validation
+    /// set for choosing --strength, and the adapted model then learns from them too [default: at a node, those that the
+    /// job held out]. For a language model, the validation texts for early stopping and for choosing the strength and
+    /// the learning rate [default: a tenth of DATA].
     #[arg(long, value_name = "FILE")]
     pub validation: Option<PathBuf>,
     /// The records on which the models are scored [default for a language model: at a node, those that the job held out; else
     /// a tenth of DATA].
     #[arg(long, value_name = "FILE")]
     pub test: Option<PathBuf>,
-    /// A further column for a classifier to learn, which the job never had. With =VALUE, that value means yes, or is a further
-    /// code of one of the job's lists. Repeat the option for several.
+    /// A further column for a classifier to learn, which the job never had. With =VALUE, the new target is binary, with
+    /// VALUE as its positive class; but if COLUMN is one of the job's multi-label targets, VALUE is added to its
+    /// labels. Repeat the option for several.
     #[arg(long, value_name = "COLUMN[=VALUE]")]
     pub target: Vec<String>,
     /// The weight of a classifier's shared scores, or of a language model's shared adapters, from 0 to 1 [default: the best
     /// on the validation records].
     #[arg(long, value_name = "FACTOR", value_parser = parse_share)]
     pub strength: Option<f32>,
-    /// A language model's initial learning rate in both trainings [default: derived from the model; the adapted one also tries a lower rate].
+    /// For a language model, the initial learning rate of both the adapted model and the local-only baseline ("alone")
+    /// [default: derived from the model; a lower rate is also tried for the adapted model].
     #[arg(long, value_name = "RATE", value_parser = parse_positive)]
     pub learning_rate: Option<f32>,
     /// Maximum number of a language model's passes over the training texts. Validation usually ends the training earlier.

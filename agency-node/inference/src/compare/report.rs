@@ -131,8 +131,8 @@ impl fmt::Display for Comparison {
             Some(Verdict::Better) => &format!("the {name} model is better"),
             Some(Verdict::Worse) => "training alone is better",
             None => "the test records lack the labels that this score needs",
-            _ if interval.is_some() => "chance can explain the difference",
-            _ => "the test records are too few to rule out chance",
+            _ if interval.is_some() => "the difference is not statistically significant",
+            _ => "the test records are too few for a significance test",
         };
         let gain = gain.as_ref().map_or_else(|| number(None), metric::describe_gain);
         writeln!(f, "gain       {gain}: {verdict}")?;

@@ -14,8 +14,9 @@ const DEFAULT_ACCURACY: f64 = 0.95;
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 #[group(id = "comparison")]
 pub struct Request {
-    /// The accuracy that automatic coding must reach on new records. A classifier gets the threshold for `predict
-    /// --review-below` that reaches it with 95 % confidence [default: 0.95, and no threshold for a yes-or-no target].
+    /// For a classifier: the accuracy that you need on new records whose predictions nobody reviews. The command
+    /// reports the threshold for `predict --review-below` that reaches this accuracy with 95 % confidence [default:
+    /// 0.95, and no threshold for a yes-or-no target].
     #[arg(long, value_name = "SHARE", value_parser = parse_accuracy)]
     pub accuracy: Option<f64>,
 }

@@ -29,7 +29,8 @@ const CURVE_COLUMNS: [&str; 8] =
 /// Compute contrasts, joint tests and curves from a stored regression.
 ///
 /// The results follow from the fit's coefficients and covariance, so they spend no privacy budget, and their intervals
-/// include the noise. Without a contrast, --test or --curve, the command tests each column of the model.
+/// include the noise. Without a contrast, --test or --curve, the command runs --test for each variable and interaction
+/// in the formula, and for each spline's nonlinearity.
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ContrastArgs {

@@ -129,8 +129,9 @@ pub struct Connect {
     /// reads standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "ca_file")]
     invitation: Option<PathBuf>,
-    /// The roster's fingerprint, as an agency confirms it (`tributary node peers roster`). Dataset cards and answers
-    /// are then accepted only with the keys on that roster. Give it with --identity alone to pin a newer roster.
+    /// The fingerprint of the roster (the list of agencies and their public keys). Get it from an agency, where
+    /// `tributary node peers roster` prints it. Dataset cards and answers are then accepted only with the keys on that
+    /// roster. Give it with --identity alone to pin a newer roster.
     #[arg(long, value_name = "FINGERPRINT")]
     roster: Option<RosterFingerprint>,
     /// The folder to create for the client certificate and private key. Pass it to later commands with --identity.

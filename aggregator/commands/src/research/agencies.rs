@@ -32,8 +32,9 @@ pub struct AgencyArgs {
     /// Leave out these agencies, separated by commas.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = parse_name)]
     without: Vec<String>,
-    /// Read and charge only these periods of the dataset, separated by commas, as in 2026,2027-Q1 or ..2025. Agencies that
-    /// lack one are left out [default: all open periods].
+    /// For a dataset that is divided into periods, each with its own privacy budget: use only the records and budgets
+    /// of these periods, separated by commas, as in 2026,2027-Q1 or ..2025. Agencies that lack one are left out
+    /// [default: all periods that the agencies have opened for use].
     #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
     periods: Vec<Period>,
 }

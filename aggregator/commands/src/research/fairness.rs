@@ -28,7 +28,8 @@ pub enum FairnessCommand {
         output: Output,
     },
     /// Write a copy of the job file with a `[repair]` section. Training then omits records so that all groups have the
-    /// same fraction of positive labels. The repair is based on the counts from the original job's fairness round.
+    /// same fraction of positive labels. The repair is based on the label counts per group that the original job
+    /// measured for its fairness check.
     Repair {
         /// The job's identifier, or a prefix of its hash (8 digits or more).
         job: String,

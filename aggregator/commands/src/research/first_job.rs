@@ -35,19 +35,20 @@ pub type ReadCodes = fn(&Path) -> anyhow::Result<CodeList>;
 pub struct JobOptions {
     /// The dataset's name at the agencies.
     pub dataset: String,
-    /// The column to predict. With a language model as --base, the column of texts, answers or conversations to fine-tune
-    /// on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or `label`.
-    /// Repeat the option, or write `a,b`, for several targets. Each of them holds classes, yes or no, or lists of codes, and
-    /// an agency may lack any of them.
+    /// The column to predict. With a language model as --base, the column of texts, answers or conversations to
+    /// fine-tune on. With --base, --target may be omitted if the column has a conventional name: `text`, `messages` or
+    /// `label`. Repeat the option, or write `a,b`, for several targets. Each of these must then be a multiclass, binary
+    /// or multi-label column, and an agency may lack any of them.
     #[arg(long, value_name = "COLUMN", required_unless_present_any = ["base", "network"])]
     pub target: Vec<String>,
-    /// Read a column of texts as hashed words, beside the other columns. The model is then a regression, whose weights start
-    /// from the classes' titles or names. May be repeated; name the most telling text first. An encoder as --base adds the
-    /// texts' embedding.
+    /// Use a column of texts as a hashed bag of words, in addition to the other features. The model is then linear, and
+    /// each class's initial weights favour the words of its title (see --codes) or name. May be repeated; name the most
+    /// informative column first. If --base is a text encoder, the model also reads the texts' embedding.
     #[arg(long, value_name = "COLUMN")]
     pub text: Vec<String>,
-    /// A public list of the target's codes: a table with the columns `code` and `title`, and `target` if the job has
-    /// several. It takes the place of the values on the cards.
+    /// A public list of the target's classes, such as diagnosis codes: a table with the columns `code` (the class) and
+    /// `title` (its description), and a column `target` if the job has several targets. This list replaces the values
+    /// that the dataset cards list.
     #[arg(long, value_name = "FILE")]
     pub codes: Option<PathBuf>,
     /// A target whose cells list any number of codes, as in `0801;0850`, `a|b` or `["a", "b"]`. May be repeated.
@@ -148,8 +149,9 @@ pub struct Changes {
     /// Remove a setting or a section of the job file. May be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
-    /// Shorten the job until its estimated time on one processor core of the largest agency is at most this many hours, and
-    /// say how much noise that adds.
+    /// Limit the job's estimated time, on one processor core of the largest agency, to this many hours. If necessary,
+    /// the command lowers the held-out share, the sampling rate or the number of rounds, and reports by what factor the
+    /// noise in the mean update grows.
     #[arg(long, value_name = "HOURS", value_parser = parse_hours, allow_negative_numbers = true)]
     hours: Option<f64>,
 }

@@ -98,41 +98,45 @@ pub enum JobCommand {
     },
     /// Cancel a waiting or running job. The privacy cost of its rounds so far stays charged.
     Cancel(JobArg),
-    /// Pause a job until you run `job resume`. A running job first finishes its current attempt, and keeps its approvals.
+    /// Pause a job until you run `job resume`. A running job first finishes its current attempt at a round, and keeps
+    /// its approvals.
     Hold(JobArg),
-    /// Let a held job start or go on, such as after `job hold` or too many empty rounds.
+    /// Let a held (paused) job start or go on, such as after `job hold` or after too many training rounds have failed.
     #[command(alias = "release")]
     Resume {
         /// The job.
         #[command(flatten)]
         job_arg: JobArg,
-        /// Go on without the missing agencies that `job status` names, or although the count of usable records has collapsed.
-        /// Without this option, such a job needs those records back.
+        /// Resume a job that is held because agencies are missing (`job status` names them), or because its count of
+        /// usable records has dropped sharply, and train on the remaining records. Without this option, such a job
+        /// needs the missing agencies or records to return.
         #[arg(long)]
         accept_fewer_records: bool,
     },
     /// Finish a training job that has failed or was cancelled. Prints the new job's identifier as the last line.
     ///
-    /// The new job starts from the last certified model, under the same study and project. It has the remaining agencies,
-    /// rounds and epsilon, so the model's total stays within the original plan's epsilon.
+    /// The new job starts from the model of the last round whose result the agencies signed, under the same study and
+    /// project. It has the remaining agencies, rounds and epsilon, so the model's total stays within the original
+    /// plan's epsilon.
     Continue(super::continue_job::Continue),
     /// Move a waiting job to the front of the queue. Running jobs are not interrupted.
     First(JobArg),
     /// Hide a finished job from lists. Its model and evidence are kept.
     Retire(JobArg),
-    /// Move the evidence of finished jobs into a folder, and remove their logs, sums and models from the aggregator's
-    /// storage.
+    /// Move the evidence of finished jobs (their signed settings and logs, and each round's sum over the agencies) into
+    /// a folder, and remove their logs, sums and models from the aggregator's storage.
     ///
     /// Each job's evidence is verified before anything is removed. Its status and lineage are kept. Run this command on
     /// the aggregator's machine; the service may keep running.
     Archive(archive::Archive),
     /// Bring an archived job back from its evidence.
     Unarchive(archive::Unarchive),
-    /// Free the space that the training sums of finished jobs take. Their models stay usable.
+    /// Free storage by removing the aggregated updates (sums) of finished jobs' training rounds. Their models stay
+    /// usable.
     ///
     /// Run this command on the aggregator's machine; the service may keep running.
     Prune(archive::Prune),
-    /// Write a job's manifest, job log and published sums into a folder, for
+    /// Write a job's evidence (its manifest, its log and each round's sum over the agencies) into a folder, for
     /// `tributary model verify` and `tributary job finish`.
     Export {
         /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.

@@ -29,7 +29,8 @@ pub enum Model {
     },
     /// Make a version the one that NAME@current names at every agency. Only an operator may do this.
     ///
-    /// Later models of that name are then only candidates. To roll back, promote an earlier version.
+    /// After a promotion, newer versions of that name do not become current until they are promoted too. To roll back,
+    /// promote an earlier version.
     Promote {
         /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more).
         model: String,
@@ -47,8 +48,8 @@ pub enum Model {
     },
     /// Export a job's model as safetensors, with its model card and the files that other software needs to load it.
     ///
-    /// The provenance is in the safetensors file's metadata. The model comes from the latest round that the agencies
-    /// certified, or from the round with the best evaluation if the job sets `evaluation.keep = "best"`.
+    /// The provenance is in the safetensors file's metadata. The model comes from the latest round whose result the
+    /// agencies signed, or from the round with the best evaluation if the job sets `evaluation.keep = "best"`.
     Export {
         /// NAME@VERSION, the job's identifier, or a prefix of its hash (8 digits or more). With --merged, it may also be the path of
         /// a results folder or of a model file.
@@ -76,7 +77,8 @@ pub enum Model {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Allow the export of a model that failed its job's fairness gate, or whose fairness round never ran.
+    /// Allow the export of a model that failed its job's fairness gate (the limits on differences between groups), or
+    /// whose fairness was never measured.
     ///
     /// Only an operator who did not submit the job may run this command. The reason and the operator's name appear in
     /// the model card, the signed release and the audit log. A waiver cannot be withdrawn.

@@ -45,8 +45,9 @@ pub struct Submit {
     /// Use only these of the job file's agencies, separated by commas. A number takes that many from the start of its list.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     agencies: Vec<String>,
-    /// Read and charge only these periods of the dataset, separated by commas, as in 2026,2027-Q1 or ..2025 [default: the
-    /// file's `periods`, or else all open periods].
+    /// For a dataset that is divided into periods, each with its own privacy budget: use only the records and budgets
+    /// of these periods, separated by commas, as in 2026,2027-Q1 or ..2025 [default: the file's `periods`, or else all
+    /// periods that the agencies have opened for use].
     #[arg(long, value_name = "PERIODS", value_delimiter = ',')]
     periods: Vec<Period>,
     /// Start from the model of the earlier job JOB (its identifier, or a prefix of its hash), which must have
@@ -54,8 +55,9 @@ pub struct Submit {
     /// learning rates, noise and the texts of a tuned language model may differ.
     #[arg(long, value_name = "JOB")]
     from_job: Option<String>,
-    /// Send a custom network's tensors to all parties, and state where they come from: `untrained`, `public`, or the job
-    /// that trained them. Without an origin they stay on this machine, and the starting values are drawn anew.
+    /// Send a custom network's initial weights and frozen tensors to the aggregator and the agencies, and state where
+    /// they come from: `untrained`, `public`, or the job that trained them. Without this option they stay on this
+    /// machine: training starts from a new random initialisation, and a network with frozen tensors is refused.
     #[arg(long, conflicts_with = "from_job")]
     origin: Option<String>,
     /// Run under this study (its hash, or a prefix of it), which agencies have approved: see `tributary

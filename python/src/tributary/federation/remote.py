@@ -107,7 +107,8 @@ class RemoteFederation(Federation):
     def promote(self, model: str) -> None:
         """Makes the release ``NAME@VERSION`` the one that ``NAME@current`` names at every agency. Only an operator may do this.
 
-        Later models of that name are then only candidates. To roll back, promote an earlier version.
+        After a promotion, newer versions of that name do not become current until they are promoted too. To roll back,
+        promote an earlier version.
         """
         self._run("model promote", {}, [model])
 
@@ -261,7 +262,7 @@ class RemoteJob(Job):
 
         Args:
             accept_fewer_records: Go on without the agencies in ``status()["missing_weight"]``, or although the count of
-                usable records has collapsed.
+                usable records has dropped sharply.
         """
         self._federation._run("job resume", {"accept_fewer_records": accept_fewer_records}, [self.id])
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use tributary_data::{Dataset, Skipped};
+use tributary_decisions::{Reasoned, shorten};
 use tributary_job::JobSpec;
 use tributary_job::account::{Change, Entry, Omission, RowAccount};
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
@@ -28,8 +29,29 @@ pub struct Findings {
     pub account: RowAccount,
     /// Warnings about data that the model would ignore or misread, with at most one of a kind for each column.
     pub warnings: Vec<String>,
+    /// The same warnings, with one line for all columns that share a reason.
+    pub short_warnings: Vec<String>,
     /// The number of the agencies' records with a label, for each task or [`NetworkTarget`].
     pub target_labels: Vec<u64>,
+}
+
+/// A warning about one column.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ColumnWarning {
+    pub column: String,
+    /// A value that is equal for all warnings with the same reason.
+    pub reason: String,
+    pub text: String,
+}
+
+impl ColumnWarning {
+    pub(super) fn new(column: &str, reason: &str, text: String) -> Self {
+        Self { column: column.to_owned(), reason: reason.to_owned(), text }
+    }
+
+    fn as_reasoned(&self) -> Reasoned<'_, &str> {
+        Reasoned { text: &self.text, column: Some(&self.column), reason: &self.reason }
+    }
 }
 
 impl Tables {
@@ -40,12 +62,13 @@ impl Tables {
     pub fn check(&self, job: &JobSpec, data: &DataDir) -> Result<Findings, SimulationError> {
         let (spec, account) = (&job.data, self.row_account(job));
         let mut warnings = self.absent_classes(spec, data)?;
-        let differences = site_differences::find(spec, &self.silos);
-        let is_reported = |column: &str| differences.iter().any(|found| found.column == column);
-        warnings.extend(differences.iter().map(|found| found.warning.clone()));
-        warnings.extend(self.check_unlisted_categories(spec, data, is_reported)?);
-        warnings.extend(self.out_of_bounds_warnings(spec, is_reported));
-        warnings.extend(self.missing_target_warnings(job));
+        let mut of_columns = site_differences::find(spec, &self.silos);
+        let differing = BTreeSet::from_iter(of_columns.iter().map(|found| found.column.clone()));
+        let is_reported = |column: &str| differing.contains(column);
+        of_columns.extend(self.check_unlisted_categories(spec, data, is_reported)?);
+        of_columns.extend(self.out_of_bounds_warnings(spec, is_reported));
+        of_columns.extend(self.missing_target_warnings(job));
+        let columns_at = warnings.len();
         let (names, target_labels) = self.count_labels(job);
         warnings.extend(spec.unoffered_warning());
         warnings.extend(unlabelled_targets_warning(spec, &names, &target_labels));
@@ -69,7 +92,11 @@ impl Tables {
         });
         warnings.extend(spec.account_warnings(&others));
         warnings.extend(self.test_table_warnings(job, &account)?);
-        Ok(Findings { account, warnings, target_labels })
+        let mut short_warnings = warnings.clone();
+        let short = shorten(&Vec::from_iter(of_columns.iter().map(ColumnWarning::as_reasoned)));
+        short_warnings.splice(columns_at..columns_at, short.into_iter().flatten());
+        warnings.splice(columns_at..columns_at, of_columns.into_iter().map(|found| found.text));
+        Ok(Findings { account, warnings, short_warnings, target_labels })
     }
 
     /// Returns the name of each task or target of a custom network, and the number of its labels at all agencies.
@@ -291,7 +318,7 @@ impl Tables {
         spec: &DataSpec,
         data: &DataDir,
         is_reported: impl Fn(&str) -> bool,
-    ) -> Result<Vec<String>, SimulationError> {
+    ) -> Result<Vec<ColumnWarning>, SimulationError> {
         let columns = spec.features.iter().filter_map(|feature| match feature {
             FeatureSpec::Category { column, .. } => Some(column),
             _ => None,
@@ -309,10 +336,11 @@ impl Tables {
             }
             let share = unlisted as f64 / (listed + unlisted).max(1) as f64;
             if share >= spec.warning_share(Change::Unlisted, column) && !is_reported(column) {
-                warnings.push(format!(
+                let text = format!(
                     "{:.0} % of {column} is in none of the job's categories, so the model ignores those cells",
                     100.0 * share
-                ));
+                );
+                warnings.push(ColumnWarning::new(column, "unlisted", text));
             }
         }
         Ok(warnings)
@@ -323,7 +351,7 @@ impl Tables {
         &self,
         spec: &DataSpec,
         is_reported: impl Fn(&str) -> bool,
-    ) -> Vec<String> {
+    ) -> Vec<ColumnWarning> {
         let mut warnings = Vec::new();
         // Each entry is a name, a minimum, a maximum and the number of columns that it covers.
         let features = spec.features.iter().map(|feature| match feature {
@@ -364,11 +392,12 @@ impl Tables {
             if count > 0 {
                 let percent = 100.0 * count as f64 / cells as f64;
                 let decimals = usize::from(percent < 1.0);
-                warnings.push(format!(
+                let text = format!(
                     "{}: {percent:.decimals$} % of {column} is below {min} or above {max} and is clamped to that bound; a code for \
                      missing values belongs in the scenario, as in tables.missing = [\"-99\"]",
                     join_truncated(agencies, ", ")
-                ));
+                );
+                warnings.push(ColumnWarning::new(&column, "clamped", text));
             }
         }
         warnings
@@ -376,7 +405,7 @@ impl Tables {
 
     /// Returns warnings about columns that the model predicts (as a regression or autoencoder does) and that have many
     /// imputed cells.
-    fn missing_target_warnings(&self, job: &JobSpec) -> Vec<String> {
+    fn missing_target_warnings(&self, job: &JobSpec) -> Vec<ColumnWarning> {
         let features = job.data.features.iter().zip(job.imputed_target_mask());
         let remedy = if job.model.has_own_loss() {
             "use a feature of the kind \"array\""
@@ -396,12 +425,13 @@ impl Tables {
             }
             if missing > 0 {
                 let column = feature.name();
-                warnings.push(format!(
+                let text = format!(
                     "{}: {:.0} % of {column} is missing, and the model learns the imputed value as the target of those \
                      cells: {remedy}",
                     join_truncated(agencies, ", "),
                     100.0 * missing as f64 / cells as f64
-                ));
+                );
+                warnings.push(ColumnWarning::new(column, "imputed target", text));
             }
         }
         warnings
@@ -547,7 +577,7 @@ mod tests {
             "north, east, south, west, isle: 4 % of x1 is below -4 or above 4 and is clamped";
         assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
         let drafted = DataSpec { bounds_from: BoundsFrom::Table, ..job.data };
-        assert_eq!(tables.out_of_bounds_warnings(&drafted, |_| false), Vec::<String>::new());
+        assert_eq!(tables.out_of_bounds_warnings(&drafted, |_| false), []);
     }
 
     #[test]
@@ -587,7 +617,7 @@ mod tests {
         let tables = Tables { silos, skipped: Vec::new(), test: read("1,,3,4,red"), assets, data };
         let warnings = tables.missing_target_warnings(&autoencoder_job);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
-        assert!(warnings[0].starts_with("north: 50 % of x2 is missing, and the model"));
+        assert!(warnings[0].text.starts_with("north: 50 % of x2 is missing, and the model"));
         let classifier_job = JobSpec::from_toml(TOY).unwrap();
         assert!(
             tables.missing_target_warnings(&classifier_job).is_empty(),

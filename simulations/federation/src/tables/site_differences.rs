@@ -11,6 +11,7 @@ use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues, Scale};
 use tributary_value::terminal::printable;
 
 use crate::error::join_truncated;
+use crate::tables::checks::ColumnWarning;
 
 /// Maximum number of an agency's records that are compared, at equal distances.
 pub(crate) const MAX_SAMPLE: usize = 4000;
@@ -47,13 +48,6 @@ const MAX_OVERLAPPING_SHARE: f64 = 0.1;
 /// The most distinct values of a numeric column that may be codes.
 const MAX_CODES: usize = 6;
 
-/// The warning about one column.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Difference {
-    pub column: String,
-    pub warning: String,
-}
-
 /// A sample of one agency's cells in one column.
 pub(crate) struct Cells<'a> {
     agency: &'a str,
@@ -75,13 +69,15 @@ struct Gap {
 }
 
 /// Returns at most one warning for each feature, and one for a numeric label.
-pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<Difference> {
+pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<ColumnWarning> {
     let (mut differences, mut position, mut category) = (Vec::new(), 0, 0);
-    let mut report = |column: &str, findings: Vec<Option<String>>| {
+    // The findings are: missing cells, another unit, unlisted values, and other codes.
+    let mut report = |column: &str, findings: [Option<String>; 4]| {
+        let reason = format!("{:?}", Vec::from_iter(findings.iter().map(Option::is_some)));
         let findings: Vec<String> = findings.into_iter().flatten().collect();
         if !findings.is_empty() {
             let warning = format!("{}: {}", printable(column), findings.join("; "));
-            differences.push(Difference { column: column.to_owned(), warning });
+            differences.push(ColumnWarning::new(column, &reason, warning));
         }
     };
     let views: Vec<_> = silos.iter().map(|(_, data)| data.columns()).collect();
@@ -105,8 +101,9 @@ pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<Differen
                 let Some(scale) = Scale::from_feature(feature) else { continue };
                 let to_value =
                     |cell: f32| scale.exact_min_value_for(cell.max((-1.0_f32).next_up()));
-                let coding = other_unit(&sites, to_value).or_else(|| other_codes(&sites, to_value));
-                report(column, vec![lacking(&sites), coding]);
+                let unit = other_unit(&sites, to_value);
+                let codes = unit.is_none().then(|| other_codes(&sites, to_value)).flatten();
+                report(column, [lacking(&sites), unit, None, codes]);
             }
             FeatureSpec::Category { column, values } => {
                 let mut sites: Vec<Cells<'_>> = sites.collect();
@@ -117,7 +114,7 @@ pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<Differen
                 }
                 report(
                     column,
-                    vec![lacking(&sites), unlisted(&sites), other_values(&sites, values)],
+                    [lacking(&sites), None, unlisted(&sites), other_values(&sites, values)],
                 );
                 category += 1;
             }
@@ -127,7 +124,10 @@ pub(super) fn find(spec: &DataSpec, silos: &[(String, Dataset)]) -> Vec<Differen
     if matches!(spec.label.values, LabelValues::Number { .. }) {
         let sites =
             silos.iter().map(|(agency, data)| Cells::sample(agency, data, |row| data.label(row)));
-        report(&spec.label.column, vec![other_unit(&sites.collect::<Vec<_>>(), f64::from)]);
+        report(
+            &spec.label.column,
+            [None, other_unit(&sites.collect::<Vec<_>>(), f64::from), None, None],
+        );
     }
     differences
 }
@@ -370,7 +370,7 @@ mod tests {
             )
         };
         let silos: Vec<_> = (0..sites).map(silo).collect();
-        find(&spec, &silos).into_iter().map(|difference| difference.warning).collect()
+        find(&spec, &silos).into_iter().map(|difference| difference.text).collect()
     }
 
     #[test]

@@ -261,7 +261,7 @@ fn compute_results(
         all => tasks::summarise(all, &evaluator.score_tasks(task.run, &replayed)?, &baselines),
     };
     summary.remarks.extend(tasks::comparison_note(tables));
-    if let Some(Findings { account, warnings, target_labels }) = findings {
+    if let Some(Findings { account, warnings, target_labels, .. }) = findings {
         for (target, labels) in summary.targets.iter_mut().zip(target_labels) {
             target.labels = Some(labels);
         }

@@ -17,7 +17,7 @@ use std::path::Path;
 
 pub use charts::min_max;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-pub use sentences::headline;
+pub use sentences::{headline, headline_parts};
 pub use statement::{statement_page, statement_sections};
 use tributary_evidence::record::{self, JobLog};
 use tributary_federation::error::{SimulationError, write_file};

@@ -7,6 +7,7 @@ use tributary_federation::error::join_truncated;
 
 use crate::summary::Summary;
 use crate::summary::base::BaseComparison;
+use crate::summary::lines::format_score;
 use crate::summary::sites::Tally;
 use crate::summary::trend::Convergence;
 
@@ -54,7 +55,13 @@ pub fn headline_parts(summary: &Summary) -> Vec<String> {
     let gain = classifier_gain(summary);
     let is_compared = gain.is_some();
     sentences.extend(gain.into_iter().flatten());
-    sentences.push(overall_outcome(summary, is_compared));
+    if sentences.is_empty() {
+        sentences.push(test_result(summary));
+    }
+    if !is_compared {
+        sentences.extend(compare_with_single_agencies(summary));
+    }
+    sentences.push(describe_training(summary));
     sentences.extend(defect(summary).map(str::to_owned));
     let harmed = summary.harmed_sites();
     if !harmed.is_empty() {
@@ -64,18 +71,29 @@ pub fn headline_parts(summary: &Summary) -> Vec<String> {
     sentences
 }
 
+/// States the model's main score. A module that classifies is known by its accuracy, and not by its own loss.
+fn test_result(summary: &Summary) -> String {
+    let accuracy = summary.test_accuracy.filter(|_| summary.own_loss.is_some());
+    let (metric, value) =
+        accuracy.map_or((summary.metric_name(), summary.quality()), |value| ("accuracy", value));
+    let model = if summary.description == ADAPTATION { "adapted" } else { "shared" };
+    format!("The {model} model has a test {metric} of {}.", format_score(value))
+}
+
 /// Compares a classifier with the agencies' own models, and names the agencies that lose, the worst affected first.
 fn classifier_gain(summary: &Summary) -> Option<Vec<String>> {
     summary.classification.as_ref()?;
     let tally = summary.site_verdict()?;
-    let Tally { compared, better, .. } = tally;
     let ((shared, alone), metric) = (summary.shared_and_alone()?, summary.metric_name());
-    let rows = if summary.sites.is_some() { "their own records" } else { "the common test table" };
-    let mut sentences = vec![format!(
-        "On {rows}, {better} of {compared} agencies are clearly better off with the shared model: {metric} {shared:.3}, against {alone:.3} alone."
-    )];
-    sentences.extend(describe_others(summary, &tally));
-    Some(sentences)
+    let rows = if summary.sites.is_some() {
+        "the agencies' own test records"
+    } else {
+        "the common test table"
+    };
+    let scores = format!(
+        "On {rows}, the shared model's {metric} is {shared:.3}, against {alone:.3} if each agency trains alone."
+    );
+    Some(vec![scores, describe_verdict(summary, &tally)])
 }
 
 /// Returns the most serious defect of the model, if it has one.
@@ -93,79 +111,59 @@ fn defect(summary: &Summary) -> Option<&'static str> {
     })
 }
 
-/// States the privacy guarantee and, unless the model `is_compared` already, how it compares with the baselines.
-fn overall_outcome(summary: &Summary, is_compared: bool) -> String {
-    let (n, private) = (summary.agencies.len(), summary.epsilon.is_some());
+/// States who trained the model, and with which privacy.
+fn describe_training(summary: &Summary) -> String {
     let unit = privacy_unit(summary);
-    let privacy_phrase = match (private, summary.simulated) {
+    let privacy = match (summary.epsilon.is_some(), summary.simulated) {
         (true, true) => format!("with simulated {unit}-level differential privacy"),
         (true, false) => format!("with a privacy guarantee for every {unit}"),
         (false, _) => "without differential privacy".to_owned(),
     };
     if summary.description == ADAPTATION {
-        return format!("One agency adapted the model on its own records, {privacy_phrase}.");
-    }
-    let opening = format!("{n} agencies trained one model together, {privacy_phrase}.");
-    if is_compared || summary.pooled_quality().is_none() {
-        return opening;
-    }
-    if summary.sites.is_some() {
-        let verdict = summary.site_verdict().map(|tally| describe_verdict(summary, &tally));
-        return [opening].into_iter().chain(verdict).collect::<Vec<_>>().join(" ");
-    }
-    let Some(Tally { compared, better, worse }) = summary.site_verdict() else { return opening };
-    if !worse.is_empty() {
-        return format!("{opening} {}", convergence_caveat(summary).unwrap_or(NOT_BETTER));
-    }
-    if better < compared {
-        return format!(
-            "{opening} It beats {better} of {compared} single-agency models, and chance can explain the other differences."
-        );
-    }
-    if summary.silo_test_log_loss.values().any(|alone| has_higher_loss(summary, *alone)) {
-        let (metric_name, loss) = (summary.metric_name(), summary.loss_name());
-        return format!(
-            "{opening} It beats every single-agency model by {metric_name}, but not by {loss}."
-        );
-    }
-    let end = if private {
-        format!(", {privacy_phrase}")
+        format!("One agency adapted the model on its own records, {privacy}.")
     } else {
-        "; there is no differential privacy in this run".to_owned()
-    };
-    format!("{n} agencies trained one model together. It beats every single-agency model{end}.")
+        format!("{} agencies trained one model together, {privacy}.", summary.agencies.len())
+    }
 }
 
-/// Describes how many agencies are better off with the shared model, judged on their own test rows.
+/// Says how the model compares with the agencies' own models, if the run has trained those.
+fn compare_with_single_agencies(summary: &Summary) -> Option<String> {
+    summary.pooled_quality().filter(|_| summary.description != ADAPTATION)?;
+    let tally = summary.site_verdict()?;
+    let Tally { compared, better, .. } = tally;
+    Some(if summary.sites.is_some() {
+        describe_verdict(summary, &tally)
+    } else if !tally.worse.is_empty() {
+        convergence_caveat(summary).unwrap_or(NOT_BETTER).to_owned()
+    } else if better < compared {
+        format!(
+            "It beats {better} of {compared} single-agency models, and the other differences are not statistically significant."
+        )
+    } else if summary.silo_test_log_loss.values().any(|alone| has_higher_loss(summary, *alone)) {
+        let (metric_name, loss) = (summary.metric_name(), summary.loss_name());
+        format!("It beats every single-agency model by {metric_name}, but not by {loss}.")
+    } else {
+        "It beats every single-agency model.".to_owned()
+    })
+}
+
+/// Says at how many agencies the shared model is significantly better than their own, and where it is worse.
 fn describe_verdict(summary: &Summary, tally: &Tally<'_>) -> String {
     let Tally { compared, better, .. } = *tally;
-    let sentence = if better == summary.agencies.len() {
-        "On its own records, every agency is better off with it than alone.".to_owned()
-    } else if better == 0 {
-        "On its own records, no agency is clearly better off with it than alone.".to_owned()
-    } else {
-        format!(
-            "On their own records, {better} of {compared} agencies are clearly better off with it than alone."
-        )
-    };
-    [sentence].into_iter().chain(describe_others(summary, tally)).collect::<Vec<_>>().join(" ")
-}
-
-/// Returns the sentences on the agencies that do not gain beyond chance.
-fn describe_others(summary: &Summary, tally: &Tally<'_>) -> Vec<String> {
-    let mut sentences = Vec::new();
-    if !tally.worse.is_empty() {
-        sentences
-            .push(format!("It is worse at {}.", join_truncated(tally.worse.iter().copied(), ", ")));
-        sentences.extend(convergence_caveat(summary).map(str::to_owned));
+    if tally.undecided() == compared {
+        return format!(
+            "Its difference from training alone is not statistically significant at any of the {compared} agencies."
+        );
     }
-    if let undecided @ 1.. = tally.undecided() {
-        sentences.push(format!(
-            "Chance can explain the difference at {undecided} of {}.",
-            tally.compared
-        ));
+    let gain = format!(
+        "It is significantly better than training alone at {better} of {compared} agencies"
+    );
+    if tally.worse.is_empty() {
+        return format!("{gain}, and significantly worse at none.");
     }
-    sentences
+    let losing = join_truncated(tally.worse.iter().copied(), ", ");
+    let caveat = convergence_caveat(summary).map(|caveat| format!(" {caveat}"));
+    format!("{gain}, and significantly worse at {losing}.{}", caveat.unwrap_or_default())
 }
 
 /// Returns a sentence, with a leading space, on the results within the agencies. It is empty if there are none.
@@ -283,12 +281,13 @@ mod tests {
     fn headline_and_result_reflect_the_metrics() {
         // The AUC is 0.74 for the federated model, 0.75 for the pooled one and 0.71 for the best single agency.
         let good = example();
-        assert!(headline(&good).contains("together. It beats every single-agency model"));
+        assert!(headline(&good).contains(". It beats every single-agency model."));
+        assert!(headline(&good).starts_with("The shared model has a test AUC of 0.7400."));
         assert!(result(&good).contains("0.010 below") && result(&good).contains("0.030 above"));
         let mut bad = example();
         (bad.test_auc, bad.gains) = (Some(0.60), to_gains([-0.11, 0.15, 0.0]));
         let close = Summary { gains: to_gains([0.01, 0.15, 0.15]), ..example() };
-        assert!(headline(&close).contains("It beats 2 of 3 single-agency models, and chance"));
+        assert!(headline(&close).contains("It beats 2 of 3 single-agency models, and the other"));
         assert!(headline(&bad).contains("does not beat"));
         assert!(result(&bad).contains("and 0.110 below the best single-agency model"));
         // The report omits an unfavourable comparison with single-agency models unless training has converged.
@@ -310,12 +309,9 @@ mod tests {
             "reaches a mean squared error of 0.500: 0.100 above a model trained on pooled"
         ));
         assert!(numbers.contains("and 0.200 below the best single-agency model (a)"), "{numbers}");
-        assert!(
-            headline(&regression_example())
-                .contains("together. It beats every single-agency model")
-        );
+        assert!(headline(&regression_example()).contains(". It beats every single-agency model."));
         let non_private = Summary { epsilon: None, ..example() };
-        assert!(headline(&non_private).contains("no differential privacy"));
+        assert!(headline(&non_private).contains("without differential privacy"));
     }
 
     #[test]
@@ -339,14 +335,14 @@ mod tests {
             (tuned(&[10.0, 44.0, 60.0]), "1 of 3 agencies; it is worse at c, b.", "1.100"),
             (
                 tuned(&[10.0, 39.9, 30.0]),
-                "2 of 3 agencies; chance can explain the difference at 1.",
+                "2 of 3 agencies; the difference is not statistically significant at 1.",
                 "0.750",
             ),
             (tuned(&[10.0, 30.0]), "2 of 3 agencies; 1 could not be scored.", "0.500"),
         ] {
             let (words, lines) = (headline(&summary), summary.lines());
             assert!(
-                words.starts_with(&format!("The shared model beats its base at {verdict}")),
+                words.starts_with(&format!("The shared model beats the base model at {verdict}")),
                 "{words}"
             );
             assert!(lines[0].starts_with(&format!("vs base    {median} ")), "{lines:?}");
@@ -379,11 +375,11 @@ mod tests {
             }
         };
         for (shared, words) in [
-            ([0.7, 0.7, 0.7], "every agency is better off"),
-            ([0.7, 0.6, 0.6], "1 of 3 agencies are clearly better off"),
-            ([0.6, 0.6, 0.6], "no agency is clearly better off"),
-            ([0.68, 0.68, 0.68], "no agency is clearly better off"),
-            ([0.68, 0.6, 0.66], "It is worse at b. Chance can explain the difference at 2 of 3."),
+            ([0.7, 0.7, 0.7], "at 3 of 3 agencies, and significantly worse at none."),
+            ([0.7, 0.6, 0.6], "better than training alone at 1 of 3 agencies"),
+            ([0.6, 0.6, 0.6], "better than training alone at 0 of 3 agencies"),
+            ([0.68, 0.68, 0.68], "not statistically significant at any of the 3 agencies"),
+            ([0.68, 0.6, 0.66], "at 0 of 3 agencies, and significantly worse at b."),
             ([0.3, 0.48, 0.43], "no better than guessing"),
         ] {
             assert!(
@@ -418,7 +414,7 @@ mod tests {
             );
         }
         let outdone = Summary { silo_test_log_loss: [("a".into(), 0.45)].into(), ..example() };
-        assert!(headline(&outdone).ends_with("single-agency model by AUC, but not by log loss."));
+        assert!(headline(&outdone).contains("single-agency model by AUC, but not by log loss."));
     }
 
     #[test]

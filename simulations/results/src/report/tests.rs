@@ -411,7 +411,8 @@ fn a_classifier_leads_with_the_gain_and_names_the_agencies_that_lose() {
     };
     let page = page(&summary, &example_job_log());
     for text in [
-        "<h1>On the common test table, 1 of 3 agencies are clearly better off",
+        "<h1>On the common test table, the shared model's ",
+        "significantly better than training alone at 1 of 3 agencies",
         "accuracy 0.700, against 0.600 alone.</h1>",
         "It is worse at c, a.",
         "+0.405 to +0.435",

@@ -37,7 +37,7 @@ impl<'a> BaseComparison<'a> {
     pub(crate) fn verdict(&self) -> Option<String> {
         let gaining = (self.tally.compared > 0).then_some(self.tally.better)?;
         let mut clauses = vec![format!(
-            "The shared model beats its base at {gaining} of {} agencies",
+            "The shared model beats the base model at {gaining} of {} agencies",
             self.ratios.len() + self.unscored
         )];
         let losing = &self.tally.worse;
@@ -48,7 +48,7 @@ impl<'a> BaseComparison<'a> {
             clauses.push(format!("it is worse at {}", losing.join(", ")));
         }
         if let undecided @ 1.. = self.tally.undecided() {
-            clauses.push(format!("chance can explain the difference at {undecided}"));
+            clauses.push(format!("the difference is not statistically significant at {undecided}"));
         }
         if self.unscored > 0 {
             clauses.push(format!("{} could not be scored", self.unscored));
@@ -61,7 +61,7 @@ impl<'a> BaseComparison<'a> {
         let (count, (worst, highest)) = (self.ratios.len(), self.ratios[0]);
         let median = f64::midpoint(self.ratios[(count - 1) / 2].1, self.ratios[count / 2].1);
         let mut lines = vec![format!(
-            "vs base    {median:.3} times its perplexity at the median agency, and at most {highest:.3} ({worst})"
+            "vs base    {median:.3} times the base model's perplexity at the median agency, and at most {highest:.3} ({worst})"
         )];
         if !self.tally.worse.is_empty() {
             lines.push(

@@ -33,6 +33,11 @@ pub enum Topic {
     Training,
 }
 
+/// Whether a line of [`Summary::lines`] is printed only with `--verbose`. The report has its figures too.
+pub fn is_detail(line: &str) -> bool {
+    ["recall ", "risk "].iter().any(|label| line.starts_with(label))
+}
+
 impl Summary {
     /// Returns the main results, each line beginning with its label.
     pub fn lines(&self) -> Vec<String> {
@@ -211,7 +216,7 @@ impl Summary {
         }];
         if self.epsilon.is_some() && self.not_covered.is_some() {
             lines.push(
-                "           epsilon does not cover the bounds and values read from the table"
+                "           the columns' ranges and categories were taken from the table, so epsilon does not protect them"
                     .into(),
             );
         }
@@ -220,7 +225,7 @@ impl Summary {
 }
 
 /// Writes four decimals, or as many as two significant digits need.
-pub(super) fn format_score(score: f64) -> String {
+pub(crate) fn format_score(score: f64) -> String {
     let needed = if score.is_normal() { 1.0 - score.abs().log10().floor() } else { 0.0 };
     let decimals = needed.clamp(4.0, 20.0) as usize;
     format!("{score:.decimals$}")

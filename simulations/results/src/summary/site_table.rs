@@ -16,7 +16,7 @@ pub(super) fn lines(summary: &Summary) -> Vec<String> {
         |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.4}"));
     let verdict = summary.site_verdict().map(|Tally { compared, better, worse }| {
         format!(
-            ", {} for each agency alone; beyond chance, federated is better at {better} of {compared} and worse at {}",
+            ", {} for each agency alone; significantly better at {better} of {compared} agencies, and worse at {}",
             metric(sites.alone),
             worse.len()
         )

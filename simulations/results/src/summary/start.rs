@@ -39,8 +39,11 @@ impl Summary {
             let remedy = "keep the starting model, or try a lower training.learning_rate or a larger epsilon";
             return vec![format!("vs start   {metrics}"), format!("           {remedy}")];
         }
-        let verdict =
-            if has(Verdict::Better) { "" } else { "; no better than its start beyond chance" };
+        let verdict = if has(Verdict::Better) {
+            ""
+        } else {
+            "; not significantly better than before training"
+        };
         vec![format!("vs start   {metrics}{verdict}")]
     }
 
@@ -81,7 +84,7 @@ mod tests {
         assert!(headline(&worse).starts_with(first), "{}", headline(&worse));
         assert_eq!(headline(&undecided), headline(&example()));
         assert!(
-            undecided.lines()[0].contains("no better than its start"),
+            undecided.lines()[0].contains("not significantly better"),
             "{:?}",
             undecided.lines()
         );

@@ -58,6 +58,8 @@ fn options(table: &Path, target: &str) -> Options {
         prompt: None,
         context: None,
         is_evaluation: false,
+        test: None,
+        detail: Default::default(),
         duration: None,
         event: None,
         positive: None,

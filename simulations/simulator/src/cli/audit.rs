@@ -34,9 +34,10 @@ pub struct AuditArgs {
     /// Declared (public) record count of each agency, in the order of the job's `agencies` [default: 10,000 each].
     #[arg(long, value_name = "N1,N2,..", value_delimiter = ',', requires = "job")]
     pub declared: Vec<u64>,
-    /// Audit the job with its vectors in compact encoding, scaled so that the root mean square of a clipped vector's
-    /// coordinates is this many integer units [4 if no value is given]. Without this option or --mutant, the built-in
-    /// job is audited in both the default (wide) and the compact encoding.
+    /// Audit the job with its vectors in compact encoding, which sends fewer bits per parameter and adds more noise.
+    /// The vectors are scaled so that the root mean square of a clipped vector's coordinates is this many integer units
+    /// [4 if no value is given]. Without this option or --mutant, the built-in job is audited in both the default
+    /// (wide) and the compact encoding.
     #[arg(long, value_name = "RESOLUTION", num_args = 0..=1, default_missing_value = "4")]
     pub compact: Option<f64>,
     /// Run a fifth of the default number of repetitions.

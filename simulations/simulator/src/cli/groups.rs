@@ -22,9 +22,11 @@ Examples:
 pub enum ModelCommand {
     /// Recompute everything in a run's evidence, or verify a signed release.
     ///
-    /// For a run, checks the job log, certificates, states, privacy statement and model. For a release from
-    /// `tributary model release`, verifies the signing key, checks every file against the signature, and checks that
-    /// all files describe the same job. Each defect of a release is printed on one line, and the exit code is 1.
+    /// A run's evidence is the job's signed settings (the manifest), its log and each round's sum over the agencies.
+    /// For a run, the command checks the log, the agencies' signatures on each round, the training state after each
+    /// round, the privacy statement and the model. For a release from `tributary model release`, verifies the signing
+    /// key, checks every file against the signature, and checks that all files describe the same job. Each defect of a
+    /// release is printed on one line, and the exit code is 1.
     ///
     /// Needs no data and no connection. With evidence, you need not trust the author of the files: just compare the
     /// printed job hash with the one that the agencies approved. Without evidence, a release is only as trustworthy as
@@ -64,9 +66,10 @@ pub enum ModelCommand {
     },
     /// Adapt a classifier or a tuned language model to one agency's own records, without differential privacy.
     ///
-    /// Runs on this machine alone, and spends no privacy budget. A classifier gets a regression on its scores and the agency's
-    /// own features, also for new targets. A language model is trained further. On test records, it scores the agency
-    /// "alone", the "shared" model and the "adapted" one, which is as sensitive as the records.
+    /// Runs on this machine alone, and spends no privacy budget. For a classifier, the command fits a regression that
+    /// corrects the shared model's scores with the agency's own features, and that can also learn new targets. A
+    /// language model is trained further. On test records, the command compares a local-only baseline ("alone"), the
+    /// "shared" model and the "adapted" model. The adapted model is as sensitive as the records.
     Adapt {
         /// The model, the texts and the trainer.
         #[command(flatten)]

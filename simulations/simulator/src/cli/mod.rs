@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
-use tributary_arguments::{DeviceOption, Output, SharedOption as _, parse_finite_epsilon};
+use tributary_arguments::{Detail, DeviceOption, Output, SharedOption as _, parse_finite_epsilon};
 use tributary_federation::conditions::Protocol;
 use tributary_federation::integer_arguments::whole_size;
 use tributary_federation::rounds::Caller;
@@ -46,9 +46,11 @@ pub enum Command {
     Run(RunArgs),
     /// Write a job and a scenario from a table of your own.
     ///
-    /// Inspects every column to determine the kind of target, the usable features, and their bounds or category values.
-    /// The job file lists omitted columns with the reason. Rounds, learning rate and other hyperparameters are derived
-    /// from epsilon, the number of records and the model. You can edit both files.
+    /// The job file has the model, columns and privacy settings. The scenario file describes a simulation of that job,
+    /// such as how the table is split among agencies. The command inspects every column to determine the kind of
+    /// target, the usable features, and their bounds or category values. The job file lists omitted columns with the
+    /// reason. Rounds, learning rate and other hyperparameters are derived from epsilon, the number of records and the
+    /// model. You can edit both files.
     #[command(after_help = NEW_EXAMPLE)]
     New(Box<tributary_scaffold::Options>),
     /// Train one model across ten airlines with privacy, and write the report: a first look, in about a minute.
@@ -96,15 +98,16 @@ pub enum Command {
     },
     /// Calculate noise and epsilon for a job or for given numbers; check a privacy statement; audit the mechanism.
     ///
-    /// With --job, shows the job's epsilon against each adversary. Without --job, give three of --epsilon,
+    /// With --job, shows the job's epsilon against each of four adversaries: the public, the aggregator, the aggregator
+    /// with colluding nodes, and the aggregator with all nodes but one. Without --job, give three of --epsilon,
     /// --noise-multiplier, --sampling-rate and --rounds: the fourth is calculated. Every upper bound on epsilon comes
     /// with a numerical estimate of the exact epsilon, labelled as an estimate. Does not run the job.
     #[command(after_help = PRIVACY_EXAMPLES)]
     Privacy(Box<PrivacyArgs>),
     /// Run a scenario over several seeds, with every combination of the values that it lists, and compare.
     ///
-    /// The file is a scenario as `run` takes it, with lists in `[[vary]]`: modes, epsilons, algorithms, numbers of
-    /// agencies, any setting of the job, or of the scenario's partition, participation, attacks and defence. Writes
+    /// The file is a scenario as `run` takes it, with lists in `[[vary]]`: privacy modes, epsilons, algorithms, numbers
+    /// of agencies, any setting of the job, or of the scenario's partition, participation, attacks and defence. Writes
     /// human-readable and machine-readable tables, and plots, to OUT. The result of each finished run is saved, so
     /// repeating the command resumes an interrupted sweep.
     ///
@@ -234,8 +237,9 @@ pub struct VerifyArgs {
     /// the option for each earlier job whose model the released job continued to train.
     #[arg(long, value_name = "RUN", requires = "dir", conflicts_with = "run")]
     pub evidence: Vec<PathBuf>,
-    /// The roster's fingerprint, as an agency confirms it (`tributary node peers roster`). Every key in the evidence
-    /// must be on that roster, so that the aggregator cannot have invented the run. A release needs --evidence with it.
+    /// The fingerprint of the roster (the list of agencies and their public keys). Get it from an agency, where
+    /// `tributary node peers roster` prints it. Every key in the evidence must be on that roster, so that the
+    /// aggregator cannot have invented the run. A release needs --evidence with it.
     #[arg(long, value_name = "FINGERPRINT")]
     pub roster: Option<tributary_evidence::roster::RosterFingerprint>,
 }
@@ -274,7 +278,8 @@ pub struct PrivacyArgs {
     /// Number of nodes in the federation. Adds epsilon against each adversary, and the vector size, to the output.
     #[arg(long, value_name = "N")]
     pub nodes: Option<u16>,
-    /// Minimum number of nodes in a sum [default: all].
+    /// Minimum number of nodes that must contribute to a round before the aggregator can unmask their sum [default:
+    /// all].
     #[arg(long, value_name = "N", requires = "nodes")]
     pub min_survivors: Option<u16>,
     /// Number of colluding nodes to tolerate; 0 is treated as 1.
@@ -384,7 +389,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "N")]
     pub rounds: Option<u32>,
     /// The aggregation protocol, overriding the scenario. `sums` adds the vectors directly. `full` runs secure
-    /// aggregation as real agencies do, which takes longer, gives the same result and produces round certificates.
+    /// aggregation as real agencies do, which takes longer, gives the same result and produces round certificates (the
+    /// agencies' signatures on each round's result).
     #[arg(long, value_name = "sums|full")]
     pub protocol: Option<Protocol>,
     /// Folder with the tokenizer and base model that the job names by their hashes [default: the scenario's `assets`
@@ -409,6 +415,8 @@ pub struct RunArgs {
     #[arg(long, value_name = "N", hide = true, requires = "trainer_program")]
     pub trainers: Option<NonZeroUsize>,
     #[command(flatten)]
+    pub detail: Detail,
+    #[command(flatten)]
     pub caller: Caller,
     #[command(flatten)]
     pub training: TrainingArgs,
@@ -419,7 +427,7 @@ pub struct RunArgs {
 pub enum Demo {
     /// Boosted trees predict late flights, in about a minute.
     Flights,
-    /// A shared language model writes reports of bird strikes, and one airline adapts it. This takes up to ten minutes,
+    /// A shared language model writes reports of bird strikes, and each airline adapts it. This takes up to ten minutes,
     /// and needs the Python package with its extra `demo`.
     Language,
     /// Only writes data: NOAA's hourly weather at three airports, as arrays for training your own network.
@@ -472,6 +480,8 @@ pub struct FinishArgs {
     /// Also simulate federated boosted trees with the same privacy guarantee, and compare them with the job's model.
     #[arg(long)]
     pub with_trees: bool,
+    #[command(flatten)]
+    pub detail: Detail,
     #[command(flatten)]
     pub training: TrainingArgs,
 }

@@ -79,12 +79,12 @@ pub fn run(args: &DemoArgs) -> Result<()> {
         save_job: None,
         trainer_program: None,
         trainers: None,
+        detail: Default::default(),
         caller: Default::default(),
         training,
     })?;
     let report = out.join(report::FILE);
     let report = report.canonicalize().unwrap_or(report);
-    println!("\nThe report is in {}", report.display());
     if args.open { show(&report, &data, out) } else { Ok(()) }
 }
 

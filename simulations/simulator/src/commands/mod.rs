@@ -153,7 +153,7 @@ fn finish_run(args: &FinishArgs) -> Result<()> {
     let summary = finish(&task, &mut progress)?;
     folder.replace()?;
     spinner.finish_and_clear();
-    print_summary(&summary, &args.out);
+    print_summary(&summary, &args.out, args.detail);
     Ok(())
 }
 

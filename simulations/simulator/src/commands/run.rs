@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use tributary_arguments::Detail;
 use tributary_coordinator::RoundEntry;
 use tributary_data::{Dataset, TokenizerCache};
 use tributary_evidence::charges::planned_epsilon_by_round;
@@ -71,8 +72,9 @@ pub fn run(args: &RunArgs) -> Result<()> {
     let spinner = progress_format.steps();
     let folder = RunFolder::open(out)?;
     folder.check()?;
+    let on_status = |step: &str| spinner.set_message(step.to_owned());
     let PreparedTables { data, test, declared, sizes, remarks, mut findings } =
-        prepare(&scenario, &folder.staging_dir(), &|step| spinner.set_message(step.to_owned()))?;
+        prepare(&scenario, &folder.staging_dir(), args.detail, &on_status)?;
     spinner.finish_and_clear();
     let chosen = scenario
         .choose_hyperparameters(&declared)
@@ -175,7 +177,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     progress_format.end_with_loss(out, Some(summary.test_log_loss));
-    print_summary(&summary, out);
+    print_summary(&summary, out, args.detail);
     Ok(())
 }
 
@@ -210,6 +212,7 @@ struct PreparedTables {
 fn prepare(
     scenario: &Scenario,
     out: &Path,
+    detail: Detail,
     on_status: &dyn Fn(&str),
 ) -> Result<PreparedTables, SimulationError> {
     let job = scenario.written.outline_for_reading();
@@ -230,7 +233,8 @@ fn prepare(
     tables.check_test(spec)?;
     tables.test.use_real_targets(spec, &job.model);
     remarks.extend(tables.preview(&sampled)?.map(|preview| note!("text_preview", "{preview}")));
-    remarks.extend(findings.warnings.iter().map(|warning| warning!("table_check", "{warning}")));
+    let warnings = if detail.verbose { &findings.warnings } else { &findings.short_warnings };
+    remarks.extend(warnings.iter().map(|warning| warning!("table_check", "{warning}")));
     let precision_note = xgboost::precision_note(&scenario.job.model, spec);
     remarks.extend(precision_note.map(|note| note!("export_precision", "{note}")));
     Ok(PreparedTables {
@@ -268,7 +272,7 @@ pub fn table_sizes(scenario: &Scenario) -> Result<TableSizes> {
             let folder = tempfile::tempdir()
                 .context("cannot create a temporary folder for the generated tables")?;
             let PreparedTables { declared, sizes, remarks, .. } =
-                prepare(scenario, folder.path(), &|_| ())?;
+                prepare(scenario, folder.path(), Detail::default(), &|_| ())?;
             remarks.iter().for_each(Diagnostic::emit);
             Ok(TableSizes { declared, sizes })
         }

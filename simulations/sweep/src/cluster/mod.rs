@@ -69,7 +69,7 @@ pub struct ClusterOptions {
     /// Slurm: write the batch script and print the commands that would submit it, without running them.
     #[arg(plan_option(), requires = "slurm", conflicts_with = "kubernetes")]
     pub plan: bool,
-    /// Kubernetes: a container image that contains `simulate`.
+    /// Kubernetes: a container image with Tributary's Python package, whose program `simulate` the tasks run.
     #[arg(long, value_name = "IMAGE", requires = "kubernetes")]
     pub image: Option<String>,
     /// Kubernetes: the persistent volume claim that contains the sweep file, its data and the results folder.

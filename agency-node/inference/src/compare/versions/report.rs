@@ -94,7 +94,9 @@ impl Report {
                 format!("{name} is worse than {first} in {worse}, but better in {better}")
             }
             _ if main.clone().any(|(_, gain)| gain.interval.is_some()) => {
-                format!("chance can explain the difference between {name} and {first}")
+                format!(
+                    "the difference between {name} and {first} is not statistically significant"
+                )
             }
             _ => format!("the test records are too few to tell {name} from {first}"),
         }

@@ -19,8 +19,9 @@ const DISTINCT_PREFIX: &str = "predicted.";
 /// The options that add columns to a classifier's probabilities.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct CodeOptions {
-    /// For a classifier: add the most probable code, its title and its probability, the confidence. A text that is blank,
-    /// a marker such as N/A, or mostly unknown to the tokenizer gets no code.
+    /// For a classifier: add columns with the most probable class (the code), its title (description) and its
+    /// probability (the confidence). A text that is blank, a marker such as N/A, or mostly unknown to the tokenizer
+    /// gets no code.
     #[arg(long)]
     pub code: bool,
     /// Also add the K most probable codes, with their titles and probabilities. Implies --code.

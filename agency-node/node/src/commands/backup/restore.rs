@@ -40,8 +40,9 @@ const POLICY: &str = "policy.toml";
 /// How to account for charges made after the backup.
 #[derive(Debug, Default, clap::Args)]
 pub struct LaterCharges {
-    /// The folder or bucket to which the node copied its budget ledger. If no option says how to account for later
-    /// charges, it is the copy that node.toml names, in the directory or else in the backup.
+    /// The folder or bucket to which the node copied its budget ledger. Charges made after the backup are restored from
+    /// that copy. Without this option, --book or --write-off, the command uses the copy that node.toml names. It reads
+    /// node.toml from the data directory or, if there is none, from the backup.
     #[arg(long, value_name = "LOCATION", conflicts_with_all = ["book", "write_off"])]
     pub(super) ledger_copy: Option<String>,
     #[command(flatten)]

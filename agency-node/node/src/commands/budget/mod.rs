@@ -20,7 +20,8 @@ use crate::commands::support::names::DatasetArgument;
 /// Inspect and manage each dataset's privacy budget.
 #[derive(Debug, Subcommand)]
 pub enum Budget {
-    /// Show the spent and remaining share of each dataset's budget, and the head of the budget ledger.
+    /// Show the spent and remaining share of each dataset's budget, and the budget ledger's head (its number of entries
+    /// and the hash of the last one).
     Show(ListingArgs),
     /// Show whether a job would fit the remaining budget, and the maximum number of rounds that would fit. Changes
     /// nothing.
@@ -59,8 +60,9 @@ pub enum Budget {
     },
     /// Copy the budget ledger, as it is written, to a second folder or a bucket, so that a lost disk loses no budget.
     ///
-    /// The node copies each entry before it sends anything that the entry pays for. While the copy cannot be reached, it
-    /// answers nothing. `backup restore` takes the charges since the backup from the copy. A running daemon pauses.
+    /// The node copies each entry before it sends anything that the entry pays for. While the copy cannot be reached,
+    /// the node disconnects from the aggregator and answers no job or query. `backup restore` takes the charges since
+    /// the backup from the copy. A running daemon pauses.
     Copy(copy::CopyArgs),
     /// Print the hash-chained budget ledger as JSON lines, for an auditor or for safekeeping. Fails if the ledger is lost
     /// or lacks entries.

@@ -58,8 +58,9 @@ pub enum Dataset {
     Convert(tributary_convert::Options),
     /// Check a registered table against its card or a job file, cell by cell. Nothing is sent.
     ///
-    /// Prints the dataset's open problems, each with its code and remedy. Fails if the source is unreadable, a stated
-    /// epsilon is false, or jobs lose 5 % of the rows unintentionally. Run it after each refresh of the table.
+    /// Prints the dataset's open problems, each with its code and remedy. Fails if the source is unreadable, if a
+    /// problem such as duplicate records invalidates the stated privacy guarantee, or if jobs would unintentionally
+    /// lose rows, as when at least 5 % of them are malformed. Run it after each refresh of the table.
     ///
     /// Without --job, also prints each column's shares of missing, unlisted and out-of-bounds values.
     ///
@@ -84,7 +85,8 @@ pub enum Dataset {
         #[arg(long)]
         codes: bool,
     },
-    /// Replace the mapping of a registered dataset. Its budget and terms stay as they are.
+    /// Replace the mapping of a registered dataset. Its privacy budget, with its limit and privacy unit, stays as it
+    /// is.
     ///
     /// The new mapping must fit the dataset's file; otherwise the old mapping stays. The daemon may keep running. A job
     /// in progress treats the new mapping like a change to the dataset's file, and may need a new approval.
@@ -126,19 +128,22 @@ pub enum Dataset {
     },
     /// Show, confirm or revoke the key that identifies a dataset's records. The daemon may keep running.
     ///
-    /// If all of a job's agencies have confirmed the same key, it alone decides which records are held out, and each
-    /// record is charged either for training or for the evaluation. That epsilon holds only if no record's key ever
-    /// changes. The card publishes the column's name, and never its values.
+    /// If all of a job's agencies have confirmed the same key, the key alone decides which records are held out for
+    /// evaluation. Each record then bears the privacy cost of either training or evaluation, but not both. The job's
+    /// stated epsilon then holds only if no record's key ever changes. The card publishes the column's name, and never
+    /// its values.
     Key {
         #[command(flatten)]
         dataset: DatasetArgs,
         #[command(flatten)]
         action: key::KeyAction,
     },
-    /// Open a period of a growing dataset, so that its new records have their own budget. The daemon may keep running.
+    /// Give the records of a period, such as a year, their own privacy budget, and let jobs use them (open the period).
+    /// The daemon may keep running.
     ///
-    /// The first time, confirm that the date of first entry never changes. From then on, jobs use no undated row and no row
-    /// of an unopened period. Without --open, --open-due and --confirm, the command only counts each period's rows.
+    /// Periods divide a growing dataset by the date on which each record was first entered. When you open the first
+    /// period, confirm with --confirm that this date never changes. From then on, jobs use no undated row and no row of
+    /// an unopened period. Without --open, --open-due and --confirm, the command only counts each period's rows.
     Period {
         #[command(flatten)]
         dataset: DatasetArgs,

@@ -33,7 +33,8 @@ pub struct PeriodAction {
     /// Each gets the dataset's epsilon limit. This cannot be undone.
     #[arg(long, value_name = "PERIODS", value_delimiter = ',', group = "opening")]
     open: Vec<Period>,
-    /// Open the periods of the codebook's calendar that have begun and are not open yet.
+    /// Open the periods that the federation's codebook defines under `calendar`, if they have begun and are not open
+    /// yet.
     #[arg(long, group = "opening")]
     open_due: bool,
     /// Accept a date or a period that contradicts the codebook. Jobs that name the codebook's periods may then leave this
@@ -54,8 +55,9 @@ pub struct PeriodAction {
     /// Also publish this record count for all open periods together, as `dataset declare` does.
     #[arg(long, value_name = "N", requires = "opening")]
     declared_records: Option<u64>,
-    /// Declare that no person's or record's earliest date has changed, as a restore requires. The node then
-    /// completes its list of first periods from the table.
+    /// After restoring a backup, declare that no person's or record's earliest date has changed since the backup. The
+    /// node keeps a list of the period to which each person or record belongs, and then fills in the missing entries
+    /// from the table's dates.
     #[arg(long, conflicts_with_all = ["opening", "date", "date_folder"])]
     accept_dates: bool,
 }

@@ -22,11 +22,13 @@ pub(crate) struct TableLocationArgs {
     /// Number of lines or worksheet rows to skip above the header, or above the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
-    /// Whether the positions of --layout count `characters` or `bytes`, if the lines do not show it.
+    /// Whether the positions of --layout count `characters` or `bytes`. The two differ after a letter such as `ñ`, and
+    /// the command asks for this option if it cannot decide.
     #[arg(long, value_name = "UNIT")]
     positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `ward=Total`. If the table has such rows, the command
-    /// stops and names the value. `none` reads every row as a record.
+    /// The rows to skip because they are not records, such as `ward=Total`. Without this option, the command stops if
+    /// it finds rows that look like totals, notes or repeated headers, and suggests a rule that skips them. `none`
+    /// reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
     /// For a folder, the files that hold its records, such as `{person}/*.pdf`, `*/{label}/*.png` or `*.jsonl`. Add

@@ -22,7 +22,8 @@ use crate::state::storage::DurableStore as _;
 /// Inspect the jobs in progress, or end one at this node.
 #[derive(Debug, Subcommand)]
 pub enum Job {
-    /// Show the jobs in progress, with the purpose of each and the attempts that it has charged to the privacy budget.
+    /// Show the jobs in progress, with the purpose of each and the rounds, including retries, that it has charged to
+    /// the privacy budget.
     Show(ListingArgs),
     /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
@@ -36,8 +37,9 @@ pub enum Job {
         /// If it is omitted, the command ends the one training job, if any, and all queries in progress.
         job: Option<String>,
     },
-    /// Show the aggregator's signed checkpoints that this node has stored, or check a job log against them. A rewritten
-    /// or truncated log contradicts at least one checkpoint.
+    /// Show the job log checkpoints that this node has stored, or check a job log against them. A checkpoint is the
+    /// aggregator's signature on a log's length and last hash. A rewritten or truncated log contradicts at least one
+    /// checkpoint.
     Checkpoints {
         #[command(flatten)]
         dir: DataDirArg,

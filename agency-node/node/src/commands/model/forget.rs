@@ -18,8 +18,8 @@ pub struct Forget {
     dir: DataDirArg,
     #[command(flatten)]
     job: JobArgument,
-    /// Delete the job's signed release instead. The daemon does not collect it again. This also closes the open
-    /// problem of a recalled or missing model.
+    /// Delete the job's signed release instead. The daemon does not collect it again. If the model is recalled or
+    /// missing, `status` and `doctor` also stop reporting that as a problem.
     #[arg(long)]
     release: bool,
     /// Delete the release even if it was promoted and is current, so that commands with NAME@current fail.

@@ -35,22 +35,23 @@ pub enum Model {
     Export(export::Export),
     /// Predict the rows of the job's dataset, or of another table in its layout, through this agency's mapping.
     ///
-    /// The table is read exactly as jobs read it, and this agency's personalised tensors are used if the job has any. Each
-    /// prediction follows the row's person identifier and line or, in a folder, the file's name and label. A row that
-    /// cannot be read gets NaN and a warning.
+    /// The table is read exactly as jobs read it, and this agency's personalised tensors are used if the job has any.
+    /// Each output row starts with the person identifier, if there is one, and the input row's line number or, for a
+    /// folder, with the file's name and label. A row that cannot be read gets NaN and a warning.
     Predict(Box<apply::Predict>),
     /// Compare a job's model with the best model that this agency can train alone, or with other versions.
     ///
-    /// The models are scored on records on which no stage of any of them has trained, or on a separate table. A classifier also
-    /// gets the threshold for `predict --review-below`. The command spends no privacy budget and sends nothing. Its scores have
-    /// no noise, so keep them as confidential as the records.
+    /// The models are scored on records on which neither they nor the earlier models that they build on have trained,
+    /// or on a separate table. A classifier also gets the threshold for `predict --review-below`. The command spends no
+    /// privacy budget and sends nothing. Its scores have no noise, so keep them as confidential as the records.
     Compare(Box<compare::Compare>),
     /// Generate text with a job's language model, and with its base model for comparison.
     Generate(Box<apply::Generate>),
     /// Adapt a job's classifier or language model to this agency's own records, without differential privacy.
     ///
-    /// It spends no privacy budget. A classifier gets a regression on its scores and this agency's own features, also for new
-    /// targets. A language model is trained further. The adapted model is as sensitive as the records.
+    /// It spends no privacy budget. For a classifier, the command fits a regression that corrects the shared model's
+    /// scores with this agency's own features, and that can also learn new targets. A language model is trained
+    /// further. The adapted model is as sensitive as the records.
     Adapt(Box<apply::Adapt>),
     /// Install a pretrained model, named by a job or by its name on the hub: from a folder, the local Hugging Face
     /// cache, or the model hub (set HF_ENDPOINT to use a mirror).
@@ -75,7 +76,7 @@ pub enum Model {
         #[command(flatten)]
         options: trial::Options,
     },
-    /// Accept a release that too few present members have certified, by the hash of its model.
+    /// Accept a released model by its hash, if too few of the agencies that signed it are still in the federation.
     ///
     /// This is needed only if most of the agencies that trained the model have left the federation.
     Trust(trust::Trust),

@@ -18,7 +18,8 @@ pub(crate) enum Policy {
     Check(DataDirArg),
     /// Add a dataset, an operation, a steward or pretrained models to the policy file. Comments and all other rules are preserved.
     Allow(allow::Allow),
-    /// Add the presets' rules on colluders and on the trainers' sandbox to a policy file that lacks them.
+    /// Add two rules of the `setup` presets to a policy file that lacks them. Separate trainer programs must run in a
+    /// sandbox, and a job needs its own approval unless it tolerates collusion by a fifth of the pinned agencies.
     Tighten(DataDirArg),
 }
 

@@ -76,10 +76,10 @@ pub enum Requests {
     /// The daemon accepts a pending job within a second of its approval. The policy still applies and may refuse an
     /// approved job. An invalid approval is not stored.
     ///
-    /// Approving a study authorises every job of the study that stays within the study's limits, including later
-    /// stages of a model and their evaluations. By default
-    /// the approval ends after 30 days or when the data are refreshed; --whole-study covers the whole study.
-    /// Jobs with a custom network are covered only with --own-networks.
+    /// Approving a study authorises every job of the study that stays within the study's limits, including jobs that
+    /// train an earlier job's model further, and their evaluations. By default the approval ends after 30 days or when
+    /// the data are refreshed; --whole-study covers the whole study. Jobs with a custom network are covered only with
+    /// --own-networks.
     ///
     /// Approving a project makes this agency join the project with the dataset that the request names, but does not
     /// authorise any job.

@@ -29,10 +29,12 @@ pub struct Options {
     /// Print a record as the model sees it even if the output is not a terminal. Keep that output out of logs and mail.
     #[arg(long, conflicts_with_all = ["no_texts", "json"])]
     record: bool,
-    /// Do not tokenize the dataset's texts, which takes minutes for a large one. The time is then an upper bound.
+    /// Do not tokenize the dataset's texts, which takes minutes for a large one. The job's estimated running time is
+    /// then an upper bound.
     #[arg(long)]
     pub(super) no_texts: bool,
-    /// With --json, estimate a job's `work.needs` from the dataset's texts. Keep that output at the agency.
+    /// With --json, estimate a job's time and memory (the field `work.needs`) from the dataset's texts instead of its
+    /// declared record count. Keep that output at the agency.
     #[arg(long, conflicts_with = "no_texts")]
     pub(super) read_texts: bool,
 }

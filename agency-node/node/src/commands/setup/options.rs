@@ -52,7 +52,8 @@ pub(super) struct Answers {
     #[arg(long)]
     pub(super) no_codebook: bool,
     /// Accept the proposed mapping from the table's names and values to those of the codebook or the card. A column
-    /// that only its values identify is not mapped, because the card would then depend on the records.
+    /// that matches only by its values, and not by its name, is not mapped, because the public card would then reveal
+    /// something about the records.
     #[arg(long)]
     pub(super) accept_mapping: bool,
     /// The column that identifies a person, if a person can have several rows. The budget then protects persons. If
@@ -74,8 +75,9 @@ pub(super) struct Answers {
     /// version.
     #[arg(long, value_name = "COLUMN")]
     pub(super) order: Option<String>,
-    /// Declare, for the data steward, that the codebook's date of first entry never changes, and open the periods of its
-    /// calendar that have begun. This cannot be undone; see `dataset period`.
+    /// For a codebook that divides the dataset into periods, such as years, by the date on which each record was first
+    /// entered: declare on the data steward's behalf that this date never changes. Each period that has begun is then
+    /// opened for jobs, with its own privacy budget. This cannot be undone; see `dataset period`.
     #[arg(long)]
     pub(super) confirm_date: bool,
     /// Maximum total epsilon that all jobs may ever spend on the dataset; 4 if left out. It can never be raised. A
@@ -141,8 +143,9 @@ pub(super) struct Answers {
     /// draft is written into the data directory.
     #[arg(long, value_name = "CARD.toml")]
     pub(super) card: Option<PathBuf>,
-    /// Write the roster's fingerprint into this folder, wait until all agencies of --roster-agencies have written the
-    /// same, and then pin the roster. Only its own agency may be able to write each file, and never the central team.
+    /// Write the fingerprint of the roster (the list of agencies and their public keys) into this shared folder, wait
+    /// until all agencies of --roster-agencies have written the same, and then pin the roster. Each agency writes one
+    /// file. Make sure that no other agency, and never the central team, can write that file.
     #[arg(long, value_name = "FOLDER")]
     pub(super) roster_folder: Option<PathBuf>,
     /// The names of all agencies that you expect on the roster, separated by commas. Required with --roster-folder.

@@ -34,8 +34,9 @@ pub struct RatesArgs {
     /// A column of survey weights.
     #[arg(long, value_name = "COLUMN")]
     weight: Option<String>,
-    /// The most events that one person can have. At least this many then count in full, which adds noise but spends no
-    /// further budget [default: twice the largest number that stands out from the noise].
+    /// The largest number of events that one person can have. Event counts per person are capped to limit the noise,
+    /// and this option raises the cap to at least N. A higher cap widens the confidence intervals, but spends no
+    /// further budget [default: about twice the largest count per person that can be detected despite the noise].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=4096))]
     max_events: Option<u32>,
 }

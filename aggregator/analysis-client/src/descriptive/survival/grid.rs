@@ -17,8 +17,8 @@ const MAX_DEFAULT_SUMS: usize = 250_000;
 pub(super) struct GridArgs {
     /// The width of each time interval, in the unit of the time column. [default: 1, 2 or 5 times a power of ten,
     /// chosen so that there are at most 40 intervals, the first of which is divided further; with --epsilon none, one
-    /// interval per distinct time if local files or dataset cards list the column's values and there are at most 100, and
-    /// otherwise the smallest width that the size limits allow]
+    /// interval per distinct time if local files or dataset cards list the column's values and there are at most 100,
+    /// and otherwise the smallest width that gives at most 40,000 intervals, or fewer with many groups]
     #[arg(long, value_name = "WIDTH", conflicts_with_all = ["intervals", "breaks"])]
     every: Option<f64>,
     /// The number of equally wide time intervals between 0 and the end of follow-up (--until). More intervals mean more

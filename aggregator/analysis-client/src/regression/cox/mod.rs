@@ -17,8 +17,8 @@ pub(super) struct CoxArgs {
     /// must set `agency_effects = true`.
     #[arg(long, conflicts_with = "agency_effects")]
     pub agency_strata: bool,
-    /// Test whether a Cox model's hazard ratios are constant over time, for each term and for all together. The epsilon
-    /// stays the same, and is spread over more rounds.
+    /// Test whether a Cox model's hazard ratios are constant over time, for each term and for all together. The fit and
+    /// the test share the given --epsilon, so the fit has more noise.
     #[arg(long)]
     pub ph_test: bool,
 }

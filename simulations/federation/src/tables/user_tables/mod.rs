@@ -83,11 +83,13 @@ pub struct TableFormat {
     /// Number of lines or worksheet rows to skip before the header, or before the first record of fixed-width text.
     #[arg(long, value_name = "N")]
     lines_above: Option<usize>,
-    /// Whether the positions of --layout count `characters` or `bytes`, if the lines do not show it.
+    /// Whether the positions of --layout count `characters` or `bytes`. The two differ after a letter such as `ñ`, and
+    /// the command asks for this option if it cannot decide.
     #[arg(long, value_name = "UNIT")]
     positions: Option<Positions>,
-    /// The rows to skip because they are not records, such as `ward=Total`. If a table has such rows, the command
-    /// stops and names the value. `none` reads every row as a record.
+    /// The rows to skip because they are not records, such as `ward=Total`. Without this option, the command stops if
+    /// it finds rows that look like totals, notes or repeated headers, and suggests a rule that skips them. `none`
+    /// reads every row as a record.
     #[arg(long, value_name = "RULE,..")]
     skip_rows: Option<SkipRows>,
     /// For a folder, the files that hold its records, such as `{person}/*.pdf`, `*/{label}/*.png` or `*.jsonl`. Add
@@ -96,8 +98,8 @@ pub struct TableFormat {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pattern: Option<Pattern>,
     /// For a folder of pictures, the size to which each is converted, such as `28x28` for greyscale or `224x224x3` for
-    /// colour [default: the size that the model reads, or else that of the pictures, up to 256 pixels a side
-    /// for your own network and 96 for a regression].
+    /// colour [default: the input size of the model in --base or --network, or else the pictures' median size, limited
+    /// to 256 pixels a side for your own network and to 96 for a regression on the pixels].
     #[arg(long, value_name = "SIZE", value_parser = pictures::parse_shape)]
     #[serde(skip_serializing_if = "Option::is_none")]
     picture: Option<Shape>,

@@ -42,9 +42,9 @@ pub struct CardAction {
     /// Publish this file, replacing the current card.
     #[arg(long, value_name = "CARD.toml")]
     set: Option<PathBuf>,
-    /// Put the columns of the federation's codebook on the card, after proposing a mapping for the names and values that
-    /// the table spells differently. Your contact, terms of use, reading rules, other columns and hidden columns stay as
-    /// they are.
+    /// Put the columns of the federation's codebook on the card, after proposing a mapping for the names and values
+    /// that the table spells differently. Your contact, terms of use, missing-value markers and codes, other columns
+    /// and hidden columns stay as they are.
     #[arg(long, value_name = "CODEBOOK.toml")]
     codebook: Option<PathBuf>,
     /// Print the published card as TOML, so that you can edit it and publish it again with --set.

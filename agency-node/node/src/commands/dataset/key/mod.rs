@@ -49,8 +49,9 @@ pub struct KeyAction {
     /// This cannot be undone.
     #[arg(long, value_name = "OTHER")]
     unrelated_to: Option<String>,
-    /// Do this before the identifiers are assigned anew. It revokes the key, and the node forgets the first periods of the old
-    /// identifiers, so each row must then have its original date.
+    /// Use this before the identifiers are assigned anew. It revokes the key, and deletes the node's list of the period
+    /// to which each identifier belongs (see `dataset period`). Periods then follow from the dates in the table, so
+    /// each row must have its original date.
     #[arg(long, conflicts_with_all = ["confirm", "repeats"])]
     renumbered: bool,
 }

@@ -41,7 +41,8 @@ pub struct Compare {
     others: Vec<PathBuf>,
     #[command(flatten)]
     dataset: DatasetOption,
-    /// The records to score, on which no job may have trained [default: those that no stage has trained on].
+    /// The records to score, on which no job may have trained [default: those on which neither these models nor the
+    /// earlier models that they build on have trained].
     #[arg(long, value_name = "FILE")]
     test: Option<PathBuf>,
     #[command(flatten)]
