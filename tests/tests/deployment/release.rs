@@ -118,7 +118,8 @@ fn assert_extras_train_shared_models(folder: &Path) {
 
     install("demo");
     let output = run("tributary", &["demo", "language", "--rounds", "2"]).ok();
-    assert!(folder.join("tributary-demo-language/adapted/model-card.json").is_file(), "{output}");
+    let card = folder.join("tributary-demo-language/adapted/ups-airlines/model-card.json");
+    assert!(card.is_file(), "{output}");
 }
 
 /// Returns a folder of scripts that start the programs in `bin` with only the loader and libraries of glibc 2.28.
