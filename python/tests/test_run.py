@@ -281,10 +281,10 @@ class Simulations(unittest.TestCase):
         words = ["run", run.folder / "from-python/scenario.toml", "--out", run.folder, "--trainer=reference", "--no-comparisons"]
         printed = subprocess.run([_program.find(), *words], check=True, capture_output=True, text=True).stdout
         summary = printed.partition("\nrounds  ")[0]
-        self.assertTrue("\nprivacy  " in summary and told.getvalue().endswith(summary + "\n"), told.getvalue())
-        result, _, rest = summary.splitlines()[0].removesuffix(".").partition(". ")
+        self.assertTrue("\nprivacy  " in summary and told.getvalue().endswith(f"{summary}\nresults    {run.folder}/report.html\n"), told.getvalue())
+        result, rest = summary.splitlines()[:2]
         report = (run.folder / "report.html").read_text(encoding="utf-8")
-        self.assertIn(f"<h1>{result}.</h1>", report)
+        self.assertIn(f"<h1>{result}</h1>", report)
         self.assertIn(rest, report)
 
     def test_what_to_look_at_again_is_told(self):

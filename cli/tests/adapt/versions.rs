@@ -45,7 +45,7 @@ fn train(folder: &Path, name: &str, (feature, label): (&str, &str)) -> String {
     fs::write(folder.join("job.toml"), job).unwrap();
     let scenario = "job = 'job.toml'\ndata = 'data'\nseed = 1\nprotocol = 'sums'\n";
     fs::write(folder.join("scenario.toml"), scenario).unwrap();
-    call(folder, &format!("run scenario.toml --out {name} --no-comparisons")).unwrap()
+    call(folder, &format!("run scenario.toml --out {name} --no-comparisons --verbose")).unwrap()
 }
 
 #[test]

@@ -52,7 +52,11 @@ fn a_run_reports_its_loss_and_its_summary_and_saves_the_job_that_ran() {
     assert_eq!(summary["agencies"].as_array().unwrap().len(), 4);
     assert_eq!(last(&events, "end")["loss"], summary["test_log_loss"]);
     assert!(!read("job/job.toml").contains("a005"));
-    let lines = last(&events, "summary")["lines"].as_array().unwrap();
+    let [all, lines] =
+        ["lines", "shown"].map(|field| last(&events, "summary")[field].as_array().unwrap());
+    let has_risk =
+        |lines: &[Value]| lines.iter().any(|line| line.as_str().unwrap().starts_with("risk "));
+    assert!(has_risk(all) && !has_risk(lines), "{printed}");
     assert!(lines.len() > 3 && lines.iter().zip(printed.lines()).all(|(a, b)| a == b), "{printed}");
     let is_choice = |event: &Value| event["code"] == "defaults_chosen";
     assert!(events.iter().any(is_choice), "{events:?}");

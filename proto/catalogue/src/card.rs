@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_ledger::canonical_json;
-use tributary_value::calendar::Moment;
 
+use super::checks::{check_required_line, is_iso_date};
 use super::codebook::collect_column_mistakes;
 use super::{CardError, Codebook, ColumnCard, Terms};
 use crate::extension_fields::extension_fields;
@@ -289,18 +289,6 @@ pub fn find_card_form(canonical: &str, hash: &str) -> Option<String> {
     forms.into_iter().find(|form| card_digest(form.as_bytes()).to_string() == hash).map(Into::into)
 }
 
-/// Checks that a text is a non-empty printable line within the length limit.
-pub(crate) fn check_required_line(
-    collected_mistakes: &mut ErrorCollector,
-    field: &str,
-    text: &str,
-    limit: usize,
-) {
-    if collected_mistakes.check(check_line(field, text, limit)) {
-        collected_mistakes.require(!text.trim().is_empty(), field, "is empty");
-    }
-}
-
 /// Inserts placeholders for missing required fields, so that the other mistakes are still reported.
 fn fill_missing_fields(table: &mut toml::Table) {
     for (name, text) in [("title", "-"), ("description", "-")] {
@@ -315,15 +303,6 @@ fn fill_missing_fields(table: &mut toml::Table) {
             section.entry(name).or_insert_with(|| text.into());
         }
     }
-}
-
-/// Whether a text is a valid date in the form `YYYY-MM-DD`.
-pub(crate) fn is_iso_date(text: &str) -> bool {
-    let is_valid_byte = |(index, byte): (usize, u8)| match index {
-        4 | 7 => byte == b'-',
-        _ => byte.is_ascii_digit(),
-    };
-    text.len() == 10 && text.bytes().enumerate().all(is_valid_byte) && Moment::parse(text).is_some()
 }
 
 /// Whether a text is an email address that the catalogue metadata standard DCAT-US accepts.

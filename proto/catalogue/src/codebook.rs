@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_value::matching::fold;
 
-use super::card::check_required_line;
+use super::checks::check_required_line;
 use super::column::MAX_NAME_CHARS;
 use super::{Calendar, CardError, ColumnCard, MAX_COLUMNS};
 use tributary_job::period::DateSource;

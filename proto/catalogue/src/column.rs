@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_value::calendar::Moment;
 use tributary_value::number::format_thousands;
 
-use super::card::{check_required_line, is_iso_date};
+use super::checks::{check_required_line, is_iso_date};
 use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes, pixel_feature};
 use tributary_job::spec::PICTURE;
 use tributary_job::spec::{DatePart, FeatureSpec, ImageShape};

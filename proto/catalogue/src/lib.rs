@@ -7,6 +7,7 @@
 mod calendar;
 mod card;
 mod card_text;
+mod checks;
 mod codebook;
 mod column;
 mod column_access;

@@ -13,7 +13,8 @@ use tributary_ledger::canonical_json;
 use tributary_secagg::Digest;
 
 use super::CardError;
-use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_iso_date};
+use super::card::MAX_DESCRIPTION_CHARS;
+use super::checks::{check_required_line, is_iso_date};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use tributary_job::Operation;
 use tributary_job::extensions::Extensions;

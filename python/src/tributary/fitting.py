@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import numbers
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Iterable, Mapping, Optional, Sequence, Union
 
@@ -10,9 +9,8 @@ from . import _scenario
 from ._draft import Draft
 from ._experiment.arguments import MODES, Method, Population, take
 from ._experiment.strategy import Callback, Strategy, list_callbacks
-from ._given import Given
-from ._models import scores
 from ._models.files import ModelFiles
+from ._models.labels import find_labels, single_classes
 from ._models.verbs import ModelVerbs
 from ._scenario import GIVEN, AnyPath
 from .results import Run
@@ -24,6 +22,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
     from torch import nn
 
+    from ._models.labels import Labels
     from ._models.tables import Table
 
 #: One column's name, or several.
@@ -48,6 +47,8 @@ class Fitted(ModelVerbs):
     _layouts: tuple[tuple[str, ...], ...] = ()
     #: For a custom network, a trained copy of the ``torch.nn.Module``, in evaluation mode.
     module: Optional[nn.Module] = None
+    #: The labels of each target, in the types of the table.
+    _typed_labels: Optional[Labels] = field(default=None, compare=False)
 
     def __repr__(self) -> str:
         return f"<fitted by a simulated federation: {self.run.folder}>"
@@ -267,7 +268,8 @@ def fit(
         # Reading the model keeps copies of the files beside it, which a later run may replace.
         _ = run.model
         return Fitted(run, None, decisions, module=module)
-    return Fitted(run, _classes(run, given), decisions, given.layouts)
+    labels = find_labels(run.model.description, [given])
+    return Fitted(run, single_classes(run.model.description, labels), decisions, given.layouts, _typed_labels=labels)
 
 
 def adapt_network(base: Any, data: Any, *, head: nn.Module, **options: Any) -> Fitted:
@@ -275,18 +277,3 @@ def adapt_network(base: Any, data: Any, *, head: nn.Module, **options: Any) -> F
     # The run's headline recognises this description.
     options["settings"] = {"description": "Adapts a shared network at one agency", **(options.get("settings") or {})}
     return fit(data, model=head, base=base, epsilon=None, **options)
-
-
-def _classes(run: Run, given: Given) -> Optional[NDArray[Any]]:
-    """The labels by the model's own order, as the data frame has them."""
-    import numpy
-
-    texts = scores.labels(run.model.description)
-    if texts is None:
-        return None
-    known = given.known_labels
-    is_numeric = bool(known) and all(isinstance(value, numbers.Real) and not isinstance(value, bool) for value in known.values())
-    if is_numeric and all(text in known or text.isdecimal() for text in texts):
-        # A public list has codes that the frame lacks, and writes 810 as 0810.
-        return numpy.array([known[text] if text in known else int(text) for text in texts])
-    return numpy.array([known.get(text, text) for text in texts])

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from . import _scenario, _settings, _training
-from ._models import scores
 from ._models.files import MODEL_FILE, ModelFiles
+from ._models.labels import find_labels, single_classes
 from ._models.verbs import ModelVerbs
 from ._program import Output
 from ._scenario import GIVEN, AnyPath
@@ -152,23 +152,17 @@ def tune(
     decisions = _training.show_decisions(drafted, verbose)
     is_classifier = output.last("draft")["is_classifier"]
     run = run_draft(folder, {"no_comparisons": not is_classifier, "verbose": bool(verbose), **more}, progress, tune)
-    model = _classifier(run, rows or [], decisions) if is_classifier else Tuned(run)
+    model = _classifier(run, rows, base, decisions) if is_classifier else Tuned(run)
     # Reading the model keeps copies of its files, which a later run may replace.
     _ = model.description
     return model
 
 
-def _classifier(run: Run, rows: Sequence[Mapping[str, Any]], decisions: tuple[dict[str, Any], ...]) -> Fitted:
-    """The trained classifier, or a later stage of any model with fixed inputs. Labels keep their types in ``rows``."""
-    import numpy
-
-    labels = scores.labels(run.model.description)
-    if labels is None:
-        return Fitted(run, None, decisions)
-    column = run.model.description["data"]["label"]["column"]
-    known = {label_text(row[column]): row[column] for row in rows if row.get(column) is not None}
-    classes = numpy.array([known.get(text, text) for text in labels])
-    return Fitted(run, classes, decisions)
+def _classifier(run: Run, rows: Sequence[Mapping[str, Any]] | None, base: AnyPath, decisions: tuple[dict[str, Any], ...]) -> Fitted:
+    """The trained classifier, or a later stage of any model with fixed inputs. Labels have the types of ``rows``, or else of ``base``."""
+    description = run.model.description
+    labels = find_labels(description, [rows] if rows else [], base._labels() if isinstance(base, ModelVerbs) else None)
+    return Fitted(run, single_classes(description, labels), decisions, _typed_labels=labels)
 
 
 def label_text(label: Any) -> str:

@@ -32,6 +32,11 @@ fn strategies_and_callbacks_run_in_the_callers_process() {
 }
 
 #[test]
+fn results_have_the_index_and_the_label_types_of_their_table() {
+    run_python_tests(&["scientific/test_result_frames.py"]);
+}
+
+#[test]
 fn python_runs_simulations_and_sweeps() {
     run_python_tests(&[
         "test_run.py",

@@ -206,7 +206,10 @@ class ModelVerbs:
         from ..tuning import tune
 
         stage = tune(self._to_file(data, temporary_folder(), options), self, **options)
-        return dataclasses.replace(stage, classes_=self.classes_) if isinstance(stage, Fitted) else stage
+        if not isinstance(stage, Fitted):
+            return stage
+        labels = find_labels(stage.description, [self._named(data)], self._labels())
+        return dataclasses.replace(stage, classes_=single_classes(stage.description, labels), _typed_labels=labels)
 
     def adapt(self, data: Any, **options: Any) -> Any:
         """Adapts a classifier or a language model to one agency's records, without noise.

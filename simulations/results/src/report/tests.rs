@@ -413,8 +413,8 @@ fn a_classifier_leads_with_the_gain_and_names_the_agencies_that_lose() {
     for text in [
         "<h1>On the common test table, the shared model's ",
         "significantly better than training alone at 1 of 3 agencies",
-        "accuracy 0.700, against 0.600 alone.</h1>",
-        "It is worse at c, a.",
+        "accuracy is 0.700, against 0.600 if each agency trains alone.</h1>",
+        "significantly worse at c, a.",
         "+0.405 to +0.435",
         "1 of 2 test records have none",
         "&lt;arm&gt;",
