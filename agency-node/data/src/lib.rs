@@ -40,4 +40,4 @@ pub use table::bad_rows::Skipped;
 pub use table::classes::Classes;
 pub use table::date_parts::DatePartsTable;
 pub use table::missing_markers;
-pub use table::targets::split_codes;
+pub use table::targets::{CodeIndex, CodeLabel};

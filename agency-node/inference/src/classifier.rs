@@ -15,6 +15,7 @@ use tributary_training::local::Source;
 use crate::error::InferenceError;
 use crate::host::{Host, card_warning, read_table};
 use crate::learning::{load, load_numbered};
+use crate::source::WithEmptyLists;
 
 /// The model of a file, with what is needed to apply it.
 #[derive(Clone, Copy)]
@@ -24,6 +25,8 @@ pub(crate) struct SharedModel<'a> {
     pub model: &'a ModelDescription,
     pub file: &'a ModelFile,
     pub assets: &'a Assets,
+    /// The targets whose empty cells mean that no code applies.
+    pub empty_lists: &'a [String],
 }
 
 /// An agency's regression on top of a shared model.
@@ -141,10 +144,11 @@ impl SharedModel<'_> {
         spec: &DataSpec,
         warnings: &mut Vec<String>,
     ) -> Result<(Table, RowNumbers), InferenceError> {
-        let Self { host, model, file, assets, .. } = *self;
+        let Self { host, model, file, assets, empty_lists, .. } = *self;
         let wide_spec = own::widen(spec).filter(|_| own::serves_as_alone(spec));
         let ((dataset, numbers), wide, of_cards) =
             read_table(host, path, (&model.model, spec), &file.metadata, |source| {
+                let source = &WithEmptyLists(source, empty_lists);
                 let read = |spec: &DataSpec| load(path, source, spec, assets);
                 let dataset = load_numbered(path, source, spec, assets)?;
                 let wide = wide_spec.as_ref().map(read).transpose()?;

@@ -47,6 +47,11 @@ pub trait Host {
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError>;
 
+    /// Puts a question to the user. Returns the index of the answer, or `None` if there is no user to ask.
+    fn ask(&self, _question: &str, _choices: &[String]) -> Option<usize> {
+        None
+    }
+
     /// Records in the still empty folder of a new model where its assets are, if later commands need that.
     ///
     /// # Errors

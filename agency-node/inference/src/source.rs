@@ -55,6 +55,27 @@ impl Source for Records {
     }
 }
 
+/// A source in which the empty cells of some columns are lists without codes.
+pub(crate) struct WithEmptyLists<'a>(pub &'a dyn Source, pub &'a [String]);
+
+impl Source for WithEmptyLists<'_> {
+    fn open_for(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
+        Ok(self.0.open_for(spec)?.with_empty_lists(self.1))
+    }
+
+    fn explain(&self, error: DataError) -> InferenceError {
+        self.0.explain(error)
+    }
+
+    fn card_rules(&self) -> &CardRules {
+        self.0.card_rules()
+    }
+
+    fn as_records(&self) -> Option<&Records> {
+        self.0.as_records()
+    }
+}
+
 /// Returns the records that a node would read after registering the table at `path` with the text of a mapping and a
 /// card's rules. What is `expected` settles the formats of the columns that a model with this `spec` reads.
 ///

@@ -22,6 +22,18 @@ pub struct Detail {
     pub verbose: bool,
 }
 
+/// The answers to a command's questions about a target that lists codes.
+#[derive(Debug, Clone, Default, Args)]
+pub struct ListOptions {
+    /// How a target's cells list its codes, if the command asks: `flags` for a yes-or-no flag for each code, as in `[0, 1, 1]`;
+    /// `spaces` or another separator, such as `/`; or `codes` for the usual spellings. Repeatable.
+    #[arg(long, value_name = "COLUMN=FORMAT")]
+    pub list_format: Vec<String>,
+    /// A target that lists codes, and whose empty cells mean that no code applies. Otherwise they are missing labels. Repeatable.
+    #[arg(long, value_name = "COLUMN")]
+    pub empty_means_none: Vec<String>,
+}
+
 /// Declares a shared option on a field that has its own help, as in `#[arg(plan_option())]`.
 pub trait SharedOption {
     /// `--plan`, or `--dry-run`: show what the command would do, and do not do it.

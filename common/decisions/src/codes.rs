@@ -1,7 +1,8 @@
 //! A public list of codes with their titles, as `--codes` names it. This module reads no file.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
+use tributary_settings::nearest::nearest;
 use tributary_value::matching::fold;
 
 /// A list of codes for one or several targets. It is empty if the user has named none.
@@ -69,6 +70,17 @@ impl CodeList {
                 "the list of --codes has codes for other targets, such as {first:?}, but none for {targets:?}: correct its \
                  column \"target\", or remove --codes"
             ));
+        }
+        // A list may also serve other jobs, so only a name that resembles a target without codes is a mistake.
+        let is_other = |name: &&str| targets.iter().all(|target| fold(target) != fold(name));
+        let others = BTreeSet::from_iter(self.codes.iter().map(|code| code.target.as_str()));
+        for name in targets.iter().filter(|name| self.of_target(name).is_empty()) {
+            if let Some(similar) = nearest(name, others.iter().copied().filter(is_other)) {
+                return Err(format!(
+                    "the list of --codes has codes for {similar:?}, but none for the target {name:?}: correct its column \
+                     \"target\", or remove those rows"
+                ));
+            }
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ mod decision;
 mod hints;
 mod kind;
 mod left_out;
+mod lists;
 mod options;
 mod summary;
 
@@ -17,5 +18,6 @@ pub use self::decision::{Ask, Decision, Question, Topic, split_words};
 pub use self::hints::{ProposedColumn, TableHints};
 pub use self::kind::Kind;
 pub use self::left_out::{LeftOut, Reason};
+pub use self::lists::{ListAnswers, ListFormat};
 pub use self::options::{EarlierModel, JobOptions, Reading, TuningOptions, find_name};
 pub use self::summary::{Reasoned, shorten, summarise};

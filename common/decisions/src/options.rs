@@ -8,6 +8,7 @@ use tributary_value::matching::fold;
 use crate::codes::CodeList;
 use crate::kind::Kind;
 use crate::left_out::Reason;
+use crate::lists::ListAnswers;
 
 /// The value of `--person` that overrides the person column of the dataset cards.
 const NO_PERSON: &str = "none";
@@ -23,6 +24,10 @@ pub struct JobOptions {
     pub unoffered: Vec<String>,
     /// The targets whose cells list any number of codes.
     pub multilabel: Vec<String>,
+    /// How the cells of such targets are written, where that is in doubt.
+    pub lists: ListAnswers,
+    /// The model family, if the user has named one.
+    pub family: Option<String>,
     /// The public list of the targets' codes and titles.
     pub codes: CodeList,
     /// Columns to read as texts: as hashed words, or with the encoder.
@@ -154,6 +159,14 @@ impl JobOptions {
             columns: self.columns.iter().map(|name| spelled(name)).collect(),
             ..self.clone()
         };
+        for name in &resolved.lists.columns() {
+            let target = find_name(&Vec::from_iter(resolved.targets().map(String::as_str)), name)
+                .map(str::to_owned);
+            let problem = format!(
+                "--list-format and --empty-means-none describe targets, but {name:?} is none: remove it"
+            );
+            resolved.multilabel.push(target.ok_or(problem)?);
+        }
         resolved.check_conflicts()?;
         resolved.check_lists()?;
         resolved.person = self.person_column(names, card_person).map(spelled);
@@ -262,6 +275,12 @@ impl JobOptions {
     #[must_use]
     pub fn needs_mlp(&self) -> bool {
         self.has_tasks() || !self.text.is_empty()
+    }
+
+    /// Whether the other options allow a model that reads lists of codes as inputs.
+    #[must_use]
+    pub fn may_read_code_lists(&self) -> bool {
+        self.duration.is_none() && self.family.as_deref().is_none_or(|family| family == "mlp")
     }
 
     /// Returns the column that identifies the person: the option's, or else `card_person`. `names` are the dataset's

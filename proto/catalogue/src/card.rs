@@ -122,7 +122,8 @@ pub struct RegistrationFacts {
 
 extension_fields!(
     DatasetCard { "key" => key, "key_confirmation" => key_confirmation, "periods" => periods },
-    "characters" => characters in columns
+    "characters" => characters in columns,
+    "codes" => codes in columns
 );
 
 impl DatasetCard {

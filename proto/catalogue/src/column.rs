@@ -9,6 +9,7 @@ use tributary_value::calendar::Moment;
 use tributary_value::number::format_thousands;
 
 use super::card::{check_required_line, is_iso_date};
+use super::codes_column::CodesCard;
 use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes, pixel_feature};
 use tributary_job::spec::PICTURE;
 use tributary_job::spec::{DatePart, FeatureSpec, ImageShape};
@@ -32,7 +33,7 @@ const MAX_UNIT_CHARS: usize = 32;
 /// Maximum number of values that [`ColumnCard::describe_range`] lists.
 const MAX_SHOWN_VALUES: usize = 5;
 
-/// The description of one column. Set at most one of `number`, `date`, `category`, `messages`, `array`, `vector`,
+/// The description of one column. Set at most one of `number`, `date`, `category`, `codes`, `messages`, `array`, `vector`,
 /// `picture` and `hidden`. If none is set, jobs can read the column only as text.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -49,6 +50,10 @@ pub struct ColumnCard {
     /// For a categorical column: `{ values = ["EWR", "JFK", "LGA"] }`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub category: Option<CategoryCard>,
+    /// For a column whose cells list any number of codes, such as diagnoses: `{}`, or with the valid codes, as in
+    /// `{ values = ["R50.9", "R21"] }`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub codes: Option<CodesCard>,
     /// Whether each cell is a list of chat messages, for fine-tuning a language model.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub messages: bool,
@@ -143,6 +148,9 @@ impl ColumnCard {
         if self.messages {
             return "lists of messages".to_owned();
         }
+        if let Some(codes) = &self.codes {
+            return codes.describe();
+        }
         if let Some(array) = &self.array {
             return array.to_string();
         }
@@ -177,7 +185,11 @@ impl ColumnCard {
     /// Whether the card leaves open that the cells are free texts or conversations.
     #[must_use]
     pub fn may_hold_texts(&self) -> bool {
-        self.number.is_none() && self.date.is_none() && self.category.is_none() && !self.is_wide()
+        self.number.is_none()
+            && self.date.is_none()
+            && self.category.is_none()
+            && self.codes.is_none()
+            && !self.is_wide()
     }
 
     /// Whether the column stands for many numbers in each row: an array, a vector, or the pixels of a picture.
@@ -251,6 +263,7 @@ impl ColumnCard {
             self.number.is_some(),
             self.date.is_some(),
             self.category.is_some(),
+            self.codes.is_some(),
             self.messages,
             self.array.is_some(),
             self.vector.is_some(),
@@ -261,7 +274,7 @@ impl ColumnCard {
         mistakes.require(
             has_at_most_one_kind,
             &field(""),
-            "set at most one of number, date, category, messages, array, vector, picture and hidden",
+            "set at most one of number, date, category, codes, messages, array, vector, picture and hidden",
         );
         if let Some(characters) = self.characters {
             mistakes.require(characters > 0, &field(".characters"), "must be at least 1");
@@ -288,6 +301,9 @@ impl ColumnCard {
         if let Some(category) = &self.category {
             category.collect_mistakes(&field(".category"), mistakes);
         }
+        if let Some(codes) = &self.codes {
+            codes.collect_mistakes(&field(".codes"), mistakes);
+        }
         if !self.missing.is_empty() {
             check_values(&field(".missing"), &self.missing, mistakes);
             let is_also_value = self.missing.iter().any(|marker| self.lists(marker));
@@ -306,7 +322,8 @@ impl ColumnCard {
     fn lists(&self, text: &str) -> bool {
         let levels = self.category.iter().flat_map(|card| card.values.iter().chain(&card.codes));
         let coded = self.number.iter().flat_map(|card| card.coded.keys());
-        levels.chain(coded).any(|listed| listed.trim() == text.trim())
+        let codes = self.codes.iter().flat_map(|card| &card.values);
+        levels.chain(coded).chain(codes).any(|listed| listed.trim() == text.trim())
     }
 
     /// Whether a text is one of the column's values, or a number within its bounds.
@@ -400,9 +417,19 @@ impl DateCard {
 
 /// Checks a list of cell values: its length, and that the values are distinct printable lines.
 fn check_values(field: &str, values: &[String], mistakes: &mut ErrorCollector) {
-    let is_valid = (1..=MAX_VALUES).contains(&values.len());
-    mistakes.require(is_valid, field, "must list between 1 and 1000 values");
-    for value in values.iter().take(MAX_VALUES) {
+    check_list(field, values, MAX_VALUES, mistakes);
+}
+
+/// Like [`check_values`], for a list of at most `limit` values.
+pub(crate) fn check_list(
+    field: &str,
+    values: &[String],
+    limit: usize,
+    mistakes: &mut ErrorCollector,
+) {
+    let is_valid = (1..=limit).contains(&values.len());
+    mistakes.require(is_valid, field, &format!("must list between 1 and {limit} values"));
+    for value in values.iter().take(limit) {
         check_required_line(mistakes, field, value, MAX_NAME_CHARS);
     }
     let distinct: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();

@@ -34,7 +34,8 @@ pub struct SharedCodebook {
 
 extension_fields!(
     SharedCodebook { "key" => codebook.key, "first_entry" => codebook.first_entry, "calendar" => codebook.calendar },
-    "characters" => characters in codebook.columns
+    "characters" => characters in codebook.columns,
+    "codes" => codes in codebook.columns
 );
 
 impl Codebook {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use tributary_job::family::Export;
-use tributary_job::spec::{DataSpec, ModelSpec, Words};
+use tributary_job::spec::{DataSpec, ModelSpec, Terms, Words};
 use tributary_render::{Section, Table, Text};
 
 use crate::card::{self, Details};
@@ -75,11 +75,18 @@ pub(crate) fn render(description: &ModelDescription, card: &str, is_merged: bool
 /// Describes the inputs and outputs of a model that reads hashed words or has several targets.
 fn usage(data: &DataSpec) -> Option<Section> {
     let inputs = data.features.iter().filter_map(|feature| {
-        let Words { buckets, max_words, norm } = feature.words()?;
-        Some(format!(
-            "The first {max_words} distinct words of {:?} are hashed into {buckets} inputs, and scaled to the norm {norm}.",
-            feature.name()
-        ))
+        let Words { buckets, max_words, norm, terms } = feature.words()?;
+        let name = feature.name();
+        let read = match terms {
+            Terms::Stems => format!("The first {max_words} distinct words of {name:?}"),
+            Terms::Words => format!(
+                "The stems and whole forms of the words of {name:?}, at most {max_words} in all,"
+            ),
+            Terms::Codes | Terms::CodesWithDots => {
+                format!("Up to {max_words} codes of {name:?} and their prefixes")
+            }
+        };
+        Some(format!("{read} are hashed into {buckets} inputs, and scaled to the norm {norm}."))
     });
     let targets = data.label.targets();
     let outputs = targets.iter().filter(|_| data.label.has_targets()).flat_map(|target| {

@@ -20,7 +20,9 @@ mod tuning;
 
 use std::path::{Path, PathBuf};
 
+use tributary_arguments::ListOptions;
 use tributary_data::source::Format;
+use tributary_decisions::ListAnswers;
 use tributary_drafting::{Ask, Decision, DraftedJob, JobOptions, Task, is_classifier, summarise};
 use tributary_federation::error::{SimulationError, make_folder, write_file};
 use tributary_federation::tables::user_tables::{
@@ -79,6 +81,9 @@ pub fn write(options: &Options, ask: Ask<'_>) -> Result<DraftOutput, SimulationE
     let earlier = stage::open_base(options)?;
     let mut job_options = options.for_job();
     job_options.codes = options.codes.as_deref().map(read_codes).transpose()?.unwrap_or_default();
+    let ListOptions { list_format, empty_means_none } = &options.lists;
+    job_options.lists =
+        ListAnswers::parse(list_format, empty_means_none).map_err(SimulationError::Settings)?;
     // Loading the scenario below reports a base model that is not available.
     job_options.tuning.is_encoder = match options.base.as_deref().map(is_encoder) {
         Some(Err(error @ HubError::Unsupported { .. })) => {
@@ -175,8 +180,18 @@ fn draft(
 ) -> Result<DraftContents, SimulationError> {
     let targets = job.targets().flat_map(|target| target.split(',').chain([target.as_str()]));
     let is_tuning = options.base.is_some() && !is_classifier(job);
-    let numbers = NumberColumns::every().with_lists(targets.filter(|_| !is_tuning));
-    with_source(&with_picture_size(options, job), job, &numbers, |source| {
+    let lists = targets.chain(job.text.iter().map(String::as_str));
+    let numbers = NumberColumns::every().with_lists(lists.filter(|_| !is_tuning));
+    let options = with_picture_size(options, job);
+    let mut answered = job.clone();
+    let contents = with_source(&options, job, &numbers, |mut source| {
+        if options.network.is_none() && !is_tuning {
+            answered.lists = source.survey_lists(ask)?;
+            if answered.lists != job.lists {
+                return Ok(None);
+            }
+        }
+        let source = &source;
         let contents = match (&options.network, &options.base) {
             (Some(model), _) => network::draft(source, model),
             (None, Some(_)) if is_classifier(job) => classifier::draft(source, ask),
@@ -184,8 +199,10 @@ fn draft(
             (None, None) => prediction::draft(source, &source.resolved, ask),
         }?;
         source.check_encoding(&contents.job)?;
-        Ok(contents)
-    })
+        Ok(Some(contents))
+    })?;
+    // The user's answers change how the table is read.
+    contents.map_or_else(|| draft(&options, &answered, ask), Ok)
 }
 
 /// Returns the descriptions of the table's columns as a network reads them, as JSON.
@@ -195,7 +212,7 @@ fn draft(
 pub fn describe(options: &Options) -> Result<String, SimulationError> {
     let job = options.for_job();
     with_source(&with_picture_size(options, &job), &job, &NumberColumns::every(), |source| {
-        Ok(serde_json::json!(network::propose(source, source.names.clone())?.codebook.columns)
+        Ok(serde_json::json!(network::propose(&source, source.names.clone())?.codebook.columns)
             .to_string())
     })
 }
@@ -220,12 +237,12 @@ fn with_source<T>(
     options: &Options,
     job: &JobOptions,
     numbers: &NumberColumns,
-    work: impl FnOnce(&Source<'_>) -> Result<T, SimulationError>,
+    work: impl FnOnce(Source<'_>) -> Result<T, SimulationError>,
 ) -> Result<T, SimulationError> {
     options.tables.check_options()?;
     let read = || {
         let file = options.tables.detect_file_format(&options.table, numbers)?;
-        work(&Source::new(options, job.clone(), &file)?)
+        work(Source::new(options, job.clone(), &file)?)
     };
     read().map_err(with_options)
 }

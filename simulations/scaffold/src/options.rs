@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
-use tributary_arguments::{Detail, SharedOption as _, parse_epsilon};
+use tributary_arguments::{Detail, ListOptions, SharedOption as _, parse_epsilon};
 use tributary_drafting::hours::parse_hours;
 use tributary_drafting::{CodeList, EpsilonTarget, FAMILIES, JobOptions, Kind, TuningOptions};
 use tributary_federation::tables::user_tables::TableFormat;
@@ -36,6 +36,9 @@ pub struct Options {
     /// A target whose cells list any number of codes, as in `0801;0850`, `a|b` or `["a", "b"]`. Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub multilabel: Vec<String>,
+    /// How such targets are written.
+    #[command(flatten)]
+    pub lists: ListOptions,
     /// Train your own network: FILE is what `tributary.export(...).save(FILE)` writes in Python for a module and
     /// its loss. The network names the columns that it reads.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| std::fs::read_to_string(path), conflicts_with_all = [
@@ -160,6 +163,8 @@ impl Options {
             folder.map_or_else(|| base.clone(), |path| path.to_string_lossy().into_owned())
         };
         JobOptions {
+            family: self.family.clone(),
+            lists: Default::default(),
             target: self.target.first().cloned(),
             more_targets: self.target.iter().skip(1).cloned().collect(),
             unoffered: Vec::new(),

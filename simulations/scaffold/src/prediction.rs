@@ -12,6 +12,7 @@ use tributary_profile::counts::Columns;
 use tributary_profile::training::{Request, TrainingProposal, propose_for_prediction};
 
 use crate::source::Source;
+use crate::targets::rules_for_empty_lists;
 use crate::{DraftContents, labels};
 
 /// Drafts the job.
@@ -45,6 +46,7 @@ fn describe_ranges(
             && proposal.hints.left_out.iter().all(|left_out| left_out.column != *name);
         if let Some(card) = proposal.codebook.columns.get(name)
             && card.category.is_none()
+            && card.codes.is_none()
             && (is_label || is_feature)
             && !options.is_text(name)
             && (!options.is_target(name) || options.codes.of_target(name).is_empty())
@@ -77,6 +79,7 @@ pub(super) fn propose(
         is_card_from_records: source.file.card().is_some_and(|card| card.is_from_records),
         strings: &strings,
         code_counts: &source.targets.counts,
+        code_inputs: &source.targets.inputs,
         mapping: source.file.mapping(),
         epsilon: source.options.epsilon.0,
         // The first model family is boosted trees.
@@ -146,6 +149,7 @@ pub(super) fn complete(
         contents.decisions.extend(skipped.decisions);
     }
     proposal.conditions.extend(proposal.common_classes);
+    proposal.rules.extend(rules_for_empty_lists(&source.resolved.lists));
     let rules = with_empty_namesakes(proposal.rules, &source.names);
     contents.tables = contents.tables.with_row_filter(&proposal.conditions).with_rules(rules);
     contents.tables.check().map_err(|problem| {

@@ -2,13 +2,14 @@
 
 use std::collections::HashSet;
 
-use tributary_catalogue::{Codebook, PICTURE, pixel_feature};
+use tributary_catalogue::{Codebook, ColumnCard, PICTURE, pixel_feature};
 use tributary_data::DataError;
 use tributary_data::source::{PERSON, column_key, list_of_field, table_name};
+use tributary_decisions::ListAnswers;
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{
-    Ask, Decision, DraftedJob, JobOptions, JobSettings, LeftOut, Reason, Topic, default_delta,
-    default_family, draft_job, sanitise_name,
+    Ask, Decision, DraftedJob, FAMILIES, JobOptions, JobSettings, LeftOut, Reason, Topic,
+    default_delta, default_family, draft_job, sanitise_name,
 };
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
@@ -38,7 +39,7 @@ pub(super) struct Source<'a> {
     job: JobOptions,
     /// The options, resolved against `names`.
     pub resolved: JobOptions,
-    /// The findings about the targets. A job with one target and neither texts nor codes needs none.
+    /// The findings about the targets and the lists of codes, after [`Self::survey_lists`].
     pub targets: TargetSurvey,
     /// The columns of the file that cannot be read.
     unreadable: Vec<LeftOut>,
@@ -75,7 +76,7 @@ impl<'a> Source<'a> {
         let pixels = later_pixels(&card);
         names.retain(|name| !pixels.contains(&column_key(name)));
         let spellings: Vec<&str> = names.iter().map(String::as_str).collect();
-        let mut job = job.clone().with_targets(job.split_targets(&spellings));
+        let job = job.clone().with_targets(job.split_targets(&spellings));
         let single =
             job.targets().chain([&job.site, &job.duration, &job.exposure].into_iter().flatten());
         let repeated =
@@ -101,20 +102,31 @@ impl<'a> Source<'a> {
             table.column_index(name)?;
         }
         let resolved = job.resolve(&spellings, card.person.as_deref());
-        let mut resolved = resolved.map_err(SimulationError::Settings)?;
-        let mut targets = TargetSurvey::default();
-        if resolved.uses_titles() && resolved.earlier.is_none() {
-            // A card from the records lists whole cells, even if they are lists.
-            let is_public = file.card().is_none_or(|card| !card.is_from_records);
-            let public = if is_public { &card } else { &Codebook::default() };
-            targets = TargetSurvey::read(file, public, &resolved)?;
-            job.multilabel.extend_from_slice(&targets.lists);
-            resolved.multilabel.extend_from_slice(&targets.lists);
-        }
+        let (resolved, targets) =
+            (resolved.map_err(SimulationError::Settings)?, TargetSurvey::default());
         let unreadable = unreadable.iter().map(|name| LeftOut::new(name, Reason::Unreadable));
         let nested = table.nested_fields().iter().map(|name| LeftOut::new(name, Reason::Nested));
         let unreadable = unreadable.chain(nested).collect();
         Ok(Self { options, file, card, names, job, resolved, targets, unreadable })
+    }
+
+    /// Finds the targets and inputs that hold lists of codes, and returns the user's answers about them, including those that the
+    /// options gave.
+    ///
+    /// # Errors
+    /// If the table cannot be read, or the user does not answer a prompt.
+    pub fn survey_lists(&mut self, ask: Ask<'_>) -> Result<ListAnswers, SimulationError> {
+        // A card from the records lists whole cells, even if they are lists.
+        let is_public = self.file.card().is_none_or(|card| !card.is_from_records);
+        let public = if is_public { &self.card } else { &Codebook::default() };
+        let mut survey = TargetSurvey::read(self.file, &self.names, public, &self.resolved)?;
+        let answers =
+            survey.settle(public, &self.resolved, ask).map_err(|problem| self.error(&problem))?;
+        self.job.multilabel.extend_from_slice(&survey.lists);
+        self.resolved.multilabel.extend_from_slice(&survey.lists);
+        survey.find_inputs(&self.resolved);
+        self.targets = survey;
+        Ok(answers)
     }
 
     /// Opens the table with the columns `names`.
@@ -164,7 +176,19 @@ impl<'a> Source<'a> {
 
     /// Returns the model family of a prediction job.
     pub fn family(&self) -> &str {
-        self.options.family.as_deref().unwrap_or_else(|| default_family(&self.resolved))
+        let is_list_input = |(name, card): (&String, &ColumnCard)| {
+            card.codes.is_some()
+                && self.names.contains(name)
+                && self.resolved.exclusion(name).is_none()
+        };
+        let has_lists =
+            !self.targets.inputs.is_empty() || self.card.columns.iter().any(is_list_input);
+        let default = if has_lists && self.resolved.may_read_code_lists() {
+            FAMILIES[1]
+        } else {
+            default_family(&self.resolved)
+        };
+        self.options.family.as_deref().unwrap_or(default)
     }
 
     /// Counts the values of `table`, whose columns are `names`.

@@ -41,9 +41,9 @@ pub(super) fn draft(
         let options = Options { tables: format.clone(), ..options.clone() };
         with_source(&options, &job, &NumberColumns::from_spec(data), |source| {
             if model.tunes_language_model() {
-                tuning::draft(source)
+                tuning::draft(&source)
             } else {
-                draft_with_inputs_of(base, source, &mut *ask)
+                draft_with_inputs_of(base, &source, &mut *ask)
             }
         })
     })

@@ -1,17 +1,24 @@
-//! Reads what a draft needs to know about its targets beforehand: the public list of codes, which targets hold lists, and
+//! Reads what a draft needs to know about its targets beforehand: the public list of codes, which columns hold lists, and
 //! which sites have labels for each.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
-use tributary_catalogue::Codebook;
+use tributary_catalogue::{Codebook, CodesCard};
 use tributary_data::source::{Row, column_key};
-use tributary_drafting::{Code, CodeList, Decision, JobOptions, Topic};
+use tributary_decisions::{Ask, Code, CodeList, Decision, JobOptions, ListAnswers, Reading, Topic};
 use tributary_federation::error::SimulationError;
 use tributary_federation::tables::text_table::TextTable;
 use tributary_federation::tables::user_tables::{NumberColumns, TableFile, TableFormat};
-use tributary_profile::training::{CodeCounts, listed_values};
+use tributary_job::spec::CodeSet;
+use tributary_profile::training::{CodeCounts, TargetFacts, listed_values};
+
+/// Number of rows that show which columns may hold lists. Only those columns are read to the end.
+const PREVIEWED_ROWS: usize = 5000;
+
+/// A column with at most this many combinations of codes stays a category, if that lets the model be boosted trees.
+const MAX_COMBINATIONS_OF_CATEGORY: usize = 50;
 
 /// The findings about the targets of a table.
 #[derive(Debug, Default)]
@@ -20,7 +27,13 @@ pub(super) struct TargetSurvey {
     pub counts: Vec<CodeCounts>,
     /// The targets that hold lists, although no option says so.
     pub lists: Vec<String>,
+    /// The other columns that hold lists of codes, each with its description.
+    pub inputs: Vec<(String, CodesCard)>,
     pub decisions: Vec<Decision>,
+    /// The single codes of the other columns that may hold lists.
+    candidates: Vec<CodeCounts>,
+    /// For each site and target, the numbers of labels and of empty cells. Without a site column, there is one site.
+    sites: BTreeMap<String, Vec<(u64, u64)>>,
 }
 
 /// Reads a public list of codes: a table with the column `code`, and optionally `title` and `target`. Codes are read as
@@ -52,18 +65,48 @@ pub fn read_codes(path: &Path) -> Result<CodeList, SimulationError> {
 }
 
 impl TargetSurvey {
-    /// Reads the targets' columns. The options must be resolved.
+    /// Counts the codes of the targets, and of the other `columns` that may hold lists. The options must be resolved.
     ///
     /// # Errors
     /// If the table cannot be read.
     pub fn read(
         file: &TableFile,
+        columns: &[String],
         card: &Codebook,
         options: &JobOptions,
     ) -> Result<Self, SimulationError> {
-        let mut counts: Vec<CodeCounts> =
-            options.targets().map(|name| CodeCounts::new(name)).collect();
-        let mut names: Vec<&str> = options.targets().map(String::as_str).collect();
+        let is_open = |name: &str| {
+            options.may_read_code_lists()
+                && options.exclusion(name).is_none()
+                && matches!(options.reading(name), Reading::Automatic | Reading::Keep)
+                && card.columns.get(name).is_none_or(|card| !card.has_type())
+        };
+        let previewed = Vec::from_iter(
+            columns
+                .iter()
+                .map(String::as_str)
+                .filter(|name| options.is_target(name) || is_open(name)),
+        );
+        let with_lists = find_possible_lists(file, &previewed)?;
+        let has_lists = |name: &String| {
+            with_lists.contains(&name.as_str())
+                || card.columns.get(name).is_some_and(|card| card.codes.is_some())
+        };
+        let counts_targets = options.uses_titles() || options.targets().any(has_lists);
+        let targets =
+            Vec::from_iter(options.targets().filter(|_| counts_targets).map(String::as_str));
+        let is_candidate = |name: &&str| {
+            !options.is_target(name) && (with_lists.contains(name) || options.is_text(name))
+        };
+        let mut names = Vec::from_iter(
+            targets.iter().copied().chain(previewed.iter().copied().filter(is_candidate)),
+        );
+        let mut counts = Vec::from_iter(
+            names.iter().map(|name| CodeCounts::new(name, options.lists.format(name))),
+        );
+        if names.is_empty() {
+            return Ok(Self::default());
+        }
         let [person, site] = [&options.person, &options.site].map(|role| {
             let name = role.as_deref()?;
             names.iter().position(|own| *own == name).or_else(|| {
@@ -73,41 +116,110 @@ impl TargetSurvey {
         });
         let mut table = TextTable::open_columns(file, &names)?;
         let (hasher, mut rows) = (RandomState::new(), 0);
-        let mut has_labels = BTreeMap::<String, Vec<bool>>::new();
+        let mut sites = BTreeMap::<String, Vec<(u64, u64)>>::new();
         while let Some(row) = table.next()? {
             rows += 1;
             let person = person.map_or(rows, |at| hasher.hash_one(read_text(row, at)));
             let site = site.map(|at| read_text(row, at)).unwrap_or_default();
-            let flags = has_labels.entry(site).or_insert_with(|| vec![false; counts.len()]);
-            for (at, (counts, flag)) in counts.iter_mut().zip(flags).enumerate() {
-                *flag |= counts.add(row, at, person);
+            let tallies = sites.entry(site).or_insert_with(|| vec![(0, 0); targets.len()]);
+            for (at, counts) in counts.iter_mut().enumerate() {
+                let (was_empty, has_label) = (counts.empty_cells(), counts.add(row, at, person));
+                if let Some((labels, empty)) = tallies.get_mut(at) {
+                    *labels += u64::from(has_label);
+                    *empty += counts.empty_cells() - was_empty;
+                }
             }
         }
-        let mut survey = Self { counts, ..Self::default() };
-        survey.find_lists(card, options);
-        if site.is_some() && (options.has_tasks() || !survey.lists.is_empty()) {
-            has_labels.remove("");
-            survey.decisions.extend(describe_suppliers(options.targets(), &has_labels));
-        }
-        Ok(survey)
+        let candidates = counts.split_off(targets.len());
+        Ok(Self { counts, candidates, sites, ..Self::default() })
     }
 
-    fn find_lists(&mut self, card: &Codebook, options: &JobOptions) {
-        for counts in &self.counts {
+    /// Finds the targets that hold lists, and returns the options' answers about them with those that the user gives now.
+    ///
+    /// # Errors
+    /// If the user does not answer a prompt, or an answer does not fit the table.
+    pub fn settle(
+        &mut self,
+        card: &Codebook,
+        options: &JobOptions,
+        ask: Ask<'_>,
+    ) -> Result<ListAnswers, String> {
+        let mut answers = options.lists.clone();
+        for (at, counts) in self.counts.iter().enumerate() {
             let name = &counts.column;
-            let is_open = !options.is_multilabel(name)
-                && options.for_target(name).target_kind() == Ok(None)
+            let is_on_card = card.columns.get(name).is_some_and(|card| card.codes.is_some());
+            let is_list = options.is_multilabel(name) || is_on_card;
+            let is_open = options.for_target(name).target_kind() == Ok(None)
                 && (options.positive.is_none() || options.has_tasks());
-            if is_open && counts.has_lists(&listed_values(name, card, options)) {
-                let text = format!(
-                    "The cells of the target {name:?} are read as lists of codes. A draft at real agencies needs to be told so."
-                );
-                let decision = Decision::new(Topic::Kind, name, text);
-                self.decisions.push(decision.with_option("--multilabel", name));
-                self.lists.push(name.clone());
+            if !is_list && !is_open {
+                continue;
             }
+            let tallies = || self.sites.values().filter_map(|tallies| tallies.get(at));
+            let facts = TargetFacts {
+                is_list,
+                listed: &CodeSet::new(&listed_values(name, card, options)),
+                empty_cells: tallies()
+                    .filter(|(labels, _)| *labels > 0)
+                    .map(|(_, empty)| empty)
+                    .sum(),
+                is_labelled_everywhere: tallies().all(|(labels, _)| *labels > 0),
+            };
+            let reading = counts.settle_target(facts, &mut answers, ask)?;
+            if reading.is_list && !is_list {
+                let text = format!(
+                    "The cells of the target {name:?} are read as lists of codes. At real agencies, its card must say so with `codes`."
+                );
+                self.decisions
+                    .push(Decision::new(Topic::Kind, name, text).with_option("--category", name));
+            }
+            self.lists.extend(reading.is_list.then(|| name.clone()));
+            self.decisions.extend(reading.warning);
+        }
+        if options.site.is_some() && (options.has_tasks() || !self.lists.is_empty()) {
+            let sites = self.sites.iter().filter(|(site, _)| !site.is_empty());
+            let has_labels = sites.map(|(site, tallies)| {
+                (site.clone(), tallies.iter().map(|(labels, _)| *labels > 0).collect())
+            });
+            self.decisions.extend(describe_suppliers(options.targets(), &has_labels.collect()));
+        }
+        Ok(answers)
+    }
+
+    /// Finds the inputs that hold lists of codes. `options` must name all targets that do.
+    pub fn find_inputs(&mut self, options: &JobOptions) {
+        for counts in &self.candidates {
+            let is_named = options.is_text(&counts.column);
+            let suits_trees =
+                !options.needs_mlp() && counts.combinations() <= MAX_COMBINATIONS_OF_CATEGORY;
+            // An encoder reads only the columns of `--text`.
+            let is_read = is_named || (!suits_trees && options.tuning.base.is_none());
+            let card = counts.describe_input(is_named).filter(|_| is_read);
+            self.inputs.extend(card.map(|card| (counts.column.clone(), card)));
         }
     }
+}
+
+/// Returns the mapping rules for the targets whose empty cells mean that no code applies.
+pub(super) fn rules_for_empty_lists(answers: &ListAnswers) -> toml::Table {
+    let rule = |name: &String| (name.clone(), toml::toml! { empty_means_none = true }.into());
+    answers.empty_means_none.iter().map(rule).collect()
+}
+
+/// Returns those of the columns that have a possible list in their first rows.
+fn find_possible_lists<'a>(
+    file: &TableFile,
+    names: &[&'a str],
+) -> Result<Vec<&'a str>, SimulationError> {
+    let (mut table, mut has_list) =
+        (TextTable::open_columns(file, names)?, vec![false; names.len()]);
+    for _ in 0..PREVIEWED_ROWS {
+        let Some(row) = table.next()? else { break };
+        has_list
+            .iter_mut()
+            .enumerate()
+            .for_each(|(at, found)| *found = *found || CodeCounts::may_be_list(row, at));
+    }
+    Ok(names.iter().zip(has_list).filter(|(_, found)| *found).map(|(name, _)| *name).collect())
 }
 
 /// Says which sites have labels for each target. `has_labels` has a flag for each target, by site.

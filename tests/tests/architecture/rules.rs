@@ -194,6 +194,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-inference",
         &[
+            "tributary-arguments",
+            "tributary-decisions",
+            "tributary-profile",
             "tributary-data",
             "tributary-job",
             "tributary-model-files",

@@ -64,8 +64,8 @@ impl Builder {
             FeatureSpec::Block { .. } | FeatureSpec::Vector { .. } => Feature::Plain(f.width()),
             FeatureSpec::Category { values, .. } => Feature::Category(values.len()),
             FeatureSpec::Array { .. } => Feature::Array,
-            &FeatureSpec::Words { buckets, max_words, norm, .. } => {
-                Feature::Words(Words { buckets, max_words, norm })
+            &FeatureSpec::Words { buckets, max_words, norm, terms, .. } => {
+                Feature::Words(Words { buckets, max_words, norm, terms })
             }
         };
         let arrays = spec.features.iter().filter_map(|f| match *f {

@@ -43,7 +43,7 @@ impl Dataset {
             HashedText {
                 buckets: buckets.iter().map(|bucket| *bucket as u32).collect(),
                 values: packed.split_off(..count).unwrap_or_default().to_vec(),
-                is_cut: false,
+                ..HashedText::default()
             }
         };
         self.word_columns().map(unpack).collect()

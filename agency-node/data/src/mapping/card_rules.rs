@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use tributary_catalogue::{Codebook, ColumnCard};
+use tributary_job::spec::ListedCodes;
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, canonical_key, exact_number, fold};
 
+use super::code_lists::ValidCodes;
 use crate::source::{Cell, Number, Row};
 
 /// Texts of more bytes than this match only exactly. A card's texts have at most 256 characters.
@@ -43,6 +45,8 @@ pub(super) struct CellRule {
     code_index: ValueIndex,
     /// Whether the markers of missing values apply to the elements of arrays.
     has_arrays: bool,
+    /// Set if the cells list any number of codes.
+    lists: Option<ValidCodes>,
 }
 
 /// What a cell is read as.
@@ -105,9 +109,9 @@ impl CardRules {
         self.listed.iter().map(|(column, value)| (column.as_str(), value.as_str()))
     }
 
-    /// Whether a column's description changes how any cell is read.
+    /// Whether a column's description changes how any cell is read, apart from marking the invalid codes of a list.
     pub fn changes_cells(column: &ColumnCard) -> bool {
-        CellRule::new(column).is_some()
+        CellRule::new(&ColumnCard { codes: None, ..column.clone() }).is_some()
     }
 
     /// Whether the card changes no cell.
@@ -166,7 +170,7 @@ impl CellRule {
             .chain(codes.iter().enumerate().map(|(index, code)| (code, Reading::Value(index))))
             .chain(coded.map(|(text, number)| (text, Reading::Number(*number))))
             .collect();
-        if changed.is_empty() {
+        if changed.is_empty() && card.codes.is_none() {
             return None;
         }
         let values = card.category.as_ref().map_or(&[][..], |category| &category.values);
@@ -198,6 +202,7 @@ impl CellRule {
             value_index: index(&values),
             code_index: index(codes),
             has_arrays: card.array.is_some(),
+            lists: card.codes.as_ref().map(ValidCodes::new),
             values,
         })
     }
@@ -215,7 +220,9 @@ impl CellRule {
             return row.set_array(at, &shape, &elements);
         }
         match self.find(row, at) {
-            None | Some(Reading::Unchanged) => {}
+            None | Some(Reading::Unchanged) => {
+                self.lists.iter().for_each(|lists| self.check_list(lists, row, at))
+            }
             Some(Reading::Missing) => row.set_cell(at, Cell::Missing),
             Some(Reading::Value(index)) => {
                 row.set_text(at, self.values.get(index).map_or(&[], |value| value.as_bytes()));
@@ -224,6 +231,23 @@ impl CellRule {
                 row.override_number(at, Number::Finite(number));
             }
             Some(Reading::Number(number)) => row.set_real(at, number),
+        }
+    }
+
+    /// Whether the card describes the column as lists of codes.
+    pub(super) fn holds_lists(&self) -> bool {
+        self.lists.is_some()
+    }
+
+    fn check_list(&self, valid: &ValidCodes, row: &mut Row, at: usize) {
+        // A mapping's rule has made a list of a marker such as `not coded`.
+        let list =
+            ListedCodes::parse(row.codes_text(at, &mut Vec::new()), None).unwrap_or_default();
+        match &[list.codes(|_| false), list.unread].concat()[..] {
+            [only] if self.find_text(only.as_bytes()) == Some(Reading::Missing) => {
+                row.set_cell(at, Cell::Missing)
+            }
+            _ => valid.apply(row, at),
         }
     }
 
@@ -245,7 +269,8 @@ impl CellRule {
             let is_plain = is_number || !text.contains(char::is_numeric);
             (reading == Reading::Missing && is_plain).then_some(text)
         };
-        markers.map(|(text, reading)| plain((text, *reading))).collect()
+        let markers: Option<_> = markers.map(|(text, reading)| plain((text, *reading))).collect();
+        markers.filter(|_| !self.holds_lists())
     }
 
     fn find(&self, row: &Row, at: usize) -> Option<Reading> {
@@ -307,6 +332,7 @@ impl CellRule {
             }
             Reading::Number(number) => format!("number {number}"),
         };
-        entries.map(|(text, reading)| (text.into_owned(), meaning(reading))).collect()
+        let lists = self.lists.iter().map(|lists| (String::new(), lists.to_canonical()));
+        entries.map(|(text, reading)| (text.into_owned(), meaning(reading))).chain(lists).collect()
     }
 }

@@ -169,7 +169,7 @@ pub(super) struct Column {
     pub first_year: Option<u16>,
     /// The decimal mark of the source column, `.` or `,`. It has the same meaning as `decimal` under `written`.
     pub decimal: Option<char>,
-    /// A code table from source values to the values that jobs see.
+    /// A code table from source values to the values that jobs see. In a list of codes, it translates each code.
     pub values: Option<BTreeMap<String, String>>,
     /// The value that replaces codes that `values` does not list. If neither this nor `keep_others` is set, such codes
     /// are read as missing values.
@@ -177,6 +177,14 @@ pub(super) struct Column {
     /// Whether codes that `values` does not list are kept unchanged.
     #[serde(default)]
     pub keep_others: bool,
+    /// For lists of codes: the character between the codes, if it is not `;`, `|` or a comma.
+    pub separator: Option<char>,
+    /// For lists of codes that are written as a flag for each code, such as `[0, 1, 1]`: the code of each position.
+    #[serde(default)]
+    pub flags: Vec<String>,
+    /// For lists of codes: whether an empty cell means that no code applies. Otherwise it is a missing label.
+    #[serde(default)]
+    pub empty_means_none: bool,
     /// A named unit conversion, such as `"F -> C"`.
     pub unit: Option<String>,
     /// A factor by which values are multiplied.

@@ -7,6 +7,7 @@
 //! except its column names, and does no file access.
 
 mod card_rules;
+mod code_lists;
 mod declared;
 mod elements;
 mod expression;
@@ -217,7 +218,11 @@ impl Mapping {
 
     /// Like [`Mapping::with_codebook`], for rules that have been extracted already.
     #[must_use]
-    pub fn with_card_rules(self, card_rules: CardRules) -> Self {
+    pub fn with_card_rules(mut self, card_rules: CardRules) -> Self {
+        for (name, rule) in &mut self.columns {
+            rule.is_list_on_card =
+                card_rules.rule(name).is_some_and(|(_, card)| card.holds_lists());
+        }
         Self { card_rules, ..self }
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::code_lists::ListFormat;
 use super::expression::{Expression, Value};
 use super::fields::Column;
 use super::missing::MissingCodes;
@@ -18,6 +19,9 @@ use tributary_value::number::parse_with_decimal_comma;
 pub(super) struct Rule {
     origin: Origin,
     missing: MissingCodes,
+    list_format: ListFormat,
+    /// Whether the dataset's card describes the column as lists of codes.
+    pub(super) is_list_on_card: bool,
     /// The date pattern, and the first year of the 100-year window in which two-digit years are interpreted.
     date: Option<(String, Option<u16>)>,
     codes: Option<CodeTable>,
@@ -136,7 +140,34 @@ impl Rule {
         let missing = MissingCodes::new(fields.missing);
         let (date, decimal) = (fields.date.map(|date| (date, fields.first_year)), fields.decimal);
         let (has_dates, zone) = (false, Zone::default());
-        Ok(Self { origin, missing, date, codes, decimal, linear, has_dates, zone })
+        let (separator, flags, empty_means_none) =
+            (fields.separator, fields.flags, fields.empty_means_none);
+        let list_format = ListFormat { separator, flags, empty_means_none };
+        if list_format != ListFormat::default()
+            && (date.is_some() || decimal.is_some() || linear.is_some())
+        {
+            return Err(
+                "a list of codes cannot have a date pattern, a unit or a decimal mark".into()
+            );
+        }
+        if empty_means_none && matches!(origin, Origin::Expression(_)) {
+            return Err(
+                "`empty_means_none` applies to a column of the file, and not to `expr`".into()
+            );
+        }
+        let is_list_on_card = false;
+        Ok(Self {
+            origin,
+            missing,
+            list_format,
+            is_list_on_card,
+            date,
+            codes,
+            decimal,
+            linear,
+            has_dates,
+            zone,
+        })
     }
 
     /// Columns of the file that the rule reads.
@@ -175,7 +206,39 @@ impl Rule {
             Origin::Expression(expression) => expression.is_column(),
         };
         let changes_values = self.codes.is_some() || self.linear.is_some() || self.date.is_some();
-        !copies_one_column || changes_values || self.has_decimal_comma()
+        !copies_one_column || changes_values || self.changes_lists() || self.has_decimal_comma()
+    }
+
+    /// Returns whether the rule applies to each code of a list.
+    pub(super) fn changes_lists(&self) -> bool {
+        self.list_format != ListFormat::default() || (self.is_list_on_card && self.codes.is_some())
+    }
+
+    /// Returns whether the empty cells of the rule's input columns are lists without codes.
+    pub(super) fn reads_empty_lists(&self) -> bool {
+        self.list_format.empty_means_none
+    }
+
+    /// Writes a list of codes, each of which is translated by the code table, to position `at` of `out`.
+    fn translate_list(
+        &self,
+        cell: &[u8],
+        out: &mut Row,
+        at: usize,
+        mut on_unlisted: impl FnMut(&str),
+    ) {
+        if self.missing.matches_text(cell) {
+            return;
+        }
+        let is_one_code =
+            |text: &str| self.codes.as_ref().is_some_and(|codes| codes.values.contains_key(text));
+        let translate = |code: &str| match &self.codes {
+            Some(codes) => codes.translate(code, &mut on_unlisted).map(str::to_owned),
+            None => Some(code.to_owned()),
+        };
+        if let Some(list) = self.list_format.translate(cell, is_one_code, translate) {
+            out.set_text(at, list.as_bytes());
+        }
     }
 
     /// Returns whether the rule leaves non-missing cells unchanged.
@@ -203,6 +266,7 @@ impl Rule {
     pub(super) fn drops_unlisted_codes(&self) -> bool {
         let codes = self.codes.as_ref();
         codes.is_some_and(|codes| matches!(codes.unlisted, UnlistedCodePolicy::Missing))
+            && !self.changes_lists()
     }
 
     /// Applies the rule to the cells of `row` at `positions`, which hold the rule's input columns, and writes the
@@ -213,10 +277,16 @@ impl Rule {
         row: &Row,
         positions: &[usize],
         out: (&mut Row, usize),
-        on_unlisted: impl FnOnce(&str),
+        on_unlisted: impl FnMut(&str),
     ) {
         let (out, at) = out;
         match &self.origin {
+            Origin::Column(_) if self.changes_lists() => {
+                let mut scratch = Vec::new();
+                let cell =
+                    positions.first().map(|position| row.codes_text(*position, &mut scratch));
+                self.translate_list(cell.unwrap_or_default(), out, at, on_unlisted);
+            }
             Origin::Column(_) => {
                 let cell = positions.first().map_or(Cell::Missing, |position| row.cell(*position));
                 let number_override = positions.first().and_then(|position| {
@@ -272,6 +342,8 @@ impl Rule {
             |codes: &CodeTable| codes.values.keys().all(|code| code.parse::<f64>().is_ok());
         let is_idle = self.only_renames() && self.missing.is_empty();
         !is_idle
+            && !self.changes_lists()
+            && !self.is_list_on_card
             && self.date.is_none()
             && !self.has_decimal_comma()
             && self.codes.iter().all(has_numeric_codes)
@@ -294,7 +366,10 @@ impl Rule {
 
     /// Applies the missing-value codes, date pattern, code table and numeric conversions to a cell, and writes the
     /// result to position `at` of `out`.
-    fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, on_unlisted: impl FnOnce(&str)) {
+    fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, on_unlisted: impl FnMut(&str)) {
+        if self.changes_lists() {
+            return self.translate_list(cell.text(&mut Vec::new()), out, at, on_unlisted);
+        }
         let has_no_text_rules =
             self.missing.is_empty() && self.codes.is_none() && self.date.is_none();
         if has_no_text_rules && self.linear.is_none() && !self.has_decimal_comma() {

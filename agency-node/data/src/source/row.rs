@@ -190,6 +190,16 @@ impl Row {
         }
     }
 
+    /// Returns the text of a cell that may list codes: a list or an array as JSON, and otherwise the cell's own text.
+    pub fn codes_text<'a>(&'a self, at: usize, scratch: &'a mut Vec<u8>) -> &'a [u8] {
+        if let Some(list) = self.list(at) {
+            return list;
+        }
+        let Some(array) = self.list_text(at) else { return self.cell(at).text(scratch) };
+        *scratch = array.into_owned();
+        scratch
+    }
+
     /// Returns a cell's untrimmed text, which is empty if the cell is not a text.
     pub fn untrimmed_text(&self, at: usize) -> &[u8] {
         match self.cells.get(at) {

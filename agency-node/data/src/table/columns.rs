@@ -369,16 +369,18 @@ impl<'a> Columns<'a> {
             out.categories.push(index);
         }
         out.words.clear();
+        out.lacks_text = self.words.iter().any(|(.., words)| !words.terms.are_codes());
         for (at, feature, words) in &self.words {
-            let hashed = words.encode(&read_text(row, *at, &mut scratch));
-            if hashed.is_cut {
-                out.changes.push(RowOutcome::changed(Change::Cut, RowCause::Feature(*feature)));
+            let (hashed, is_missing) = words.encode_cell(row.codes_text(*at, &mut scratch));
+            let changes =
+                [(hashed.is_cut, Change::Cut), (hashed.is_unreadable, Change::Unparsable)];
+            for (_, change) in changes.into_iter().filter(|(applies, _)| *applies) {
+                out.changes.push(RowOutcome::changed(change, RowCause::Feature(*feature)));
             }
-            out.missing.extend(hashed.buckets.is_empty().then_some(*feature));
+            out.missing.extend(is_missing.then_some(*feature));
+            out.lacks_text &= hashed.buckets.is_empty();
             out.words.push(hashed);
         }
-        out.lacks_text =
-            !out.words.is_empty() && out.words.iter().all(|text| text.buckets.is_empty());
         self.fill_text(row, out);
         self.targets.fill(row, out);
         out.unclamped_label = numeric_label.and_then(|label| label.unclamped);

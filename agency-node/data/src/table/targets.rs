@@ -3,8 +3,8 @@
 //! Each label depends on one cell. Whether a column is absent depends only on the header.
 
 use tributary_job::account::Change;
-use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TargetSpec};
-use tributary_value::matching::{ValueIndex, is_missing};
+use tributary_job::spec::{CodeSet, DataSpec, ListedCodes, RowCause, RowOutcome, TargetSpec};
+use tributary_value::matching::ValueIndex;
 
 use crate::error::DataError;
 use crate::source::names::{Names, push_column};
@@ -28,45 +28,83 @@ enum Values {
 }
 
 /// The codes of a target whose cells list any number of them.
-struct CodeIndex {
-    target: TargetSpec,
-    codes: ValueIndex,
+pub struct CodeIndex {
+    count: usize,
+    separator: Option<char>,
+    has_flags: bool,
+    codes: CodeSet,
     titles: ValueIndex,
-    /// Whether commas separate codes too: the target names no separator, and no code contains a comma.
-    splits_at_commas: bool,
+    /// Whether a code contains a comma, so that commas separate no codes.
+    has_commas: bool,
+}
+
+/// What a cell says about a target's codes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CodeLabel {
+    /// The cell is empty, or marks a missing value.
+    Missing,
+    /// The cell is damaged, or has a code that the dataset's card or mapping does not know. It is a missing label too.
+    Unreadable,
+    /// The codes of the cell. All other codes of the target do not apply.
+    Listed {
+        /// The indices of the target's codes that apply.
+        learned: Vec<u32>,
+        /// The cell's other codes.
+        others: Vec<String>,
+    },
 }
 
 impl CodeIndex {
-    fn new(target: &TargetSpec) -> Self {
-        let has_comma = target.codes.iter().any(|code| code.contains(','));
+    /// Indexes a target's codes and titles.
+    #[must_use]
+    pub fn new(target: &TargetSpec) -> Self {
         Self {
-            target: target.clone(),
-            codes: ValueIndex::new((0..).zip(target.codes.iter().map(String::as_str))),
+            count: target.codes.len(),
+            separator: target.separator.as_ref().and_then(|text| text.chars().next()),
+            has_flags: target.flags,
+            codes: CodeSet::new(&target.codes),
             titles: index_titles(&target.titles),
-            splits_at_commas: target.separator.is_none() && !has_comma,
+            has_commas: target.codes.iter().any(|code| code.contains(',')),
         }
+    }
+
+    /// Reads the cell `at` of a row.
+    #[must_use]
+    pub fn read(&self, row: &Row, at: usize) -> CodeLabel {
+        let mut scratch = Vec::new();
+        let cell = row.codes_text(at, &mut scratch);
+        let Some(list) = ListedCodes::parse(cell, self.separator) else {
+            return CodeLabel::Missing;
+        };
+        if let Some(flags) = self.has_flags.then(|| list.flags()).flatten() {
+            let learned =
+                (0..).zip(&flags).filter(|(_, is_set)| **is_set).map(|(at, _)| at).collect();
+            let is_complete = flags.len() == self.count;
+            return if is_complete {
+                CodeLabel::Listed { learned, others: Vec::new() }
+            } else {
+                CodeLabel::Unreadable
+            };
+        }
+        // A card turns a cell with one code into its title, which may contain a separator or brackets.
+        if let Some(code) = self.find(cell).filter(|_| !cell.eq_ignore_ascii_case(b"none")) {
+            return CodeLabel::Listed { learned: vec![code], others: Vec::new() };
+        }
+        if !list.unread.is_empty() {
+            return CodeLabel::Unreadable;
+        }
+        let (mut learned, mut others) = (Vec::new(), Vec::new());
+        for code in list.codes(|text| self.has_commas || self.find(text.as_bytes()).is_some()) {
+            match self.find(code.as_bytes()) {
+                Some(index) => learned.push(index),
+                None => others.push(code),
+            }
+        }
+        CodeLabel::Listed { learned, others }
     }
 
     fn find(&self, text: &[u8]) -> Option<u32> {
-        self.codes.find(text).or_else(|| self.titles.find(text))
-    }
-
-    /// Returns the index of each code in a cell, which is `None` for an unlisted one. A missing label has no list.
-    fn read(&self, cell: &[u8]) -> Option<Vec<Option<u32>>> {
-        // A card turns a cell with one code into its title, which may contain a separator.
-        if let Some(code) = self.titles.find(cell).filter(|_| self.codes.find(cell).is_none()) {
-            return Some(vec![Some(code)]);
-        }
-        let mut found = Vec::new();
-        for part in split_codes(&self.target, cell)? {
-            match self.find(part.as_bytes()) {
-                None if self.splits_at_commas => {
-                    found.extend(part.split(',').map(|code| self.find(code.trim().as_bytes())));
-                }
-                code => found.push(code),
-            }
-        }
-        Some(found)
+        self.codes.find(&String::from_utf8_lossy(text)).or_else(|| self.titles.find(text))
     }
 }
 
@@ -93,22 +131,27 @@ impl TargetColumns {
         let mut scratch = Vec::new();
         out.task_labels.clear();
         for (index, (at, values)) in (0..).zip(&self.targets) {
-            let text = row.list(*at).unwrap_or_else(|| row.cell(*at).text(&mut scratch));
             let is_unlisted = match values {
                 Values::Classes(classes) => {
+                    let text = row.list(*at).unwrap_or_else(|| row.cell(*at).text(&mut scratch));
                     let class = classes.find(text);
                     out.task_labels.push(class);
                     class.is_none() && classes.is_unlisted(text)
                 }
                 Values::Codes(codes) => {
-                    let (listed, start) = (codes.read(text), out.task_labels.len());
-                    let end = start + codes.target.codes.len();
-                    out.task_labels.resize(end, listed.as_ref().map(|_| 0));
-                    let listed = listed.unwrap_or_default();
-                    for code in listed.iter().flatten() {
-                        out.task_labels[start + *code as usize] = Some(1);
+                    let (label, start) = (codes.read(row, *at), out.task_labels.len());
+                    let is_known = matches!(label, CodeLabel::Listed { .. });
+                    out.task_labels.resize(start + codes.count, is_known.then_some(0));
+                    match label {
+                        CodeLabel::Missing => false,
+                        CodeLabel::Unreadable => true,
+                        CodeLabel::Listed { learned, others } => {
+                            learned
+                                .iter()
+                                .for_each(|code| out.task_labels[start + *code as usize] = Some(1));
+                            learned.is_empty() && !others.is_empty()
+                        }
                     }
-                    !listed.is_empty() && listed.iter().all(Option::is_none)
                 }
             };
             if is_unlisted {
@@ -116,49 +159,6 @@ impl TargetColumns {
             }
         }
     }
-}
-
-/// Returns the codes that a cell lists, or `None` if its label is missing. The cell is a list as JSON or Python writes it, or
-/// codes between the target's separators.
-#[must_use]
-pub fn split_codes(target: &TargetSpec, cell: &[u8]) -> Option<Vec<String>> {
-    if cell.is_empty() || (is_missing(cell) && !cell.eq_ignore_ascii_case(b"none")) {
-        return None;
-    }
-    if is_missing(cell) {
-        return Some(Vec::new());
-    }
-    let text = String::from_utf8_lossy(cell);
-    let parts: Vec<String> = match text.strip_prefix('[').and_then(|text| text.strip_suffix(']')) {
-        Some(list) => split_quoted(list, target),
-        None => text.split(|character| target.is_separator(character)).map(str::to_owned).collect(),
-    };
-    let codes = parts.iter().map(|code| code.trim()).filter(|code| !code.is_empty());
-    Some(codes.map(str::to_owned).collect())
-}
-
-/// Splits the inside of a list in brackets. NumPy separates its quoted elements only by spaces.
-fn split_quoted(list: &str, target: &TargetSpec) -> Vec<String> {
-    if let Ok(texts) = serde_json::from_str(&format!("[{list}]")) {
-        return texts;
-    }
-    let (mut parts, mut part, mut quote) = (Vec::new(), String::new(), None);
-    for character in list.chars() {
-        let ends_part = match quote {
-            Some(quote) => character == quote,
-            None => character == ',' || target.is_separator(character),
-        };
-        if ends_part {
-            quote = None;
-            parts.push(std::mem::take(&mut part));
-        } else if quote.is_none() && matches!(character, '\'' | '"') && part.trim().is_empty() {
-            quote = Some(character);
-        } else {
-            part.push(character);
-        }
-    }
-    parts.push(part);
-    parts
 }
 
 /// A table in which the [optional columns](DataSpec::optional_columns) that it lacks have missing cells. So have the
@@ -336,13 +336,10 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_read_as_programs_write_them() {
-        let target = &spec().label.targets()[2].clone();
-        for cell in ["01;p, q", r#"["01", "p, q"]"#, "['01', 'p, q']", "['01' 'p, q']"] {
-            assert_eq!(split_codes(target, cell.as_bytes()).unwrap(), ["01", "p, q"], "{cell}");
-        }
-        assert_eq!(split_codes(target, b"[1, 2]").unwrap(), ["1", "2"]);
-        assert_eq!(split_codes(target, b"[]"), Some(Vec::new()));
-        assert_eq!([b"NA", &b"null"[..]].map(|cell| split_codes(target, cell)), [None, None]);
+    fn a_damaged_list_is_a_missing_label_and_no_empty_one() {
+        let table = "text,c\nu,\"{01,7}\"\nu,{7}\nu,\"{01,\"\n";
+        let data = Dataset::read_csv(table.as_bytes(), &spec()).unwrap();
+        let of_first_code = Vec::from_iter(labels(&data).iter().map(|row| row[2]));
+        assert_eq!(of_first_code, [Some(1), Some(0), None]);
     }
 }

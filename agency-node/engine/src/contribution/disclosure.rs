@@ -172,7 +172,13 @@ mod tests {
             (text.contains("numeric columns"), text.contains("hashed words"))
         };
         assert_eq!(describe(&spec), (true, false));
-        let words = FeatureSpec::Words { column: "t".into(), buckets: 16, max_words: 4, norm: 4.0 };
+        let words = FeatureSpec::Words {
+            column: "t".into(),
+            buckets: 16,
+            max_words: 4,
+            norm: 4.0,
+            terms: Default::default(),
+        };
         spec.data.features.push(words.clone());
         assert_eq!(describe(&spec), (true, true));
         spec.data.features = vec![words];

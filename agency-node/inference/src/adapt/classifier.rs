@@ -13,7 +13,7 @@ use tributary_training::alone::own::{
 use tributary_training::scoring::tasks::count_labels;
 
 use super::request::Request;
-use super::targets::find_own_spec;
+use super::targets::{OwnTargets, find_own_targets};
 use crate::classifier::{Adapted, SharedModel, Table, label_warnings, regression_spec};
 use crate::compare::models::{Part, score_adapted, score_alone, score_shared};
 use crate::compare::rows::find_copied;
@@ -34,8 +34,10 @@ pub(super) fn run(
     let SharedModel { host, model, file, assets, .. } = shared;
     on_status("reading the records");
     let learned: Vec<&Path> = [path].into_iter().chain(options.validation.as_deref()).collect();
-    let mut data = find_own_spec(shared, &options.target, &learned)?;
-    let (spec, mut warnings) = (local_spec(&data).for_scoring(), Vec::new());
+    let OwnTargets { mut data, empty_lists, mut warnings } =
+        find_own_targets(shared, options, &learned)?;
+    let shared = SharedModel { empty_lists: &empty_lists, ..shared };
+    let spec = local_spec(&data).for_scoring();
     let own = shared.read(path, &spec, &mut warnings)?;
     let mut read = |path: &Option<_>| {
         let path: Option<&Path> = path.as_ref().map(std::path::PathBuf::as_path);

@@ -8,6 +8,7 @@ mod request;
 mod scores;
 mod split;
 mod strength;
+mod target_cells;
 mod targets;
 mod texts;
 
@@ -80,7 +81,14 @@ pub fn run(
             "is no language model, and a regression adapts it: omit --learning-rate and --passes",
         );
     }
-    let shared = SharedModel { host, path, model, file, assets: &host.find_assets(model)? };
+    let shared = SharedModel {
+        host,
+        path,
+        model,
+        file,
+        assets: &host.find_assets(model)?,
+        empty_lists: &[],
+    };
     Ok(if model.data.is_language_model() {
         Card::Language(Box::new(adapt_language_model(
             shared,
@@ -95,7 +103,7 @@ pub fn run(
 
 /// As [`run`]. Without `options.test`, the model is scored on the texts that are `held_out`, if a node knows them.
 fn adapt_language_model(
-    SharedModel { host, path, model, file: shared, assets }: SharedModel<'_>,
+    SharedModel { host, path, model, file: shared, assets, .. }: SharedModel<'_>,
     (table, held_out): (&Path, Option<&HeldOut<'_>>),
     options: &Request,
     on_status: &dyn Fn(&str),

@@ -26,6 +26,15 @@ pub struct Request {
     /// labels. Repeat the option for several.
     #[arg(long, value_name = "COLUMN[=VALUE]")]
     pub target: Vec<String>,
+    /// A further target whose cells list any number of codes, if the command does not find that by itself. Repeatable.
+    #[arg(long, value_name = "COLUMN")]
+    pub multilabel: Vec<String>,
+    /// A further target whose values are classes, even if they look like numbers or lists. Repeatable.
+    #[arg(long, value_name = "COLUMN")]
+    pub category: Vec<String>,
+    /// How the targets that list codes are written.
+    #[command(flatten)]
+    pub lists: tributary_arguments::ListOptions,
     /// The weight of a classifier's shared scores, or of a language model's shared adapters, from 0 to 1 [default: the best
     /// on the validation records].
     #[arg(long, value_name = "FACTOR", value_parser = parse_share)]

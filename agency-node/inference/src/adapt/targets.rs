@@ -1,76 +1,79 @@
 //! Finds an agency's own label: the shared model's targets with the agency's further classes, and the targets that the user adds.
+//!
+//! `tributary-profile` decides what kind of target a column is, as it does for a draft.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use tributary_data::missing_markers::is_real_value;
-use tributary_data::source::{Row, Table as _, column_key};
-use tributary_data::{Classes, split_codes};
-use tributary_job::spec::{DEFAULT_SEPARATORS, DataSpec, LabelSpec, TargetSpec};
-use tributary_value::matching::{ValueIndex, canonical_key, is_missing, parse_bool};
+use tributary_data::Classes;
+use tributary_data::source::column_key;
+use tributary_decisions::{Ask, Decision, ListAnswers, ListFormat, Question};
+use tributary_job::spec::{CodeSet, DataSpec, LabelSpec, TargetSpec};
+use tributary_profile::training::{TargetFacts, infer_classes};
+use tributary_value::matching::{ValueIndex, parse_bool};
 
+use super::request::Request;
+use super::target_cells::{TargetCells, count_targets};
 use crate::classifier::SharedModel;
 use crate::error::InferenceError;
-use crate::host::read_table;
 use crate::learning::input_spec;
-use crate::source::Source;
 
-/// The distinct cells of a column, or `None` if no table has that column.
-type Cells = Option<BTreeSet<String>>;
+/// What an agency's model learns.
+pub(super) struct OwnTargets {
+    /// The shared model's inputs with the agency's label.
+    pub data: DataSpec,
+    /// The targets whose empty cells mean that no code applies.
+    pub empty_lists: Vec<String>,
+    pub warnings: Vec<String>,
+}
 
-/// Returns the shared model's inputs with the agency's label. `requested` has the values of `--target`, and the classes are
-/// those of the `tables`.
-pub(super) fn find_own_spec(
+/// Finds the targets that the `request` names or the shared model has, with the classes of the `tables`.
+pub(super) fn find_own_targets(
     shared: SharedModel<'_>,
-    requested: &[String],
+    request: &Request,
     tables: &[&Path],
-) -> Result<DataSpec, InferenceError> {
-    let SharedModel { host, model, file, .. } = shared;
+) -> Result<OwnTargets, InferenceError> {
+    let SharedModel { host, model, .. } = shared;
     let mut targets = model.data.label.targets().into_owned();
     let known = targets.len();
-    requested.iter().try_for_each(|request| add_target(&mut targets, known, request))?;
+    request.target.iter().try_for_each(|text| add_target(&mut targets, known, text))?;
     if targets.is_empty() {
         let problem = "predicts no classes. To use its outputs for a column of classes, name that column with --target";
         return Err(InferenceError::file(shared.path, problem));
     }
+    let mut answers = read_answers(request, &targets)?;
     // A new target's kind is not known yet, and any valid one lets the table be opened.
-    let as_binary = |target: &TargetSpec| TargetSpec {
-        positive: Some("1".to_owned()),
-        column: target.column.clone(),
-        ..TargetSpec::default()
-    };
+    let as_binary = |target: &TargetSpec| TargetSpec::of_unknown_kind(&target.column);
     let provisional =
         targets[..known].iter().cloned().chain(targets[known..].iter().map(as_binary));
     let spec = DataSpec { label: LabelSpec::several(provisional.collect()), ..input_spec(model) };
-    let is_open = |target: &TargetSpec| {
-        model.data.is_unoffered(&target.column)
-            && *target == TargetSpec::of_unknown_kind(&target.column)
+    let ask: Ask<'_> = &mut |question: &Question| host.ask(&question.text, &question.choices);
+    let (own, warnings) = loop {
+        let (asked, mut own, mut warnings) = (answers.formats.len(), targets.clone(), Vec::new());
+        let counted = count_targets(shared, &spec, tables, &answers, &request.category)?;
+        for (at, (target, cells)) in own.iter_mut().zip(counted).enumerate() {
+            let is_open = model.data.is_unoffered(&target.column)
+                && *target == TargetSpec::of_unknown_kind(&target.column);
+            let found = match cells.filter(TargetCells::has_labels) {
+                Some(cells) => {
+                    if is_open {
+                        (target.positive, target.negative) = (None, None);
+                    }
+                    complete_target(target, cells, (request, &mut answers), ask)
+                }
+                None if at < known => Ok(Vec::new()),
+                None => Err(format!(
+                    "--target: the column {:?} is absent or empty: name a column that has labels",
+                    target.column
+                )),
+            };
+            warnings.extend(found.map_err(InferenceError::Settings)?.iter().map(describe));
+        }
+        // A newly named format changes the codes, so they are counted again.
+        if answers.formats.len() == asked {
+            break (own, warnings);
+        }
     };
-    let is_read =
-        |at: &usize| *at >= known || !targets[*at].classes.is_empty() || is_open(&targets[*at]);
-    let read: Vec<usize> = (0..targets.len()).filter(is_read).collect();
-    let columns: Vec<String> = read.iter().map(|at| targets[*at].column.clone()).collect();
-    let mut cells: Vec<Cells> = vec![None; read.len()];
-    for path in tables.iter().filter(|_| !read.is_empty()) {
-        let found = read_table(host, path, (&model.model, &spec), &file.metadata, |source| {
-            read_cells(source, &spec, &columns)
-        })?;
-        for (all, found) in cells.iter_mut().zip(found) {
-            found.into_iter().for_each(|found| all.get_or_insert_default().extend(found));
-        }
-    }
-    for (at, cells) in read.into_iter().zip(cells) {
-        let cells: Vec<String> = cells.into_iter().flatten().collect();
-        let target = &mut targets[at];
-        if at >= known {
-            complete_target(target, &cells)?;
-        } else if !is_open(target) {
-            add_classes(target, &cells);
-        } else if cells.iter().any(|cell| !is_missing(cell.as_bytes())) {
-            (target.positive, target.negative) = (None, None);
-            complete_target(target, &cells)?;
-        }
-    }
+    let targets = own;
     let single =
         targets[0].to_label().filter(|_| model.data.class_count().is_some() && targets.len() == 1);
     let label = match single {
@@ -83,7 +86,36 @@ pub(super) fn find_own_spec(
             "your targets and their classes do not make a valid model: {error}"
         ))
     })?;
-    Ok(data)
+    Ok(OwnTargets { data, empty_lists: answers.empty_means_none, warnings })
+}
+
+/// Parses the options about lists, and spells their columns as the targets do. A target of the model keeps its own format.
+fn read_answers(request: &Request, targets: &[TargetSpec]) -> Result<ListAnswers, InferenceError> {
+    let given = ListAnswers::parse(&request.lists.list_format, &request.lists.empty_means_none)
+        .map_err(InferenceError::Settings)?;
+    let is_target = |name: &&String| {
+        targets.iter().any(|target| column_key(&target.column) == column_key(name))
+    };
+    if let Some(name) = given
+        .columns()
+        .iter()
+        .chain(&request.multilabel)
+        .chain(&request.category)
+        .find(|name| !is_target(name))
+    {
+        return Err(InferenceError::Settings(format!(
+            "an option describes {name:?}, which is no target: add it with --target"
+        )));
+    }
+    let mut answers = ListAnswers::default();
+    for TargetSpec { column, separator, flags, .. } in targets {
+        let separator =
+            separator.as_ref().and_then(|text| text.chars().next()).map(ListFormat::Separator);
+        let format = given.format(column).or(flags.then_some(ListFormat::Flags)).or(separator);
+        answers.formats.extend(format.map(|format| (column.clone(), format)));
+        answers.empty_means_none.extend(given.is_empty_none(column).then(|| column.clone()));
+    }
+    Ok(answers)
 }
 
 /// Adds `COLUMN` or `COLUMN=VALUE` to the targets, of which the first `known` are the shared model's.
@@ -121,90 +153,91 @@ fn add_target(
     Ok(())
 }
 
-fn read_cells(
-    source: &dyn Source,
-    spec: &DataSpec,
-    columns: &[String],
-) -> Result<Vec<Cells>, InferenceError> {
-    let explain = |error| source.explain(error);
-    let mut table = source.open_for(spec).map_err(explain)?;
-    let header = table.names();
-    let exists = |column: &String| {
-        header
-            .as_ref()
-            .is_none_or(|all| all.iter().any(|name| column_key(name) == column_key(column)))
-    };
-    let mut cells: Vec<Cells> =
-        columns.iter().map(|column| exists(column).then(Default::default)).collect();
-    let present: Vec<String> = columns.iter().filter(|column| exists(column)).cloned().collect();
-    if present.is_empty() {
-        return Ok(cells);
-    }
-    table.select(&present).map_err(explain)?;
-    let (mut row, mut scratch) = (Row::default(), Vec::new());
-    while table.next(&mut row).map_err(explain)? {
-        for (at, cells) in cells.iter_mut().flatten().enumerate().filter(|_| row.defect().is_none())
+/// Sets the kind and the values of a new target from its cells, or adds the agency's further classes to one of the model's.
+/// Returns the warnings.
+fn complete_target(
+    target: &mut TargetSpec,
+    mut cells: TargetCells,
+    (request, answers): (&Request, &mut ListAnswers),
+    ask: Ask<'_>,
+) -> Result<Vec<Decision>, String> {
+    let name = target.column.clone();
+    let is_named = |names: &[String]| names.iter().any(|own| column_key(own) == column_key(&name));
+    if let Some(positive) = &target.positive {
+        let index = ValueIndex::new([(1, positive.as_str())]);
+        let is_requested = request.target.iter().any(|text| {
+            text.split_once('=').is_some_and(|(column, _)| is_named(&[column.trim().to_owned()]))
+        });
+        if is_requested
+            && !cells.values.values().any(|value| index.find(value.text.as_bytes()).is_some())
         {
-            let text = row.list(at).unwrap_or_else(|| row.cell(at).text(&mut scratch));
-            if let Ok(text) = std::str::from_utf8(text)
-                && !text.is_empty()
-                && !cells.contains(text)
-            {
-                cells.insert(text.to_owned());
+            return Err(format!(
+                "--target: the column {name:?} never has the value {positive:?}: name one that it has"
+            ));
+        }
+        return Ok(Vec::new());
+    }
+    let is_category = is_named(&request.category) || !target.classes.is_empty();
+    if !is_category {
+        let facts = TargetFacts {
+            is_list: !target.codes.is_empty()
+                || is_named(&request.multilabel)
+                || answers.is_empty_none(&name),
+            listed: &CodeSet::new(&target.codes),
+            empty_cells: cells.codes.empty_cells(),
+            is_labelled_everywhere: true,
+        };
+        let reading = cells.codes.settle_target(facts, answers, ask)?;
+        if reading.is_list {
+            let format = answers.format(&name);
+            target.flags = format == Some(ListFormat::Flags);
+            target.separator = match format {
+                Some(ListFormat::Separator(separator)) => Some(separator.into()),
+                _ => None,
+            };
+            if target.codes.is_empty() {
+                target.codes = cells.codes.all_codes();
             }
+            return Ok(reading.warning.into_iter().chain(cells.codes.report_unread()).collect());
         }
     }
-    Ok(cells)
-}
-
-/// Appends the labels among `cells` that are none of a target's classes.
-fn add_classes(target: &mut TargetSpec, cells: &[String]) {
-    let Some(label) = target.to_label() else { return };
-    let listed = Classes::from_label(&label, false);
-    let is_own = |cell: &&String| is_label(cell, cells) && listed.find(cell.as_bytes()).is_none();
-    target.classes.extend(one_spelling_each(cells.iter().filter(is_own).cloned()));
+    let values = Vec::from_iter(cells.values.values().map(|value| value.text.clone()));
+    if target.classes.is_empty()
+        && values.iter().all(|value| parse_bool(value.as_bytes()).is_some())
+    {
+        let yes = values.iter().find(|value| parse_bool(value.as_bytes()) == Some(true));
+        target.positive = Some(yes.map_or("1", String::as_str).to_owned());
+        return Ok(Vec::new());
+    }
+    let (mut classes, warnings) = match target.to_label().filter(|_| !target.classes.is_empty()) {
+        // An agency may have only one of the model's classes, which no draft would accept.
+        Some(label) => {
+            let listed = Classes::from_label(&label, false);
+            (
+                values
+                    .into_iter()
+                    .filter(|value| listed.find(value.as_bytes()).is_none())
+                    .collect(),
+                Vec::new(),
+            )
+        }
+        None => infer_classes(&mut cells.values, is_category, ask)?,
+    };
+    classes.sort();
+    target.classes.extend(classes);
     if !target.titles.is_empty() {
         target.titles.resize(target.classes.len(), String::new());
     }
+    Ok(warnings)
 }
 
-/// Whether one of a column's `cells` is a label, as `None` is beside `Mild` and `Severe`.
-fn is_label(cell: &str, cells: &[String]) -> bool {
-    !is_missing(cell.as_bytes()) || is_real_value(cell, cells.iter().map(String::as_str))
-}
-
-/// Sets the kind and the values of a new target from its cells.
-fn complete_target(target: &mut TargetSpec, cells: &[String]) -> Result<(), InferenceError> {
-    let labels = || cells.iter().filter(|cell| !is_missing(cell.as_bytes()));
-    let refuse = |column: &str, problem: &str| {
-        Err(InferenceError::Settings(format!("--target: the column {column:?} {problem}")))
+/// Words a warning, with the option that changes it if `model adapt` has that option.
+fn describe(decision: &Decision) -> String {
+    let is_known = |option: &&String| {
+        ["--empty-means-none ", "--multilabel ", "--category "]
+            .iter()
+            .any(|flag| option.starts_with(flag))
     };
-    if labels().next().is_none() {
-        return refuse(&target.column, "is absent or empty: name a column that has labels");
-    }
-    if let Some(positive) = &target.positive {
-        let index = ValueIndex::new([(1, positive.as_str())]);
-        if !cells.iter().any(|cell| index.find(cell.as_bytes()).is_some()) {
-            return refuse(
-                &target.column,
-                &format!("never has the value {positive:?}: name one that it has"),
-            );
-        }
-    } else if labels().all(|cell| parse_bool(cell.as_bytes()).is_some()) {
-        let yes = labels().find(|cell| parse_bool(cell.as_bytes()) == Some(true));
-        target.positive = Some(yes.map_or("1", String::as_str).to_owned());
-    } else if labels().any(|cell| cell.contains(DEFAULT_SEPARATORS) || cell.starts_with('[')) {
-        let codes = cells.iter().filter_map(|cell| split_codes(target, cell.as_bytes())).flatten();
-        target.codes = one_spelling_each(codes);
-    } else {
-        add_classes(target, cells);
-    }
-    Ok(())
-}
-
-/// Sorts values, and keeps one of those that the reader of a table takes for the same.
-fn one_spelling_each(values: impl Iterator<Item = String>) -> Vec<String> {
-    let by_key: BTreeMap<String, String> =
-        values.map(|value| (canonical_key(&value), value)).collect();
-    by_key.into_values().collect()
+    let option = decision.option.as_ref().filter(is_known).map(|option| format!(" [{option}]"));
+    format!("{}{}", decision.text, option.unwrap_or_default())
 }

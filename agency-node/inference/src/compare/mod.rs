@@ -68,7 +68,8 @@ pub fn run(
     request.check(data).map_err(|problem| InferenceError::file(path, problem))?;
     let assets = host.find_assets(&model)?;
     on_status("reading the records");
-    let shared = SharedModel { host, path, model: &model, file: &file, assets: &assets };
+    let shared =
+        SharedModel { host, path, model: &model, file: &file, assets: &assets, empty_lists: &[] };
     let (spec, origin) = match (test, &adapted) {
         (Test::Table(_), _) => (local_spec(data), Origin::Separate),
         (Test::HeldOut(rule), None) if rule.has_all() => (local_spec(data), Origin::SetAside),

@@ -69,7 +69,8 @@ pub fn run(
     let coder = Coder::new(&labelled.label, &request.codes)?;
     let exported = request.xgboost.as_ref().map(|_| booster::export(&model, path)).transpose()?;
     let (assets, spec) = (host.find_assets(&model)?, input_spec(&model));
-    let shared = SharedModel { host, path, model: &model, file: &file, assets: &assets };
+    let shared =
+        SharedModel { host, path, model: &model, file: &file, assets: &assets, empty_lists: &[] };
     let _tokenizers = TokenizerCache::enable();
     let (written, account, mut warnings) =
         read_table(host, table, (&model.model, &spec), metadata, |source| {

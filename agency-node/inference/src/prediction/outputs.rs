@@ -61,7 +61,7 @@ impl Outputs<'_> {
         table: &Table,
         batch: &BatchRows,
     ) -> Result<Vec<f32>, InferenceError> {
-        let SharedModel { host, path, model, file, assets } = self.shared;
+        let SharedModel { host, path, model, file, assets, .. } = self.shared;
         let (data, rows, norm) = (&table.dataset, table.all_rows(), &model.normalisation);
         if self.request.xgboost.is_some() {
             return Ok(booster::inputs(self.spec, data, &batch.numbers));

@@ -378,7 +378,7 @@ impl Column {
     }
 
     /// Counts the missing-value markers for which `is_value` holds as words.
-    pub(crate) fn read_markers_as_values(&mut self, is_value: impl Fn(&str) -> bool) {
+    pub fn read_markers_as_values(&mut self, is_value: impl Fn(&str) -> bool) {
         for value in &mut self.values {
             if value.content == Content::MissingMarker && is_value(&value.text) {
                 value.content = Content::Word;

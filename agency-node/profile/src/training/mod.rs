@@ -17,6 +17,7 @@ mod follow_up;
 mod identifiers;
 mod label;
 mod leaks;
+mod list_kinds;
 mod plan;
 mod proposer;
 mod target_bounds;
@@ -25,14 +26,15 @@ mod texts;
 
 use std::collections::BTreeSet;
 
-use tributary_catalogue::{CategoryCard, Codebook};
+use tributary_catalogue::{CategoryCard, Codebook, CodesCard};
 use tributary_data::mapping::Mapping;
 use tributary_decisions::{JobOptions, LeftOut, Reason, TableHints};
 
 pub use self::code_lists::CodeCounts;
+pub use self::list_kinds::{TargetFacts, TargetReading};
 pub use self::plan::{literal, reference};
 pub use self::proposer::propose_for_prediction;
-pub use self::targets::listed_values;
+pub use self::targets::{infer_classes, listed_values};
 pub use self::texts::{TextSample, has_user_message};
 
 /// What a job on a local table is meant to learn, and what is already known about the table.
@@ -49,6 +51,8 @@ pub struct Request<'a> {
     pub strings: &'a [String],
     /// The single codes of the targets. Those of every target that holds lists are needed.
     pub code_counts: &'a [CodeCounts],
+    /// The inputs that were found to hold lists of codes, which the card does not describe.
+    pub code_inputs: &'a [(String, CodesCard)],
     /// The mapping with which the table was read.
     pub mapping: &'a Mapping,
     /// The job's epsilon, if it has differential privacy.

@@ -2,6 +2,7 @@
 
 use tributary_catalogue::{Codebook, ColumnCard};
 use tributary_decisions::{Ask, Kind, LeftOut, ProposedColumn, Reading, Reason};
+use tributary_job::spec::CodeSet;
 
 use super::categories::{self, Threshold};
 use super::choice::{self, Context, Feature};
@@ -145,7 +146,8 @@ impl<'a> Proposer<'a> {
             self.plan.decisions.extend(described::check_bounds(column, card));
             // A single code marks the positive class, beside which all values are allowed.
             if options.has_tasks() && (listed.len() > 1 || card.category.is_some()) {
-                let values = listed_values(&column.name, self.request.card, options);
+                let values =
+                    categories::index(&listed_values(&column.name, self.request.card, options));
                 self.plan.decisions.extend(targets::report_unlisted(column, &values));
             }
             return Ok(described::outcomes(column, card, options));
@@ -196,9 +198,22 @@ impl<'a> Proposer<'a> {
         let counts = code_counts.iter().find(|counts| counts.column == *name);
         let counts =
             counts.ok_or_else(|| format!("the codes of column {name:?} were not counted"))?;
-        let is_described = self.description(column).is_some_and(|card| card.category.is_some());
-        if is_described || !options.codes.of_target(name).is_empty() {
-            self.plan.decisions.extend(counts.report_unlisted(&listed_values(name, card, options)));
+        self.plan.decisions.extend(counts.report_unread());
+        let has_values = |card: &ColumnCard| {
+            card.category.is_some()
+                || card.codes.as_ref().is_some_and(|codes| !codes.values.is_empty())
+        };
+        if self.description(column).is_some_and(has_values)
+            || !options.codes.of_target(name).is_empty()
+        {
+            let listed = listed_values(name, card, options);
+            if let Some(flags) = counts.stated_flags().filter(|flags| *flags != listed.len()) {
+                return Err(format!(
+                    "the target {name:?} has {flags} flags, but {} codes are listed: list one for each flag",
+                    listed.len()
+                ));
+            }
+            self.plan.decisions.extend(counts.report_unlisted(&CodeSet::new(&listed)));
             return Ok(());
         }
         let keeps_rare = options.keep_all || options.keeps(name);
@@ -224,10 +239,25 @@ impl<'a> Proposer<'a> {
         let Request { options, is_for_trees, .. } = *self.request;
         let context =
             Context { outcomes, threshold: self.threshold, is_for_trees, keeps_leaks: false };
+        for (name, codes) in self.request.code_inputs {
+            let card = self.proposal.codebook.columns.entry(name.clone()).or_default();
+            *card = ColumnCard {
+                codes: Some(codes.clone()),
+                missing: card.missing.clone(),
+                ..ColumnCard::default()
+            };
+        }
+        let has_codes = |name: &str| {
+            self.proposal.codebook.columns.get(name).is_some_and(|card| card.codes.is_some())
+        };
         let mut candidates: Vec<&mut Column> = columns.all.iter_mut().collect();
+        let reads_lists = candidates
+            .iter()
+            .any(|column| has_codes(&column.name) && !options.is_target(&column.name));
         candidates.retain(|column| {
             !options.is_target(&column.name)
                 && !options.is_text(&column.name)
+                && !has_codes(&column.name)
                 && options.exclusion(&column.name).is_none()
         });
         // Whether the table may exclude a described column depends on whether the job uses a proposed one.
@@ -240,7 +270,10 @@ impl<'a> Proposer<'a> {
             uses_table |= matches!(verdict, Ok(Some(_)));
             judged.push((column, verdict));
         }
-        if options.text.is_empty() && judged.iter().all(|(_, verdict)| verdict.is_err()) {
+        if options.text.is_empty()
+            && !reads_lists
+            && judged.iter().all(|(_, verdict)| verdict.is_err())
+        {
             // No feature remains, so use the columns that were left out for target leakage. A model with a warning is
             // more useful than no model.
             for (column, verdict) in &mut judged {

@@ -2,30 +2,32 @@
 //! and those whose codes a public list gives.
 
 use tributary_catalogue::{Codebook, ColumnCard};
+use tributary_data::mapping::Mapping;
 use tributary_data::missing_markers::is_doubtful_as_missing;
 use tributary_decisions::{Ask, Decision, JobOptions, Kind, Topic};
 use tributary_value::matching::ValueIndex;
 
+use super::categories::Threshold;
 use super::leaks::Outcomes;
 use super::plan::Plan;
 use super::{categories, label};
 use crate::counts::{Column, Value, quote_values};
 use crate::wording::count_of_rows;
 
-/// Indexes the texts that stand for a target's classes or codes according to its public list, or else its card.
+/// Returns the texts that stand for a target's classes or codes according to its public list, or else its card.
 #[must_use]
-pub fn listed_values(column: &str, card: &Codebook, options: &JobOptions) -> ValueIndex {
-    let own = card.columns.get(column).and_then(|card| card.category.clone()).unwrap_or_default();
-    let listed = options.codes.of_target(column);
+pub fn listed_values(column: &str, card: &Codebook, options: &JobOptions) -> Vec<String> {
+    let card = card.columns.get(column).cloned().unwrap_or_default();
+    let (own, listed) = (card.category.unwrap_or_default(), options.codes.of_target(column));
     if listed.is_empty() {
-        return categories::index(&[own.values, own.codes].concat());
+        return [own.values, own.codes, card.codes.unwrap_or_default().values].concat();
     }
     let mut texts: Vec<String> = listed.iter().map(|code| code.code.clone()).collect();
     // A cell that holds one of the card's codes is read as that code's value.
     let codes = categories::index(&texts);
     let is_listed = |(_, code): &(String, String)| codes.find(code.as_bytes()).is_some();
     texts.extend(own.values.into_iter().zip(own.codes).filter(is_listed).map(|(value, _)| value));
-    categories::index(&texts)
+    texts
 }
 
 /// Returns a warning about the cells of one of several targets that hold none of its listed classes.
@@ -65,6 +67,33 @@ pub(super) fn report_markers(column: &Column, is_list: bool) -> Option<Decision>
         count_of_rows(markers.iter().map(|value| value.rows).sum())
     );
     (!markers.is_empty()).then(|| Decision::new(Topic::Classes, &column.name, text).warn_if(true))
+}
+
+/// Returns the classes of a further target that an agency learns by itself, and the warnings about them. They are those that a
+/// draft proposes, with the rare ones too.
+///
+/// # Errors
+/// As [`propose_classes`]. `is_category` says that the user has declared the values to be classes.
+pub fn infer_classes(
+    column: &mut Column,
+    is_category: bool,
+    ask: Ask<'_>,
+) -> Result<(Vec<String>, Vec<Decision>), String> {
+    let options = JobOptions { keep_all: true, ..JobOptions::default() }
+        .with_targets(vec![column.name.clone()]);
+    let request = label::Request {
+        options: &options,
+        kind: is_category.then_some(Kind::Classes),
+        epsilon: None,
+        expects_codes: true,
+        is_one_of_several: true,
+        threshold: Threshold { min_persons: 1, counts_persons: false },
+    };
+    let (card, _, mut decisions) =
+        propose_classes(column, request, Plan::new(&Mapping::default()), ask)?;
+    decisions.extend(report_markers(column, false));
+    decisions.retain(|decision| decision.warning);
+    Ok((card.category.unwrap_or_default().values, decisions))
 }
 
 /// Proposes the classes of one of several targets, and returns the decisions about them. `plan` must be empty.

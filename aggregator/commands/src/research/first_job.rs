@@ -225,6 +225,8 @@ impl From<JobOptions> for DraftRequest {
                 target: targets.next(),
                 more_targets: targets.collect(),
                 multilabel: options.multilabel,
+                lists: Default::default(),
+                family: None,
                 text: options.text,
                 duration: options.duration,
                 event: options.event,

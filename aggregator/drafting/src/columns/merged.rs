@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tributary_catalogue::{ArrayCard, CategoryCard, ColumnCard, DateCard, NumberCard};
+use tributary_catalogue::{ArrayCard, CategoryCard, CodesCard, ColumnCard, DateCard, NumberCard};
+use tributary_job::spec::CodeSet;
 use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number};
 use tributary_value::spellings::merge_value_lists;
@@ -64,6 +65,14 @@ impl MergedColumn {
     pub fn shared_card(&self) -> Result<&ColumnCard, String> {
         if let Some(reason) = self.unavailability() {
             return Err(reason);
+        }
+        if self.card.codes.is_some() {
+            // The card of an older node cannot say that a column holds lists.
+            let has_other_type =
+                |own: &&Description| own.card.codes.is_none() && own.card.has_type();
+            return self.descriptions.iter().find(has_other_type).map_or(Ok(&self.card), |own| {
+                Err(format!("the card of {} does not describe lists of codes", own.agency))
+            });
         }
         if self.card.is_wide() {
             let ColumnCard { array, vector, picture, .. } = &self.card;
@@ -166,6 +175,12 @@ impl MergedColumn {
             let cards: Vec<&ColumnCard> = column.fitting().map(|own| &own.card).collect();
             column.card = merge_cards(&cards, column.majority);
             column.card.messages = column.descriptions.iter().any(|own| own.card.messages);
+            if let Some(codes) =
+                merge_code_lists(&column.descriptions).filter(|_| column.card.may_hold_texts())
+            {
+                let all: Vec<_> = column.descriptions.iter().map(|own| &own.card).collect();
+                (column.card.codes, column.card.missing) = (Some(codes), shared_markers(&all));
+            }
             let lengths = column.descriptions.iter().filter_map(|own| own.card.characters);
             column.card.characters = lengths.max().filter(|_| column.card.may_hold_texts());
             let mut cards = column.descriptions.iter().map(|own| &own.card);
@@ -335,6 +350,20 @@ fn merge_cards(cards: &[&ColumnCard], majority: ColumnType) -> ColumnCard {
     merged.missing = shared_markers(cards);
     let about = cards.iter().map(|card| &card.about).find(|about| !about.is_empty());
     ColumnCard { about: about.cloned().unwrap_or_default(), ..merged }
+}
+
+/// Merges the descriptions of lists of codes, if there are any. A code that one agency lists may occur.
+fn merge_code_lists(descriptions: &[Description]) -> Option<CodesCard> {
+    let cards = descriptions.iter().filter_map(|own| own.card.codes.clone());
+    cards.reduce(|mut all, own| {
+        let known = CodeSet::new(&all.values);
+        all.values.extend(own.values.into_iter().filter(|code| known.find(code).is_none()));
+        CodesCard {
+            pattern: all.pattern.or(own.pattern),
+            dots_matter: all.dots_matter || own.dots_matter,
+            ..all
+        }
+    })
 }
 
 /// Returns the markers of missing values that every card lists.

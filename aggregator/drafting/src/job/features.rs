@@ -92,6 +92,10 @@ fn features(
     let (name, reading) = (column.name(), options.reading(column.name()));
     let card = match shared_card(column, hints) {
         _ if column.card().messages => return Ok(Err(Reason::Messages)),
+        Ok(card) if card.codes.is_some() => {
+            let problem = "it holds lists of codes, which only the family \"mlp\" reads, and only without --duration";
+            return Ok(Err(Reason::Cards(problem.to_owned())));
+        }
         Ok(card) => card,
         Err(problem) if column.card().may_hold_texts() && column.unavailability().is_none() => {
             return Ok(Err(Reason::Untyped(problem)));

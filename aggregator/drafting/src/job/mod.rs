@@ -99,6 +99,7 @@ pub fn draft_job(
         options.person = stage::inherit_person(&options, columns)?;
     }
     let person = options.person.clone();
+    add_lists_of_cards(&mut options, columns, hints);
     let (task, mut notes) = if let Some(model) = &options.network {
         let notes = targets::describe_suppliers(several_network_targets(model).iter(), columns);
         (Task::Network(network::derive(model, columns, hints, &options, settings)?), notes)
@@ -141,6 +142,31 @@ pub fn draft_job(
     };
     notes.extend(hints.decisions.iter().cloned());
     Ok(DraftedJob { task, notes })
+}
+
+/// Whether the cards describe a target or an input as lists of codes, so that a job with these options needs the family `mlp`.
+#[must_use]
+pub fn reads_code_lists(columns: &Columns, options: &JobOptions) -> bool {
+    let names: Vec<&str> = columns.iter().map(MergedColumn::name).collect();
+    options.resolve(&names, columns.person()).is_ok_and(|mut options| {
+        let needed_mlp = options.needs_mlp();
+        add_lists_of_cards(&mut options, columns, &TableHints::default());
+        options.needs_mlp() && !needed_mlp
+    })
+}
+
+/// Adds the columns that the cards describe as lists of codes to the resolved options' targets of that kind, or to their texts.
+fn add_lists_of_cards(options: &mut JobOptions, columns: &Columns, hints: &TableHints) {
+    if options.network.is_some() || options.earlier.is_some() {
+        return;
+    }
+    let has_lists =
+        |name: &&String| columns.find(name).is_some_and(|column| column.card().codes.is_some());
+    let targets = Vec::from_iter(options.targets().filter(has_lists).cloned());
+    options.multilabel.extend(targets);
+    if options.tuning.base.is_none() && options.may_read_code_lists() {
+        options.text.extend(words::find_code_lists(columns, options, hints));
+    }
 }
 
 /// Whether the cards show that a job with a base classifies pictures: they describe pictures, and the job has no prompt

@@ -323,10 +323,13 @@ pub(super) fn feature_to_toml(feature: &FeatureSpec) -> String {
                 quoted(column)
             )
         }
-        FeatureSpec::Words { column, buckets, max_words, norm } => {
-            let column = quoted(column);
+        FeatureSpec::Words { column, buckets, max_words, norm, terms } => {
+            let (column, terms) = (
+                quoted(column),
+                Value::try_from(terms).map(|terms| terms.to_string()).unwrap_or_default(),
+            );
             format!(
-                "{{ kind = \"words\", column = {column}, buckets = {buckets}, max_words = {max_words}, norm = {norm:?} }}"
+                "{{ kind = \"words\", column = {column}, buckets = {buckets}, max_words = {max_words}, norm = {norm:?}, terms = {terms} }}"
             )
         }
         FeatureSpec::Array { column, shape, min, max } => {

@@ -239,7 +239,7 @@ impl Target {
 
 /// Formats a drafted target as an inline TOML table.
 fn spec_to_toml(spec: &TargetSpec) -> String {
-    let TargetSpec { column, positive, negative, classes, codes, separator, titles } = spec;
+    let TargetSpec { column, positive, negative, classes, codes, separator, flags, titles } = spec;
     let mut fields = vec![format!("column = {}", quoted(column))];
     for (key, text) in [("positive", positive), ("negative", negative), ("separator", separator)] {
         fields.extend(text.iter().map(|text| format!("{key} = {}", quoted(text))));
@@ -247,6 +247,7 @@ fn spec_to_toml(spec: &TargetSpec) -> String {
     for (key, list) in [("classes", classes), ("codes", codes), ("titles", titles)] {
         fields.extend((!list.is_empty()).then(|| format!("{key} = {}", list_to_toml(list))));
     }
+    fields.extend(flags.then(|| "flags = true".to_owned()));
     format!("{{ {} }}", fields.join(", "))
 }
 

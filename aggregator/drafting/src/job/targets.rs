@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tributary_catalogue::{CategoryCard, ColumnCard};
-use tributary_decisions::{Ask, Code, Decision, JobOptions, Kind, TableHints, Topic};
+use tributary_decisions::{Ask, Code, Decision, JobOptions, Kind, ListFormat, TableHints, Topic};
 use tributary_job::spec::{MAX_CODES, TargetSpec, describe_unoffered};
 use tributary_value::matching::ValueIndex;
 
@@ -13,6 +13,9 @@ use super::target::Target;
 use super::{MAX_LISTED_COLUMNS, shared_card};
 use crate::columns::{Columns, MergedColumn};
 use crate::event::{Pair, find_value};
+
+/// The most codes of a target that its decision names.
+const MAX_NAMED_CODES: usize = 5;
 
 /// Derives the label. `first` is the first target, and the options must be resolved.
 ///
@@ -132,10 +135,22 @@ fn derive_one(
         card_from_list(column, &listed)?
     };
     if options.is_multilabel(name) {
-        let codes = card.levels().ok_or_else(|| {
+        let valid = card
+            .codes
+            .as_ref()
+            .map(|codes| codes.values.clone())
+            .filter(|values| !values.is_empty());
+        let codes = valid.or_else(|| card.levels()).ok_or_else(|| {
             format!("the cards list no values for the target {name:?}: list its codes with --codes")
         })?;
         let spec = TargetSpec { column: name.to_owned(), codes, ..TargetSpec::default() };
+        let spec = match options.lists.format(name) {
+            Some(ListFormat::Flags) => TargetSpec { flags: true, ..spec },
+            Some(ListFormat::Separator(separator)) => {
+                TargetSpec { separator: Some(separator.into()), ..spec }
+            }
+            Some(ListFormat::Codes) | None => spec,
+        };
         return Ok((with_titles(spec, column.card(), &listed), Vec::new()));
     }
     // `--positive` concerns the targets with two values that have this one.
@@ -242,7 +257,12 @@ fn describe_targets(specs: &[TargetSpec]) -> Vec<Decision> {
                 continue;
             }
             None if codes.is_empty() => format!("{} classes", classes.len()),
-            None => format!("a list with any of {} codes, each a yes-or-no task", codes.len()),
+            None => {
+                let first = codes.get(..MAX_NAMED_CODES).unwrap_or(codes);
+                let (count, list) =
+                    (codes.len(), if first.len() < codes.len() { ", such as" } else { ":" });
+                format!("a list with any of {count} codes, each a yes-or-no task{list} {first:?}")
+            }
         };
         let text = format!("The target {column:?} is learned as {kind}.");
         decisions.push(Decision::new(Topic::Kind, column, text));

@@ -1,12 +1,12 @@
-//! Chooses the settings with which a model reads the columns of `--text` as hashed words. They follow from public quantities
+//! Chooses the settings with which a model hashes the columns of `--text` and the lists of codes. They follow from public quantities
 //! alone: the number of outputs, and the lengths on the cards.
 
 use tributary_decisions::{Decision, JobOptions, TableHints, Topic};
-use tributary_job::spec::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, FeatureSpec};
+use tributary_job::spec::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, FeatureSpec, Terms};
 use tributary_value::number::format_thousands;
 
 use super::features::Input;
-use crate::columns::Columns;
+use crate::columns::{Columns, MergedColumn};
 
 /// The default number of buckets is halved beyond each of these numbers of outputs, because every round sums a weight for
 /// each pair of bucket and output.
@@ -23,6 +23,29 @@ const WORDS_PER_CHARACTER: u32 = 2;
 
 /// The lowest limit on the words of a text.
 const MIN_WORDS: u32 = 32;
+
+/// The limit on the codes of a cell. A hospital's claim has room for 25 diagnoses.
+const MAX_CODES: u32 = 64;
+
+/// Returns the columns that no option names, and that the model reads because their cards describe lists of codes.
+pub(super) fn find_code_lists(
+    columns: &Columns,
+    options: &JobOptions,
+    hints: &TableHints,
+) -> Vec<String> {
+    let is_input = |column: &&MergedColumn| {
+        let name = column.name();
+        column.shared_card().is_ok_and(|card| card.codes.is_some())
+            && !options.is_target(name)
+            && !options.is_text(name)
+            && options.exclusion(name).is_none()
+            && hints.exclusion(name).is_none()
+    };
+    let mut names =
+        Vec::from_iter(columns.iter().filter(is_input).map(|column| column.name().to_owned()));
+    names.sort_by_key(|name| name.to_lowercase());
+    names
+}
 
 /// Returns an input for each text, in the order of the options, and the decisions that report them. The options must be
 /// resolved.
@@ -48,12 +71,31 @@ pub(super) fn derive(
         } else {
             (first_buckets / FIRST_TEXT_FACTOR, NORMS.1)
         };
+        let codes = columns.find(name).and_then(|column| column.card().codes.as_ref());
+        let (terms, max_words) =
+            codes.map_or((Terms::Words, max_words), |codes| (codes.terms(), MAX_CODES));
+        let reading = match terms {
+            Terms::Stems | Terms::Words => {
+                format!("hashed words: up to {max_words} different words of each text")
+            }
+            Terms::Codes => {
+                format!("a list of codes: up to {max_words} codes and their prefixes, without dots")
+            }
+            Terms::CodesWithDots => format!(
+                "a list of codes: up to {max_words} codes and their prefixes, with their dots"
+            ),
+        };
         let text = format!(
-            "Column {name:?} is read as hashed words: up to {max_words} different words of each text, in {} buckets.",
+            "Column {name:?} is read as {reading}, in {} buckets.",
             format_thousands(buckets)
         );
-        decisions.push(Decision::new(Topic::Kind, name, text));
-        let feature = FeatureSpec::Words { column: name.clone(), buckets, max_words, norm };
+        let decision = Decision::new(Topic::Kind, name, text);
+        decisions.push(if terms.are_codes() {
+            decision.with_option("--ignore", name)
+        } else {
+            decision
+        });
+        let feature = FeatureSpec::Words { column: name.clone(), buckets, max_words, norm, terms };
         inputs.push(Input { column: name.clone(), features: vec![feature], is_date: false });
     }
     Ok((inputs, decisions))

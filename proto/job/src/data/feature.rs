@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Terms;
 use super::array::{check_array, count_elements};
 use super::{DEFAULT_BUCKETS, DEFAULT_EMBEDDING_NORM, DEFAULT_MAX_WORDS, check_norm};
 use crate::serde_defaults::is_default;
@@ -74,7 +75,7 @@ pub enum FeatureSpec {
         /// Public upper bound of the elements.
         max: f64,
     },
-    /// A column of free text, read as hashed words, for the family `mlp`. An empty cell gives inputs of 0. Without
+    /// A column of free text or of lists of codes, read as hashed words or codes, for the family `mlp`. An empty cell gives inputs of 0. Without
     /// hidden layers, the weights of the first such column start from the titles of the classes.
     Words {
         /// Source column.
@@ -82,12 +83,15 @@ pub enum FeatureSpec {
         /// Number of model inputs among which the words are divided, from 16 to 65,536.
         #[serde(default = "default_buckets")]
         buckets: u32,
-        /// The most distinct words that are read of a text, up to 4,096. A gradient's time is proportional to it.
+        /// The most distinct words or codes that are read of a cell, up to 4,096. A gradient's time is proportional to it.
         #[serde(default = "default_max_words")]
         max_words: u32,
         /// The L2 norm to which a text's inputs are scaled.
         #[serde(default = "default_norm")]
         norm: f64,
+        /// How a cell is divided into the terms that are hashed. Drafts choose `words` for a text, and `codes` for a list of codes.
+        #[serde(default, skip_serializing_if = "crate::serde_defaults::is_default")]
+        terms: Terms,
     },
 }
 

@@ -5,6 +5,7 @@
 //! them declares this in `bounds_from`. This module must not depend on the model families or on the other sections.
 
 mod array;
+mod code_list;
 mod conversation;
 pub(crate) mod count_unit;
 mod dates;
@@ -29,6 +30,7 @@ use crate::serde_defaults::is_default;
 use crate::validation::{ErrorCollector, SpecError};
 
 pub use array::{MAX_ARRAY_DIMENSIONS, MAX_ARRAY_ELEMENTS, PICTURE, check_array, count_elements};
+pub use code_list::{CodeSet, DEFAULT_SEPARATORS, ListedCodes};
 pub use conversation::{ChatFormat, ChatPart, ChatRole, NextMessage};
 pub use dates::DatePart;
 pub(crate) use embedding::check_norm;
@@ -36,8 +38,8 @@ pub use embedding::{DEFAULT_EMBEDDING_NORM, scale_to_norm};
 pub use feature::{FeatureSpec, Scaling, Transform};
 pub use groups::GroupSpec;
 pub use label::{
-    DEFAULT_SEPARATORS, LabelSpec, LabelValues, MAX_CLASSES, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS,
-    TargetSpec, Task, describe_unoffered,
+    LabelSpec, LabelValues, MAX_CLASSES, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task,
+    describe_unoffered,
 };
 pub use prompt::PromptPart;
 pub use row_outcomes::{RowCause, RowOutcome};
@@ -45,7 +47,7 @@ pub use scale::Scale;
 pub use text::{
     END_TOKEN_NAMES, MAX_CONTEXT, MAX_VOCABULARY, TextSpec, Tokenization, TokenizerSpec,
 };
-pub use words::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, Words};
+pub use words::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, Terms, Words};
 
 /// Maximum length of a column name or listed value, in bytes.
 pub const MAX_NAME_BYTES: usize = 256;

@@ -133,6 +133,9 @@ impl DataSpec {
         for (index, feature) in (0..).zip(&self.features) {
             let changes: &[Change] = match feature {
                 FeatureSpec::Category { .. } => &[Change::Unlisted],
+                FeatureSpec::Words { terms, .. } if terms.are_codes() => {
+                    &[Change::Cut, Change::Unparsable]
+                }
                 FeatureSpec::Words { .. } => &[Change::Cut],
                 FeatureSpec::Vector { .. } | FeatureSpec::Array { .. } => {
                     let reasons = [Omission::Missing, Omission::Invalid];

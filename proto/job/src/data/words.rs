@@ -1,4 +1,4 @@
-//! Hashed words: how a text column becomes model inputs without a vocabulary (Weinberger et al. 2009, "Feature hashing for
+//! Hashed words: how a column of texts or of lists of codes becomes model inputs without a vocabulary (Weinberger et al. 2009, "Feature hashing for
 //! large scale multitask learning").
 //!
 //! A text's inputs depend on that text and on the job alone, until [public weights](crate::model::word_weights) are applied.
@@ -7,9 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_value::matching::normalize_nfkc;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tributary_value::matching::{is_missing, normalize_nfkc};
 
-use super::{FeatureSpec, check_norm, scale_to_norm};
+use super::{FeatureSpec, ListedCodes, check_norm, scale_to_norm};
 use crate::validation::{SpecError, require};
 
 /// The default number of inputs of a text column.
@@ -33,6 +35,52 @@ const FULL_WEIGHT_LETTERS: usize = 4;
 /// The weight of a number, and of a single character in a script without spaces.
 const HALF_WEIGHT: f32 = 0.5;
 
+/// The weight of a whole word beside its stem.
+const WHOLE_WORD_WEIGHT: f32 = 1.0;
+
+/// The longest prefix of a code that is hashed. Prefixes are the levels of a hierarchy such as ICD's.
+const MAX_PREFIX_CHARACTERS: usize = 5;
+
+/// How a cell is divided into the terms that are hashed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Terms {
+    /// The first six letters of each word, so that "physician" equals "physicist".
+    #[default]
+    Stems,
+    /// The first six letters of each word, and each longer word as a whole.
+    Words,
+    /// Each code of a list, and its prefixes. Dots are ignored, so that E11.9 equals E119.
+    Codes,
+    /// Like `codes`, for codes that differ only in the position of a dot, such as 1.11 and 11.1.
+    CodesWithDots,
+}
+
+impl Terms {
+    /// Whether the cells are lists of codes, and no texts.
+    #[must_use]
+    pub fn are_codes(self) -> bool {
+        matches!(self, Self::Codes | Self::CodesWithDots)
+    }
+
+    /// Returns the distinct codes of an input cell, in the form that is hashed. Spaces separate codes too if every word has a
+    /// digit, as in `I10 E11.9`.
+    #[must_use]
+    pub fn normalise_codes(self, list: &ListedCodes) -> BTreeSet<String> {
+        let mut codes = BTreeSet::new();
+        for code in list.codes(|_| false) {
+            let mut code = normalize_nfkc(&code).to_lowercase();
+            code.retain(|character| character != '.' || self == Self::CodesWithDots);
+            if code.split_whitespace().all(has_digit) {
+                codes.extend(code.split_whitespace().map(str::to_owned));
+            } else {
+                codes.insert(code);
+            }
+        }
+        codes
+    }
+}
+
 /// The settings of a text column: see [`FeatureSpec::Words`].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Words {
@@ -42,6 +90,8 @@ pub struct Words {
     pub max_words: u32,
     /// The L2 norm of a text's inputs.
     pub norm: f64,
+    /// How a cell is divided.
+    pub terms: Terms,
 }
 
 /// The inputs of one text that are not zero.
@@ -53,6 +103,8 @@ pub struct HashedText {
     pub values: Vec<f32>,
     /// Whether the text has more distinct words than the limit.
     pub is_cut: bool,
+    /// Whether some or all of a list of codes could not be read.
+    pub is_unreadable: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,8 +121,8 @@ impl FeatureSpec {
     #[must_use]
     pub fn words(&self) -> Option<Words> {
         match *self {
-            Self::Words { buckets, max_words, norm, .. } => {
-                Some(Words { buckets, max_words, norm })
+            Self::Words { buckets, max_words, norm, terms, .. } => {
+                Some(Words { buckets, max_words, norm, terms })
             }
             _ => None,
         }
@@ -78,28 +130,60 @@ impl FeatureSpec {
 }
 
 impl Words {
-    /// Returns the inputs of a text. Each distinct word counts once, and words that share a bucket are added before the
+    /// Returns the inputs of a text. Each distinct term counts once, and terms that share a bucket are added before the
     /// text is scaled to its norm. A text without words has no inputs.
     #[must_use]
     pub fn encode(self, text: &str) -> HashedText {
-        let (mut seen, mut sums, mut is_cut) = (BTreeSet::new(), BTreeMap::new(), false);
-        visit_words(text, |hash, weight| {
-            if seen.len() >= self.max_words as usize {
-                is_cut |= !seen.contains(&hash);
-            } else if seen.insert(hash) {
+        let (mut seen, mut sums, mut hashed) =
+            (BTreeSet::new(), BTreeMap::new(), HashedText::default());
+        // Returns whether there was room for the term.
+        let mut add = |hash: u64, weight: f32| {
+            if seen.len() < self.max_terms() && seen.insert(hash) {
                 let bucket = ((hash >> 32) ^ hash) as u32 % self.buckets.max(1);
                 *sums.entry(bucket).or_insert(0.0) += weight;
             }
-        });
-        let (buckets, mut values): (Vec<u32>, Vec<f32>) = sums.into_iter().unzip();
-        scale_to_norm(&mut values, self.norm);
-        HashedText { buckets, values, is_cut }
+            seen.contains(&hash)
+        };
+        if !self.terms.are_codes() {
+            let whole_words = visit_words(text, |hash, weight| hashed.is_cut |= !add(hash, weight));
+            // Whole words take only the room that the stems have left, so that they never shorten a text.
+            for hash in whole_words.into_iter().filter(|_| self.terms == Terms::Words) {
+                add(hash, WHOLE_WORD_WEIGHT);
+            }
+        } else if let Some(list) = ListedCodes::parse(text.as_bytes(), None) {
+            let codes = self.terms.normalise_codes(&list);
+            let mut codes = Vec::from_iter(codes.iter().map(|code| Vec::from_iter(code.chars())));
+            // Neither the cell's order nor the alphabet decides which codes of a long list are read.
+            codes.sort_by_cached_key(|code| hash(code));
+            hashed.is_cut = codes.len() > self.max_words as usize;
+            hashed.is_unreadable = !list.unread.is_empty();
+            for code in codes.iter().take(self.max_words as usize) {
+                list_levels(code).for_each(|level| _ = add(hash(level), 1.0));
+            }
+        }
+        (hashed.buckets, hashed.values) = sums.into_iter().unzip();
+        scale_to_norm(&mut hashed.values, self.norm);
+        hashed
+    }
+
+    /// Returns the inputs of a table's cell, and whether that cell is missing. A list without codes is not.
+    #[must_use]
+    pub fn encode_cell(self, cell: &[u8]) -> (HashedText, bool) {
+        let text = String::from_utf8_lossy(if is_missing(cell) { &[] } else { cell });
+        let hashed = self.encode(&text);
+        let is_missing = hashed.buckets.is_empty()
+            && !(self.terms.are_codes() && ListedCodes::parse(cell, None).is_some());
+        (hashed, is_missing)
     }
 
     /// Returns the most inputs of a text that are not zero.
     #[must_use]
     pub fn max_entries(self) -> usize {
-        self.max_words.min(self.buckets) as usize
+        self.max_terms().min(self.buckets as usize)
+    }
+
+    fn max_terms(self) -> usize {
+        self.max_words as usize * if self.terms.are_codes() { 1 + MAX_PREFIX_CHARACTERS } else { 1 }
     }
 
     /// Returns the most values that a node stores of a text: a count, and the bucket and the value of each input.
@@ -116,9 +200,21 @@ impl Words {
     }
 }
 
-/// Calls `visit` with the hash and the weight of each word, in order. In a script without spaces, each character and each
-/// pair of adjacent characters is a word.
-fn visit_words(text: &str, mut visit: impl FnMut(u64, f32)) {
+/// Returns a code and its prefixes. A name such as `site pain` has no hierarchy, and so no prefixes.
+fn list_levels(code: &[char]) -> impl Iterator<Item = &[char]> {
+    let has_levels = code.iter().any(char::is_ascii_digit) && !code.contains(&' ');
+    let lengths = (1..code.len()).take(if has_levels { MAX_PREFIX_CHARACTERS } else { 0 });
+    lengths.map(|length| &code[..length]).chain([code])
+}
+
+fn has_digit(word: &str) -> bool {
+    word.contains(|character: char| character.is_ascii_digit())
+}
+
+/// Calls `visit` with the hash and the weight of each word's stem, in order, and returns the hashes of the words that are longer
+/// than their stems. In a script without spaces, each character and each pair of adjacent characters is a word.
+fn visit_words(text: &str, mut visit: impl FnMut(u64, f32)) -> Vec<u64> {
+    let mut whole_words = Vec::new();
     let characters: Vec<char> = normalize_nfkc(text).to_lowercase().chars().collect();
     for run in characters.chunk_by(|a, b| classify(*a) == classify(*b)) {
         match run.first().map_or(Script::Separator, |first| classify(*first)) {
@@ -127,6 +223,7 @@ fn visit_words(text: &str, mut visit: impl FnMut(u64, f32)) {
             Script::Letter => {
                 let weight = run.len().min(FULL_WEIGHT_LETTERS) as f32 / FULL_WEIGHT_LETTERS as f32;
                 visit(hash(&run[..run.len().min(STEM_LETTERS)]), weight);
+                whole_words.extend((run.len() > STEM_LETTERS).then(|| hash(run)));
             }
             Script::Unspaced => {
                 for at in 0..run.len() {
@@ -138,6 +235,7 @@ fn visit_words(text: &str, mut visit: impl FnMut(u64, f32)) {
             }
         }
     }
+    whole_words
 }
 
 fn classify(character: char) -> Script {
@@ -171,7 +269,7 @@ fn hash(word: &[char]) -> u64 {
 mod tests {
     use super::*;
 
-    const WORDS: Words = Words { buckets: 4096, max_words: 8, norm: 4.0 };
+    const WORDS: Words = Words { buckets: 4096, max_words: 8, norm: 4.0, terms: Terms::Stems };
 
     fn norm(text: &HashedText) -> f32 {
         text.values.iter().map(|value| value * value).sum::<f32>().sqrt()
@@ -195,6 +293,35 @@ mod tests {
     }
 
     #[test]
+    fn long_words_stay_distinct_and_never_displace_a_stem() {
+        let words = Words { terms: Terms::Words, ..WORDS };
+        assert_eq!(WORDS.encode("physician"), WORDS.encode("physicist"));
+        assert_ne!(words.encode("physician"), words.encode("physicist"));
+        assert_eq!(words.encode("nurse"), WORDS.encode("nurse"));
+        let full = "physician engineer attorney 1 2 3 4 5";
+        assert_eq!(words.encode(full), WORDS.encode(full));
+    }
+
+    #[test]
+    fn codes_are_hashed_whole_with_their_prefixes_in_any_order() {
+        let codes = Words { terms: Terms::Codes, max_words: 2, ..WORDS };
+        let plain = codes.encode("I10;E11.9");
+        assert_eq!(plain.buckets.len(), 3 + 4);
+        for cell in ["e119, I10", "{E11.9,I10}", "I10 E11.9 I10"] {
+            assert_eq!(codes.encode(cell), plain, "{cell}");
+        }
+        assert_ne!(codes.encode("I11.9;E10.9"), codes.encode("I10.9;E11.9"));
+        assert!(codes.encode("E11").buckets.iter().all(|bucket| plain.buckets.contains(bucket)));
+        let dotted = Words { terms: Terms::CodesWithDots, ..codes };
+        assert_ne!(dotted.encode("1.11"), dotted.encode("11.1"));
+        let long = codes.encode("A0000001;B0000002;C0000003");
+        assert_eq!(long, codes.encode("C0000003;B0000002;A0000001"));
+        assert!(long.is_cut && long.buckets.len() == codes.max_entries());
+        assert!(codes.encode("{I10").is_unreadable);
+        assert_eq!([&b"none"[..], b"NA"].map(|cell| codes.encode_cell(cell).1), [false, true]);
+    }
+
+    #[test]
     fn a_script_without_spaces_shares_the_words_within_its_sentences() {
         for (word, sentence) in [("発熱", "昨日発熱。"), ("ไข้", "มีไข้"), ("발열", "발열이")]
         {
@@ -208,7 +335,7 @@ mod tests {
     #[test]
     fn the_norm_holds_when_words_share_buckets_and_the_limit_is_reported() {
         let text = (0..500).map(|number| format!("{number} ")).collect::<String>();
-        let crowded = Words { buckets: 16, max_words: 500, norm: 4.0 }.encode(&text);
+        let crowded = Words { buckets: 16, max_words: 500, ..WORDS }.encode(&text);
         assert!(!crowded.is_cut && crowded.buckets.is_sorted_by(|a, b| a < b));
         assert!((norm(&crowded) - 4.0).abs() < 1e-5);
         let cut = WORDS.encode(&text);

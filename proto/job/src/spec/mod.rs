@@ -47,7 +47,9 @@ pub use crate::data::{
     MAX_NAME_BYTES, MAX_RECORDS_PER_PERSON, MAX_VOCABULARY, NextMessage, PromptPart, RowCause,
     RowOutcome, Scale, Scaling, TextSpec, Tokenization, TokenizerSpec, Transform,
 };
-pub use crate::data::{DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, Words};
+pub use crate::data::{
+    CodeSet, DEFAULT_BUCKETS, DEFAULT_MAX_WORDS, HashedText, ListedCodes, Terms, Words,
+};
 pub use crate::data::{DEFAULT_EMBEDDING_NORM, END_TOKEN_NAMES, scale_to_norm};
 pub use crate::data::{
     DEFAULT_SEPARATORS, MAX_CODES, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task, describe_unoffered,

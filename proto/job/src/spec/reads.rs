@@ -209,7 +209,7 @@ impl FeatureSpec {
         match self {
             Self::Numeric { column, min: _, max: _, transform: _, scaling: _ }
             | Self::Vector { column, length: _, norm: _ }
-            | Self::Words { column, buckets: _, max_words: _, norm: _ }
+            | Self::Words { column, buckets: _, max_words: _, norm: _, terms: _ }
             | Self::Category { column, values: _ } => ColumnRead::one(data.source_column(column)),
             Self::Array { column, shape: _, min: _, max: _ } => {
                 ColumnRead::one(data.source_column(column))

@@ -59,6 +59,7 @@ fn options(table: &Path, target: &str) -> Options {
         context: None,
         is_evaluation: false,
         test: None,
+        lists: Default::default(),
         detail: Default::default(),
         duration: None,
         event: None,

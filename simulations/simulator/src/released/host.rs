@@ -36,6 +36,10 @@ impl Workstation<'_> {
 }
 
 impl Host for Workstation<'_> {
+    fn ask(&self, question: &str, choices: &[String]) -> Option<usize> {
+        tributary_process::prompt::choose(question, choices)
+    }
+
     fn find_assets(&self, model: &ModelDescription) -> Result<Assets, InferenceError> {
         let known = self.assets.map(Path::to_owned);
         let known =

@@ -37,6 +37,9 @@ pub struct MappedTable<'a> {
     formats: Vec<(usize, &'a ColumnFormat)>,
     /// The position and codes of each source column that has missing-value codes of its own.
     missing: Vec<(usize, MissingCodes)>,
+    /// The columns whose empty cells are lists without codes, beside those of the mapping, and the positions of all such
+    /// columns in a source row.
+    empty_lists: (Vec<String>, Vec<usize>),
     /// The selected columns for which the card has a rule.
     card_columns: Vec<CardColumn<'a>>,
     /// The positions, in a source row, of the columns from which an identifier is derived.
@@ -98,6 +101,7 @@ impl<'a> MappedTable<'a> {
             filter_positions: Vec::new(),
             formats: Vec::new(),
             missing: Vec::new(),
+            empty_lists: Default::default(),
             card_columns: Vec::new(),
             person_inputs: Vec::new(),
             identifier_column: mapping
@@ -120,6 +124,11 @@ impl<'a> MappedTable<'a> {
     /// Enables recording of the codes that no code table lists, for the local data report.
     pub fn recording_unlisted_codes(self) -> Self {
         Self { records_unlisted_codes: true, ..self }
+    }
+
+    /// Reads the empty cells of these columns as lists without codes, as the mapping's `empty_means_none` does.
+    pub fn with_empty_lists(self, columns: &[String]) -> Self {
+        Self { empty_lists: (columns.to_vec(), Vec::new()), ..self }
     }
 
     /// Sets the job's person identifier column, or else its key.
@@ -193,6 +202,12 @@ impl<'a> MappedTable<'a> {
 
     /// Applies missing-value codes, column formats and the time zone before rules and the filter read the cells.
     fn prepare(&self, input: &mut Row, cells: CellLayout) {
+        // This comes first, because a marker of missing values leaves an empty cell.
+        for at in self.empty_lists.1.iter().flat_map(|column| cells.column_cells(*column)) {
+            if input.codes_text(at, &mut Vec::new()).is_empty() {
+                input.set_text(at, b"[]");
+            }
+        }
         self.mapping.missing.clear_matching_texts(input);
         self.clear_column_codes(input, cells, false);
         for (column, declared_format) in &self.formats {
@@ -332,6 +347,11 @@ impl Table for MappedTable<'_> {
         self.select_identifier(&mut needed)?;
         for column in columns {
             let source = self.source(column, &mut needed)?;
+            if self.empty_lists.0.contains(column)
+                || source.rule.is_some_and(|(_, rule)| rule.reads_empty_lists())
+            {
+                self.empty_lists.1.extend(&source.positions);
+            }
             self.sources.push(source);
         }
         let card_columns = columns.iter().enumerate();

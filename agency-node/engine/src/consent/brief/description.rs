@@ -111,6 +111,9 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
                 format!("{name} (one of {} listed values{target_note})", values.len())
             }
             FeatureSpec::Vector { length, .. } => format!("{name} (a vector of {length} numbers)"),
+            FeatureSpec::Words { max_words, terms, .. } if terms.are_codes() => {
+                format!("{name} (a list of up to {max_words} codes)")
+            }
             FeatureSpec::Words { max_words, .. } => {
                 format!("{name} (free text, up to {max_words} words)")
             }

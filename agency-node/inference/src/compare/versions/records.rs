@@ -87,7 +87,14 @@ impl Reading {
 
 impl Version<'_> {
     pub(super) fn shared<'a>(&'a self, host: &'a dyn Host, assets: &'a Assets) -> SharedModel<'a> {
-        SharedModel { host, path: self.path, model: &self.model, file: &self.file, assets }
+        SharedModel {
+            host,
+            path: self.path,
+            model: &self.model,
+            file: &self.file,
+            assets,
+            empty_lists: &[],
+        }
     }
 
     /// Reads the table, and selects the records on which this version has not trained.

@@ -95,6 +95,10 @@ impl<'a> NodeHost<'a> {
 }
 
 impl Host for NodeHost<'_> {
+    fn ask(&self, question: &str, choices: &[String]) -> Option<usize> {
+        tributary_process::prompt::choose(question, choices)
+    }
+
     fn find_assets(&self, model: &ModelDescription) -> Result<Assets, InferenceError> {
         self.trainers.assets_for(&model.model, &model.data).map_err(|error| {
             InferenceError::Settings(format!(

@@ -231,8 +231,7 @@ fn find_blocks(data: &DataSpec, width: usize) -> Vec<Block> {
 
 /// Returns the columns of the first text that each output's title has; nothing if there are no titles to compare.
 fn encode_titles(data: &DataSpec) -> Vec<Vec<usize>> {
-    let Some((first, words)) = data.words().next().filter(|_| data.label.has_telling_titles())
-    else {
+    let Some((first, words)) = data.text_for_titles() else {
         return Vec::new();
     };
     let encode =

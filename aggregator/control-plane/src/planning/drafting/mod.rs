@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 
 use tributary_daemon::process::{CodedError, ErrorCode};
 use tributary_drafting::{
-    Ask, Decision, EpsilonTarget, JobOptions, JobSettings, TableHints, Task, classifies_pictures,
-    default_delta, draft_job, sanitise_name,
+    Ask, Decision, EpsilonTarget, FAMILIES, JobOptions, JobSettings, TableHints, Task,
+    classifies_pictures, default_delta, draft_job, reads_code_lists, sanitise_name,
 };
 use tributary_messages::{Diagnostic, note};
 use tributary_settings::edit::Setting;
@@ -312,6 +312,12 @@ fn attempt(
     let agencies: Vec<String> =
         members.iter().map(|(entry, _)| entry.report.agency.as_str().to_owned()).collect();
     let dataset = members.first().map_or(&request.dataset, |(_, card)| &card.facts.dataset);
+    let (cards, mut request) = (merge_cards(&members), request.clone());
+    request.options.family.clone_from(&request.family);
+    if request.options.tuning.base.is_none() && reads_code_lists(&cards, &request.options) {
+        request.family.get_or_insert_with(|| FAMILIES[1].to_owned());
+    }
+    let request = &request;
     let mut fitting = AdjustableSettings::new(request, scope, &agencies, default_delta(records));
     let settings = JobSettings {
         origin: format!(
@@ -325,8 +331,7 @@ fn attempt(
         delta: fitting.delta,
         family: fitting.family().to_owned(),
     };
-    let mut job =
-        draft_job(&merge_cards(&members), &TableHints::default(), &request.options, settings, ask)?;
+    let mut job = draft_job(&cards, &TableHints::default(), &request.options, settings, ask)?;
     let (text, fitting_notes) = match &mut job.task {
         Task::Tuning(draft) => {
             draft.is_evaluated = fitting.allows_evaluation();

@@ -10,9 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::syntax::LabelFields;
-pub use self::targets::{
-    DEFAULT_SEPARATORS, MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task, describe_unoffered,
-};
+pub use self::targets::{MAX_OUTPUTS, MAX_TARGETS, TargetSpec, Task, describe_unoffered};
 use crate::validation::{SpecError, require};
 
 /// Maximum number of classes before manifest version 17, and of those that a draft takes from a table.

@@ -13,7 +13,7 @@ use tributary_value::matching::fold;
 use tributary_value::terminal::printable;
 
 use super::{LabelSpec, LabelValues, MAX_CODES};
-use crate::data::DataSpec;
+use crate::data::{DEFAULT_SEPARATORS, DataSpec};
 use crate::validation::{SpecError, require};
 
 /// Maximum number of targets.
@@ -21,9 +21,6 @@ pub const MAX_TARGETS: usize = 256;
 
 /// Maximum number of outputs of all targets together.
 pub const MAX_OUTPUTS: usize = 2 * MAX_CODES;
-
-/// The characters that may separate the codes in a cell, unless the target names its own.
-pub const DEFAULT_SEPARATORS: [char; 2] = [';', '|'];
 
 /// One of several targets. Set exactly one of `positive`, `classes` and `codes`. An agency may lack the column, and a record
 /// its cell: the record then trains only the other targets.
@@ -46,9 +43,12 @@ pub struct TargetSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<String>,
     /// The character between the codes of a cell. By default, `;` and `|` separate codes, and so does a comma unless one of
-    /// `codes` contains one. A cell may also be a JSON list.
+    /// `codes` contains one. A cell may also be a list in brackets, as JSON, PostgreSQL or Python write it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separator: Option<String>,
+    /// Whether a cell has a yes-or-no flag for each of `codes`, in their order, as `[0, 1, 1]` has for three.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub flags: bool,
     /// A title for each class or code, or one that describes a yes-or-no target.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub titles: Vec<String>,
@@ -139,8 +139,7 @@ impl TargetSpec {
     }
 
     /// Whether this character separates the codes of a cell.
-    #[must_use]
-    pub fn is_separator(&self, character: char) -> bool {
+    fn is_separator(&self, character: char) -> bool {
         match &self.separator {
             Some(separator) => separator.contains(character),
             None => DEFAULT_SEPARATORS.contains(&character),
@@ -162,6 +161,7 @@ impl TargetSpec {
         let is_character = |text: &String| kinds[2] && text.chars().count() == 1;
         let problem = "separator must be one character, and needs codes";
         require(self.separator.as_ref().is_none_or(is_character), field, problem)?;
+        require(!self.flags || kinds[2], field, "flags needs codes, which name the positions")?;
         if let Some(label) = self.to_label() {
             return label.validate().map_err(|error| SpecError::new(field, error.problem));
         }

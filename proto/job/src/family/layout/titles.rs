@@ -4,11 +4,21 @@
 //! the noise.
 
 use super::{Initial, ParameterLayout};
-use crate::data::DataSpec;
+use crate::data::{DataSpec, Words};
 use crate::family::ModelSpec;
 
 /// The initial logit of a text that equals a title, for a yes-or-no task and for a class. A class must outweigh all others.
 const TITLE_LOGITS: (f64, f64) = (10.0, 20.0);
+
+impl DataSpec {
+    /// Returns the first input and the settings of the text that is compared with the outputs' titles, if there is one.
+    #[must_use]
+    pub fn text_for_titles(&self) -> Option<(usize, Words)> {
+        self.words()
+            .find(|(_, words)| !words.terms.are_codes())
+            .filter(|_| self.label.has_telling_titles())
+    }
+}
 
 impl ParameterLayout {
     /// Returns the layout of a job's model with its initial values. The model and the data must be valid.
@@ -29,9 +39,7 @@ impl ParameterLayout {
 /// Returns the initial weights that are not zero, with their positions in `[outputs, inputs]`. They read the first text.
 fn title_weights(data: &DataSpec) -> impl Iterator<Item = (usize, f32)> {
     let (mut weights, width) = (Vec::new(), data.input_width());
-    if let Some((first_input, words)) =
-        data.words().next().filter(|_| data.label.has_telling_titles())
-    {
+    if let Some((first_input, words)) = data.text_for_titles() {
         let mut start = first_input;
         for target in data.label.targets().iter() {
             let logit = if target.classes.is_empty() { TITLE_LOGITS.0 } else { TITLE_LOGITS.1 };

@@ -2,11 +2,38 @@
 //! them.
 
 use super::feature::Feature;
+use crate::spec::{FeatureSpec, Terms, WrittenJob};
 
 /// Every feature that version 18 introduced. A strategy needs `training.exact_mean`, and so has no entry of its own.
-pub(super) static ALL: &[Feature] = &[Feature {
-    is_used_by: |spec| spec.training.exact_mean,
-    field: "training.exact_mean",
-    name: "named algorithms, such as FedAvg with exact means",
-    outdated_message: "the installed version cannot run a named algorithm (training.algorithm or training.exact_mean)",
-}];
+pub(super) static ALL: &[Feature] = &[
+    Feature {
+        is_used_by: |spec| spec.training.exact_mean,
+        field: "training.exact_mean",
+        name: "named algorithms, such as FedAvg with exact means",
+        outdated_message: "the installed version cannot run a named algorithm (training.algorithm or training.exact_mean)",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.words().any(|(_, words)| words.terms != Terms::Stems),
+        field: "data.features",
+        name: "lists of codes as inputs, and whole words",
+        outdated_message: "the installed version cannot read lists of codes or whole words as inputs (`terms` in data.features)",
+    },
+    Feature {
+        is_used_by: |spec| spec.data.label.targets().iter().any(|target| target.flags),
+        field: "data.label.targets",
+        name: "lists of codes that are written as flags",
+        outdated_message: "the installed version cannot read a target that is written as flags",
+    },
+];
+
+/// Makes a job read only the stems of its texts' words, as older software does, and returns what it loses.
+pub(super) fn cut_words_to_stems(job: &mut WrittenJob) -> Vec<String> {
+    let mut is_changed = false;
+    for feature in &mut job.data.features {
+        if let FeatureSpec::Words { terms: terms @ Terms::Words, .. } = feature {
+            (*terms, is_changed) = (Terms::Stems, true);
+        }
+    }
+    let loss = "the model reads only the first six letters of each word, and cannot tell \"physician\" from \"physicist\"";
+    Vec::from_iter(is_changed.then(|| loss.to_owned()))
+}
