@@ -1,12 +1,14 @@
 """Runs an exported model on hashed words with NumPy alone: python words.py model.safetensors < table.csv > predictions.csv
 
 Cells must be spelled as in the model's lists of categories. Features of other kinds than words, categories and numbers are refused.
+A list of codes must be a JSON list, or have its codes between semicolons, bars or commas.
 """
 
 import csv
 import itertools
 import json
 import math
+import re
 import sys
 import unicodedata
 from collections.abc import Iterator
@@ -19,6 +21,7 @@ SEPARATORS += [(0x2000, 0x2BFF), (0x3000, 0x3004), (0x3008, 0x303F), (0x30FB, 0x
 SEPARATORS += [(0xFFFD, 0xFFFD), (0x1F000, 0x1FAFF)]
 UNSPACED = [(0xE00, 0x109F), (0x1780, 0x17FF), (0x3005, 0x30FF), (0x3400, 0x9FFF), (0xAC00, 0xD7AF), (0xF900, 0xFAFF), (0x20000, 0x3FFFF)]
 SCRIPTS = {"digit": [(0x30, 0x39)], "letter": [(0x61, 0x7A)], "separator": SEPARATORS, "unspaced": UNSPACED}
+WHOLE_WORD_WEIGHT = 1.0
 MISSING = {"", "na", "n/a", "nan", "null", "none", "nil", "<na>", "#n/a", "#null!", "nat", "\\n", "-nan", "."}
 
 
@@ -26,27 +29,66 @@ def classify(character: str) -> str:
     return next((name for name, ranges in SCRIPTS.items() if any(low <= ord(character) <= high for low, high in ranges)), "letter")
 
 
-def split(text: str) -> Iterator[tuple[str, float]]:
-    """Yields each word with its weight."""
+def split(text: str, keeps_whole_words: bool) -> Iterator[tuple[str, float]]:
+    """Yields each word's stem with its weight, and then the words that are longer than their stems."""
+    whole_words = []
     for script, characters in itertools.groupby(unicodedata.normalize("NFKC", text).lower(), classify):
         run = "".join(characters)
         if script == "digit":
             yield run, 0.5
         elif script == "letter":
             yield run[:6], min(len(run), 4) / 4
+            if keeps_whole_words and len(run) > 6:
+                whole_words.append((run, WHOLE_WORD_WEIGHT))
         elif script == "unspaced":
             for at in range(len(run)):
                 yield run[at], 0.5
                 if at + 1 < len(run):
                     yield run[at : at + 2], 1.0
+    yield from whole_words
+
+
+def read_codes(cell: str) -> list[str]:
+    if not re.match(r"""[\[{('"]|(c|set|frozenset|array|character|integer)\(|ARRAY\[""", cell):
+        return re.split(r"[;|,\n\r\t]", cell)
+    try:
+        codes = json.loads(cell, parse_float=str, parse_int=str)
+    except ValueError:
+        codes = None
+    if not isinstance(codes, list) or not all(isinstance(code, str) for code in codes):
+        raise SystemExit(f"error: this script cannot read the list {cell!r}: write its codes between semicolons")
+    return codes
+
+
+def split_codes(cell: str, feature: dict[str, Any]) -> dict[str, float]:
+    """Returns each code and its prefixes of up to five characters, with their weights."""
+    codes: set[str] = set()
+    for text in read_codes(cell):
+        code = unicodedata.normalize("NFKC", text.strip()).lower()
+        code = code.replace(".", "") if feature["terms"] == "codes" else code
+        codes.update(code.split() if all(re.search("[0-9]", word) for word in code.split()) else [code])
+    terms = []
+    for code in sorted(codes, key=hash_term)[: feature["max_words"]]:
+        has_levels = re.search("[0-9]", code) and " " not in code
+        terms += [code, *(code[:length] for length in range(1, 6) if has_levels)]
+    return dict.fromkeys(terms, 1.0)
+
+
+def hash_term(term: str) -> int:
+    code = 0xCBF29CE484222325  # FNV-1a
+    for byte in term.encode():
+        code = (code ^ byte) * 0x100000001B3 % 2**64
+    return code
 
 
 def hash_words(text: str, feature: dict[str, Any], rarity: Any) -> Any:
-    inputs = numpy.zeros(feature["buckets"])
-    for word, weight in list(dict(split(text)).items())[: feature["max_words"]]:
-        code = 0xCBF29CE484222325  # FNV-1a
-        for byte in word.encode():
-            code = (code ^ byte) * 0x100000001B3 % 2**64
+    kind, inputs = feature.get("terms", "stems"), numpy.zeros(feature["buckets"])
+    if kind in ("stems", "words"):
+        terms = list(dict(split(text, kind == "words")).items())[: feature["max_words"]]
+    else:
+        terms = list(split_codes(text, feature).items())
+    for term, weight in terms:
+        code = hash_term(term)
         inputs[(code >> 32 ^ code) % 2**32 % len(inputs)] += weight
     inputs *= rarity
     return inputs * feature["norm"] / (numpy.linalg.norm(inputs) or 1)

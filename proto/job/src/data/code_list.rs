@@ -1,7 +1,6 @@
 //! The one parser of cells that list any number of codes, such as `R50.9;R21.0` or `{R50.9,R21.0}`.
 //!
 //! How a cell is read depends on that cell alone, so that one record cannot change the labels or inputs of another.
-//! `docs/reference/words.py` repeats the rules.
 
 use serde_json::Value;
 use tributary_value::matching::{ValueIndex, fold, is_missing, parse_bool};
