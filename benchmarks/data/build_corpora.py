@@ -4,7 +4,7 @@
     python benchmarks/data/build_corpora.py osha --from severeinjury.csv.zip
 
 Each table is written to --out, and compared with the one on which the results were measured. The command needs
-pandas, openpyxl and rdatasets.
+pandas, openpyxl, rdata and rdatasets.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from pathlib import Path
 import pandas
 from corpora import (
     birds,
+    discharges,
     health_pages,
     measured,
     msha,
@@ -32,6 +33,7 @@ Builder = Callable[[Files], pandas.DataFrame]
 CORPORA: dict[str, dict[str, Builder]] = {
     "vaers": {"vaers.csv.gz": vaers.build},
     "occupations": {"jobs.csv.gz": occupations.build, "jobs.codes.csv": occupations.build_codes},
+    "discharges": {"discharges.csv.gz": discharges.build},
     "osha": {"osha.csv.gz": osha.build},
     "msha": {"msha.csv.gz": msha.build},
     "birds": {"birds.csv.gz": birds.build},

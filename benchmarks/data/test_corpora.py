@@ -1,6 +1,7 @@
 """Builds the corpora from tiny made-up files in the sources' formats. Nothing is read from the network."""
 
 import contextlib
+import importlib.util
 import io
 import json
 import tempfile
@@ -10,8 +11,21 @@ from pathlib import Path
 
 import pandas
 from build_corpora import main
-from corpora import health_pages, occupations, vaers
+from corpora import discharges, health_pages, occupations, vaers
 from corpora.sources import Files, Source
+
+
+def make_survey() -> pandas.DataFrame:
+    """Two adults, a child and an infant, with the columns and types of the R package nhds."""
+    factors = {
+        "age_unit": ["years", "years", "months", "years"], "sex": "male", "dc_status": "dead", "region": "west", "n_beds": "500+",
+        "hospital_ownership": "non_profit", "payor_primary": "self pay", "adm_type": "urgent", "adm_origin": "Clinic",
+    }
+    codes = dict.fromkeys(discharges.DIAGNOSES + discharges.PROCEDURES) | {
+        "dx01": "0389", "dx02": "486-", "dx03": "0389", "dx15": ["V5867", None, None, None], "pc01": ["062", None, None, None],
+    }
+    survey = pandas.DataFrame({"age": [18, 17, 20, 90], "care_days": 3, **factors, **codes})
+    return survey.astype(dict.fromkeys(factors, "category") | dict.fromkeys(codes, pandas.StringDtype("python")))
 
 
 class Corpora(unittest.TestCase):
@@ -66,6 +80,20 @@ class Corpora(unittest.TestCase):
         table = self.build("occupations", "jobs")
         self.assertEqual(table["split"].value_counts().to_dict(), {"train": 15, "validation": 15, "test": 15})
         self.assertEqual(table[["title", "office", "series"]].drop_duplicates().to_numpy().tolist(), [["Nurse II", "", "0610"]])
+
+    def test_discharges_are_adults_stays_with_distinct_unpadded_codes(self) -> None:
+        self.assertEqual(discharges.select_stays(make_survey()).to_csv(index=False).splitlines(), [
+            "site,age,sex,payer,admission,origin,diagnoses,procedures,status,days",
+            "west non_profit 500+,18,male,self pay,urgent,Clinic,0389;486;V5867,062,dead,3",
+            "west non_profit 500+,90,male,self pay,urgent,Clinic,0389;486,none,dead,3",
+        ])
+
+    @unittest.skipUnless(importlib.util.find_spec("rdata"), "needs benchmarks/requirements.txt")
+    def test_discharges_are_read_from_a_file_of_r(self) -> None:
+        import rdata
+
+        rdata.write_rda(self.folder / discharges.SOURCE.name, {"nhds2010": make_survey()}, compression="bzip2")
+        self.assertEqual(self.build("discharges").to_csv(), discharges.select_stays(make_survey()).to_csv())
 
     def test_a_health_page_has_its_subject_and_distinct_answers(self) -> None:
         answers = "".join(f"<QAPair><Answer>{text}</Answer></QAPair>" for text in ("Rest\n well.", "", "Rest well.", "Drink."))

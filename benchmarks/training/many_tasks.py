@@ -213,18 +213,23 @@ def report(rows: Any, folder: Path) -> None:
     figure.savefig(folder / "gains.svg", metadata={"Date": None})
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("study", choices=["reports", "occupations"])
-    parser.add_argument("corpus", type=Path)
-    parser.add_argument("--codes", type=Path, help="the list of occupations, with the columns code and title")
+def add_job_options(parser: argparse.ArgumentParser) -> None:
+    """Adds the options that `discharges.py` has too."""
     parser.add_argument("--out", type=Path, required=True)
     parser.add_argument("--epsilon", type=float, default=4)
     parser.add_argument("--delta", type=float, default=1e-6)
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="change a setting of the job")
-    parser.add_argument("--control", action="store_true", help="give every state the labels of all the job's tasks")
     parser.add_argument("--validation", action="store_true", help="score the validation records instead of the test records")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("study", choices=["reports", "occupations"])
+    parser.add_argument("corpus", type=Path)
+    parser.add_argument("--codes", type=Path, help="the list of occupations, with the columns code and title")
+    add_job_options(parser)
+    parser.add_argument("--control", action="store_true", help="give every state the labels of all the job's tasks")
     parser.add_argument("--every", type=int, default=1, metavar="N", help="score only every Nth state, in the order of size")
     options = parser.parse_args()
     # Checking the arguments takes longer than the many small scores do.

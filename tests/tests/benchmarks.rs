@@ -148,6 +148,12 @@ fn the_corpora_are_built_from_their_sources_formats() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn the_discharges_are_built_from_a_file_of_r() {
+    Scripts::for_statistics().run("data/test_corpora.py -k discharges", "");
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn the_bird_strikes_are_the_measured_corpus() {
     Scripts::for_statistics().run("data/build_corpora.py birds", "This is the measured table.");
 }
@@ -448,6 +454,27 @@ fn each_site_adapts_a_model_on_words() {
             "adapted against alone",
         );
     }
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn absent_sites_adapt_a_model_on_lists_of_codes() {
+    let Some(python) = tributary_tests::python::interpreter() else { return };
+    let scripts = Scripts::new(python);
+    let mut stays =
+        "site,age,sex,payer,admission,origin,diagnoses,procedures,status,days\n".to_owned();
+    for row in 0..1200 {
+        let (site, age, days) = (row % 4, 20 + row % 61, 1 + row % 11);
+        let (sex, status) = (["f", "m"][row / 4 % 2], ["home", "dead", "long_term"][row % 3]);
+        let outcome = ["5849", "0389", "51881", "4280", "261", "2900", "486", "3030"][row / 5 % 8];
+        // The script hides V461 and 990x, so that some cells list a single code.
+        let diagnoses = format!("{outcome};V46{};{}", row % 7, 4100 + row % 17);
+        let procedures = format!("{};{}", 9900 + row % 19, 3600 + row % 23);
+        writeln!(stays, "s{site},{age},{sex},p,a,o,{diagnoses},{procedures},{status},{days}")
+            .unwrap();
+    }
+    fs::write(scripts.path("stays.csv"), stays).unwrap();
+    scripts.run("training/discharges.py stays.csv --out out --seeds 1", "with respelled codes");
 }
 
 #[test]

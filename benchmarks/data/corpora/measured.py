@@ -7,6 +7,7 @@ import pandas
 #: The `digest` of each measured table.
 DIGESTS = {
     "jobs.codes.csv": "4cf2a3f89c549d013d9539f415a5fbfdceac9bc267b30e7279d204b2d983ec14",
+    "discharges.csv.gz": "b3b6ef85b18268bc4d627dd9139605a93682c9a092adc6aa4ca3285ceea93cb0",
     "osha.csv.gz": "de2a4fd71aec1110069a03b4288f7f4841791745ab149442178c63e704a1ccde",
     "msha.csv.gz": "5a58f8ee049596b9ee9cf871b3c8ab45a5cfc1a24a87a7b1af59e44b1c627bee",
     "birds.csv.gz": "adbd64e5241903ca6656ca7c16cca98aaa575784a6706683433695651e6f7b23",
