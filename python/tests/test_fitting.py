@@ -82,6 +82,18 @@ class Fitting(unittest.TestCase):
             self.assertTrue(printed.getvalue().endswith(f"results    {model.report}\n"))
             self.assertEqual(sum("is missing at" in text for text in model.run.summary["table_warnings"]), 5)
 
+    def test_a_test_table_with_known_persons_or_unknown_sites_is_reported(self):
+        frame = loans()
+        frame["client"] = [f"c{row // 2}" for row in range(len(frame))]
+        test = frame.tail(100).astype({"branch": str})
+        test.iloc[:30, test.columns.get_loc("branch")] = "elsewhere"
+        with warnings.catch_warnings(record=True) as warned:
+            warnings.simplefilter("always")
+            tributary.fit(frame.iloc[:-60], target="defaulted", site="branch", person="client", test=test, **OPTIONS)
+        said = "\n".join(str(each.message) for each in warned)
+        self.assertIn("in 40 of 100 rows, client is a person who also has training rows", said)
+        self.assertIn("30 of 100 rows name a site that the training table lacks", said)
+
     def test_the_example_tables_overwrite_no_other_table(self):
         command = [sys.executable, "-m", "tributary.example", self.folder]
         for _ in range(2):

@@ -57,8 +57,8 @@ pub struct Options {
     /// folder for its texts.
     #[arg(long, value_name = "OUT")]
     pub out: Option<PathBuf>,
-    /// Replace OUT atomically if it exists, keeping its permissions. For a folder, update OUT even if it holds the texts
-    /// of another folder, or no document is left.
+    /// Replace OUT atomically if it exists, keeping its permissions. For a folder, update OUT even if it holds the
+    /// texts of another folder, or if the input folder is empty.
     #[arg(replace_option())]
     pub replace: bool,
     /// The SAS catalog with the value labels [default: FILE with its extension changed to .sas7bcat if that exists,

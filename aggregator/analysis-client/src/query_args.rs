@@ -14,8 +14,8 @@ pub struct QueryArgs {
     /// The output format.
     #[command(flatten)]
     pub output: Output<AnswerFormat>,
-    /// Choose the noise so that the query spends this epsilon at each agency (at delta 1e-6). A retry after a dropout
-    /// spends it again. On local files, `none` gives the exact answer.
+    /// Choose the noise so that the query spends this epsilon at each agency (at delta 1e-6). If an agency drops out
+    /// and the query is retried, the retry spends it again. On local files, `none` gives the exact answer.
     #[arg(epsilon_option(), conflicts_with = "noise")]
     pub epsilon: Option<Epsilon>,
     /// Noise multiplier: the noise's standard deviation divided by the largest possible effect of one row (with

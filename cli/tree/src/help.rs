@@ -8,10 +8,11 @@ pub(crate) const FOOTER: &str =
     "Start with `tributary demo`. `tributary help COMMAND` explains a command.
 
 Terms:
-  agency      an organisation that holds data (a client or site elsewhere)
-  aggregator  the central service that coordinates the agencies
+  agency      an organisation that holds data (other frameworks: client or site)
+  aggregator  the service that coordinates the agencies; a central team runs it
   scenario    a file that describes a simulation of a training job
-  evidence    a job's signed settings and log, and the sums of its rounds
+  evidence    a job's signed settings and log, and each round's sum of the
+              agencies' contributions
 
 Exit codes:
   0  success; all checks passed
@@ -70,7 +71,7 @@ pub(crate) const SECTIONS: &[Section] = &[
             ("check-config", "Check a scenario and print its plan, without running it"),
             ("report", "Regenerate the report of a results folder"),
             ("convert", "Convert documents, or a SAS, Stata or SPSS file"),
-            ("get-libtorch", "Install the trainer's libtorch beside your own PyTorch"),
+            ("get-libtorch", "Install libtorch for training, without changing your PyTorch"),
             ("completions", "Print a completion script for a shell"),
             ("help", "Print this message or the help of a command"),
         ],

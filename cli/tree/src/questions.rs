@@ -44,7 +44,7 @@ const ANALYSIS_EXPLANATION: &str = "With --data the analysis runs on local files
 
 With --identity it runs at real agencies and costs each of them --epsilon. Only sums over all agencies are unmasked, with noise, and repeating an analysis returns the earlier result at no cost. --plan shows the cost and the precision without running the analysis.";
 
-const EVALUATE_EXPLANATION: &str = "Reports bits per token and exact match for language models, and accuracy, log loss and AUC for classifiers, each with its difference from the first model and a 95 % interval. All models are evaluated on the same records: those that the listed jobs held out, if they trained on this dataset.
+const EVALUATE_EXPLANATION: &str = "Reports bits per token and exact match for language models, and accuracy, log loss and AUC for classifiers, each with its difference from the first model and a 95 % interval. If any of the models were trained on this dataset, the evaluation by default uses the records that their training jobs held out. All models are evaluated on the same records, unless their different inputs select different samples. The command warns of that, and also if a model may have been trained on the evaluated records.
 
 With --data the models run on local files: DATADIR/AGENCY/TABLE.csv is the table of one simulated agency, and no privacy budget is spent. Without TABLE, --data names one table, or a folder of documents or pictures, which is split among simulated agencies as by `tributary new`.
 

@@ -37,10 +37,13 @@ pub fn shorten<R: Ord>(messages: &[Reasoned<'_, R>]) -> Vec<Option<String>> {
         let names: Vec<String> = names.map(|column| format!("{column:?}")).collect();
         let (text, count) = (messages[first].text.trim_end_matches('.'), others.len());
         lines[first] = Some(if names.is_empty() {
-            format!("{text}. There are {count} more notes like this.")
+            format!("{text}. Verbose output has {count} more such notes.")
         } else {
             let rest = if count > names.len() { ", ..." } else { "" };
-            format!("{text}. Likewise for {count} more columns ({}{rest}).", names.join(", "))
+            format!(
+                "{text}. Verbose output has similar lines for {count} more columns ({}{rest}).",
+                names.join(", ")
+            )
         });
         others.iter().for_each(|index| lines[*index] = None);
     }
@@ -95,7 +98,7 @@ mod tests {
         let others = [left_out("id", "identifies rows"), left_out("key", "identifies rows")];
         let lines = summarise(&Vec::from_iter(constant.chain(others)));
         let expected = [
-            r#"Column "x0" is always 0. Likewise for 6 more columns ("x1", "x2", "x3", "x4", ...)."#,
+            r#"Column "x0" is always 0. Verbose output has similar lines for 6 more columns ("x1", "x2", "x3", "x4", ...)."#,
             r#"Column "id" identifies rows."#,
             r#"Column "key" identifies rows."#,
         ];
@@ -114,7 +117,7 @@ mod tests {
             ("d", "90+", "a number"),
         ];
         let expected = [
-            r#""a" has "n/a", a gap. Likewise for 2 more columns ("b", "c")."#,
+            r#""a" has "n/a", a gap. Verbose output has similar lines for 2 more columns ("b", "c")."#,
             r#""d" has "90+", a number."#,
         ];
         assert_eq!(Vec::from_iter(summarise(&cases.map(decide)).into_iter().flatten()), expected);

@@ -96,9 +96,10 @@ pub struct Options {
     /// the person [default: the card's `person`; `none` ignores it].
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Use a column as a feature even if it would be excluded automatically. A column of dates gives the time, month,
-    /// weekday and, if present, the hour. If COLUMN is the target, keep its rare classes and extreme values. With --base,
-    /// add the column to the prompt, or make it the encoder's input. Repeatable.
+    /// Use a column as a feature even if it would be excluded automatically. The features of a column of dates are the
+    /// decimal year (such as 2021.5), month, weekday and, if present, the hour. If COLUMN is the target, keep its rare
+    /// classes and extreme values. With --base, add the column to the prompt, or make it the encoder's input.
+    /// Repeatable.
     #[arg(long, value_name = "COLUMN")]
     pub keep: Vec<String>,
     /// Exclude a column from the features or the prompt. Repeatable.

@@ -37,6 +37,13 @@ fn results_have_the_index_and_the_label_types_of_their_table() {
 }
 
 #[test]
+fn every_spelling_of_a_list_of_codes_gives_the_same_results() {
+    // The test starts its daemons with this command, which it finds beside the simulator.
+    tributary_tests::binaries::path(tributary_tests::binaries::Program::Tributary);
+    run_python_tests(&["scientific/test_code_lists.py"]);
+}
+
+#[test]
 fn python_runs_simulations_and_sweeps() {
     run_python_tests(&[
         "test_run.py",

@@ -14,7 +14,8 @@ pub enum ProtectedUnit {
     /// One record. In a text dataset, this is the whole text of a row.
     #[default]
     Record,
-    /// One token window of a text, as protected by jobs of manifest version 1. A longer text counts as several windows.
+    /// One token window (training sequence) of a text. Only language model jobs in the format of release 0.1.0
+    /// (manifest version 1) protect this unit. A longer text counts as several windows.
     Window,
     /// All records of one person at this agency.
     Person,

@@ -215,8 +215,8 @@ fn numeric_target(
             if let Some((.., share)) = narrowed {
                 let text = format!(
                     "The target {name:?} has a heavy tail, and at this epsilon the noise for its full range would \
-                     swamp the signal. About {} are clamped to the range {min} to {max}, which moves the mean \
-                     prediction by up to a tenth of the target's mean absolute deviation from its median.",
+                     swamp the signal. About {} are clamped to the range {min} to {max}, which shifts the average \
+                     prediction slightly: by at most a tenth of a value's average distance from the median.",
                     count_of_rows((share * column.numbers.count as f64).ceil().max(1.0) as u64)
                 );
                 plan.decisions

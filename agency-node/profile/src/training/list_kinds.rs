@@ -105,7 +105,9 @@ impl CodeCounts {
             lengths.len() == 1 && !codes.iter().any(|code| self.occurs_alone(&code.text));
         let is_series =
             are_numbers && (has_one_length || (sets as f64) < NEARLY_ALL * lists.len() as f64);
-        let is_list = self.has_lists(&CodeSet::default());
+        // Codes with digits between semicolons are a list, even if each keeps its position.
+        let has_separators = self.judged.iter().any(|(_, list)| list.codes(|_| true).len() > 1);
+        let is_list = self.has_lists(&CodeSet::default()) || (has_digits && has_separators);
         let is_input = if is_named {
             has_digits || (is_list && self.cells.bracketed == self.cells.labelled)
         } else {

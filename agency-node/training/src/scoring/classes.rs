@@ -205,17 +205,18 @@ impl ClassScores {
 
     /// Describes [`Self::automation`] at a few confidences, or returns `None` if no prediction reaches any of them.
     pub fn describe_automation(&self) -> Option<String> {
-        let describe = |point: &Automation| {
-            let (percent, accuracy) = (100.0 * point.share, point.accuracy?);
-            Some(format!(
-                "{percent:.0} % at accuracy {accuracy:.3} (confidence {})",
-                point.confidence
-            ))
-        };
         let shown =
             self.automation.iter().filter(|point| SHOWN_CONFIDENCES.contains(&point.confidence));
-        let parts: Vec<String> = shown.filter_map(describe).collect();
-        (!parts.is_empty()).then(|| parts.join(", "))
+        let points = shown
+            .filter_map(|point| Some((100.0 * point.share, point.confidence, point.accuracy?)));
+        let describe = |(at, (percent, confidence, accuracy)): (usize, (f64, f64, f64))| match at {
+            0 => format!(
+                "{percent:.0} % of the records have a confidence of at least {confidence}, with accuracy {accuracy:.3}"
+            ),
+            _ => format!("{percent:.0} % at least {confidence}, with {accuracy:.3}"),
+        };
+        let parts: Vec<String> = points.enumerate().map(describe).collect();
+        (!parts.is_empty()).then(|| parts.join("; "))
     }
 }
 

@@ -123,10 +123,13 @@ fn find_interval(value: f64, parts: &[(f64, f64)]) -> Option<[f64; 2]> {
     // The AUC of all records is not exactly the mean of the parts' AUCs.
     let shift = value - means.last()?;
     let largest = parts.iter().map(|(difference, _)| difference.abs()).fold(0.0, f64::max);
-    Some([rank, means.len() - 1 - rank].map(|rank| {
-        let limit = *means.select_nth_unstable_by(rank, f64::total_cmp).1 + shift;
-        if limit.abs() > ROUNDING_ERROR * largest { limit } else { 0.0 }
-    }))
+    let [low, high] = [rank, means.len() - 1 - rank]
+        .map(|rank| *means.select_nth_unstable_by(rank, f64::total_cmp).1);
+    let clean = |limit: f64| if limit.abs() > ROUNDING_ERROR * largest { limit } else { 0.0 };
+    // The shift alone must not exclude zero, as it would if the models tied in every part.
+    let lowest = if clean(low) > 0.0 { f64::INFINITY } else { 0.0 };
+    let highest = if clean(high) < 0.0 { f64::NEG_INFINITY } else { 0.0 };
+    Some([clean(low + shift).min(lowest), clean(high + shift).max(highest)])
 }
 
 /// Returns the sum of each subset of the first [`MAX_PARTS`] values, from the empty subset to the full one.
@@ -148,6 +151,14 @@ mod tests {
         let parts: Vec<_> = differences.iter().map(|difference| (*difference, 3.0)).collect();
         let value = differences.iter().sum::<f64>() / differences.len() as f64;
         Gain::new(value, find_interval(value, &parts))
+    }
+
+    #[test]
+    fn models_that_tie_in_every_part_are_undecided() {
+        for value in [0.02, -0.02] {
+            let gain = Gain::new(value, find_interval(value, &[(0.0, 3.0); 8]));
+            assert_eq!(gain.verdict, Verdict::Undecided, "{gain:?}");
+        }
     }
 
     #[test]

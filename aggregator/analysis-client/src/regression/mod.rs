@@ -45,8 +45,8 @@ pub struct RegressArgs {
     /// A column of survey weights.
     #[arg(long, value_name = "COLUMN")]
     weight: Option<String>,
-    /// Add an indicator term for every agency except the reference, which is the first in the job's list of agencies.
-    /// Each agency's policy must set `agency_effects = true`.
+    /// Add an indicator term for every agency except the reference, which is the agency whose name sorts first. Each
+    /// agency's policy must set `agency_effects = true`.
     #[arg(long)]
     agency_effects: bool,
     #[command(flatten)]

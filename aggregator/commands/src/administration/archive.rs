@@ -43,7 +43,8 @@ pub struct Prune {
     /// The archive directory, which first receives each job's verified evidence.
     #[arg(long, value_name = "DIR", required_unless_present_any = ["discard", "plan"])]
     out: Option<PathBuf>,
-    /// Keep no copy of the sums. Nobody can then replay the jobs, except from earlier exports or backups.
+    /// Keep no copy of the sums. Nobody can then verify the jobs by recomputing their models from the sums, except from
+    /// earlier exports or backups.
     #[arg(long, conflicts_with = "out")]
     discard: bool,
     /// List the jobs and change nothing.

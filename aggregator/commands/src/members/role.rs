@@ -83,9 +83,9 @@ pub enum RoleCommand {
         #[arg(long, value_name = "ADDRESS", group = "fields")]
         email: Option<String>,
     },
-    /// Revoke a user, including all their certificates and unused tokens, and close their connections. The user's started
-    /// training jobs are held. Their other jobs and their studies end, also at the agencies.
-    /// A later user with the same name does not inherit them.
+    /// Revoke a user, including all their certificates and unused tokens, and close their connections. The user's
+    /// started training jobs are paused, as by `tributary job hold`. Their other jobs and their studies end, also at
+    /// the agencies. A later user with the same name does not inherit them.
     Revoke {
         #[command(flatten)]
         target: TargetArgs,

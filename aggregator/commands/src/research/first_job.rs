@@ -84,8 +84,9 @@ pub struct JobOptions {
     /// then protects all of a person's records together [default: the cards' `person`; `none` ignores it].
     #[arg(long, value_name = "COLUMN")]
     pub person: Option<String>,
-    /// Derive features from this column of dates: time, month, weekday, and the hour if the cards allow it. With
-    /// --base, add this column to the prompt. May be repeated.
+    /// Derive features from this column of dates: the decimal year (such as 2021.5), month and weekday, and the hour if
+    /// the dataset cards state that the values include a time of day. With --base, add this column to the prompt. May
+    /// be repeated.
     #[arg(long, value_name = "COLUMN")]
     pub keep: Vec<String>,
     /// Apply --keep to every column of dates.

@@ -136,7 +136,7 @@ pub enum JobCommand {
     ///
     /// Run this command on the aggregator's machine; the service may keep running.
     Prune(archive::Prune),
-    /// Write a job's evidence (its manifest, its log and each round's sum over the agencies) into a folder, for
+    /// Write a job's evidence (its signed settings, its log and each round's sum over the agencies) into a folder, for
     /// `tributary model verify` and `tributary job finish`.
     Export {
         /// The job's identifier, or a prefix (8 digits or more) of the hash by which agencies identify the job.

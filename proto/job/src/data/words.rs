@@ -36,7 +36,7 @@ const FULL_WEIGHT_LETTERS: usize = 4;
 const HALF_WEIGHT: f32 = 0.5;
 
 /// The weight of a whole word beside its stem.
-const WHOLE_WORD_WEIGHT: f32 = 1.0;
+const WHOLE_WORD_WEIGHT: f32 = 0.5;
 
 /// The longest prefix of a code that is hashed. Prefixes are the levels of a hierarchy such as ICD's.
 const MAX_PREFIX_CHARACTERS: usize = 5;

@@ -15,6 +15,7 @@ use tributary_training::scoring::tasks::{self, count_labels};
 
 use crate::error::{SimulationError, join_truncated};
 use crate::tables::data::{DataDir, Tables, all_rows};
+use crate::tables::partition::test_table;
 use crate::tables::site_differences;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
@@ -92,6 +93,7 @@ impl Tables {
         });
         warnings.extend(spec.account_warnings(&others));
         warnings.extend(self.test_table_warnings(job, &account)?);
+        warnings.extend(test_table::find_warnings(job, data)?);
         let mut short_warnings = warnings.clone();
         let short = shorten(&Vec::from_iter(of_columns.iter().map(ColumnWarning::as_reasoned)));
         short_warnings.splice(columns_at..columns_at, short.into_iter().flatten());

@@ -44,8 +44,8 @@ pub fn spent(s: &Summary) -> Markup {
             (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, planned_epsilon).html("privacy")))
             p {
                 (format!(
-                    "The job log shows {} attempts, which cost epsilon {logged_epsilon:.2}. The privacy statement \
-                     reports the epsilon of {planned_epsilon:.2} that the agencies reserved, because {reason}.",
+                    "According to the job log, the {} rounds and retries that ran cost epsilon {logged_epsilon:.2}. The privacy statement \
+                     reports epsilon {planned_epsilon:.2}, which the agencies set aside for the job and its possible retries, because {reason}.",
                     s.attempts
                 ))
             }

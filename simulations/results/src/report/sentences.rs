@@ -66,7 +66,7 @@ pub fn headline_parts(summary: &Summary) -> Vec<String> {
     let harmed = summary.harmed_sites();
     if !harmed.is_empty() {
         let names = join_truncated(harmed.iter().map(|site| site.agency.as_str()), ", ");
-        sentences.push(format!("The shared model harms {names}."));
+        sentences.push(format!("The shared model harms {names}, even by a stricter test."));
     }
     sentences
 }
@@ -77,7 +77,21 @@ fn test_result(summary: &Summary) -> String {
     let (metric, value) =
         accuracy.map_or((summary.metric_name(), summary.quality()), |value| ("accuracy", value));
     let model = if summary.description == ADAPTATION { "adapted" } else { "shared" };
-    format!("The {model} model has a test {metric} of {}.", format_score(value))
+    let mean = if summary.averages_tasks() { "mean " } else { "" };
+    // The following verdict concerns the agencies' own test records, so their scores come with it.
+    let own = summary
+        .sites
+        .as_ref()
+        .filter(|_| accuracy.is_none())
+        .and_then(|sites| sites.shared.zip(sites.alone));
+    let own = own.map(|(shared, alone)| {
+        format!(" On the agencies' own test records it has {shared:.3}, against {alone:.3} if each agency trains alone.")
+    });
+    format!(
+        "The {model} model has a {mean}test {metric} of {}.{}",
+        format_score(value),
+        own.unwrap_or_default()
+    )
 }
 
 /// Compares a classifier with the agencies' own models, and names the agencies that lose, the worst affected first.

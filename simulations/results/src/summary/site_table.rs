@@ -21,8 +21,10 @@ pub(super) fn lines(summary: &Summary) -> Vec<String> {
             worse.len()
         )
     });
+    // The line before this one may give a module's accuracy.
+    let name = if summary.own_loss.is_some() { " (loss)" } else { "" };
     let mut lines = vec![format!(
-        "own rows   {} federated{}",
+        "own rows   {} federated{name}{}",
         metric(sites.shared),
         verdict.unwrap_or_default()
     )];

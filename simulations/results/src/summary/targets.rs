@@ -19,10 +19,14 @@ pub(crate) fn describe_mean(summary: &Summary) -> Option<String> {
     let (aucs, accuracies) = (count(|task| task.auc), count(|task| task.accuracy));
     let scored = if aucs > 0 { aucs } else { accuracies };
     let others = summary.test_accuracy.filter(|_| aucs > 0).map(|accuracy| {
-        format!("; the mean accuracy is {accuracy:.4} over {accuracies} with classes")
+        format!("; the {accuracies} with several classes have a mean accuracy of {accuracy:.4}")
     });
     let all = summary.targets.len();
-    Some(format!("the mean over {scored} of {all} tasks{}", others.unwrap_or_default()))
+    let metric = summary.metric_name();
+    Some(format!(
+        "this {metric} is the mean over {scored} of {all} tasks{}",
+        others.unwrap_or_default()
+    ))
 }
 
 /// Returns a line for each of the first targets.

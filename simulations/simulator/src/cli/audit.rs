@@ -16,16 +16,17 @@ pub const EXAMPLES: &str = "Examples:
   tributary privacy audit --quick --mutant half-sigma     see it fail (exit code 3)
 
 It is a black-box audit: it runs the node's own code on synthetic records, and compares the output
-with the plan. It detects noise that is missing, weak, reused or equal at all nodes, gradients that
-are not clipped, means in place of sums, sampling that is not Poisson, biased rounding, a sampler
-with the wrong shape. A pass is not proof: it does not detect leaks with a probability below about one
-in the number of repetitions, faults that its records do not trigger, timing leaks, or bad randomness of
-the operating system. More in docs/reference/privacy-audit.md.";
+with what the job's privacy accounting assumes. It detects noise that is missing, weak, reused or
+equal at all nodes, gradients that are not clipped, means in place of sums, sampling that is not
+Poisson, biased rounding, and noise with the wrong distribution. A pass is not proof: it does not
+detect leaks with a probability below about one in the number of repetitions, faults that its
+records do not trigger, timing leaks, or bad randomness of the operating system. More in
+docs/reference/privacy-audit.md.";
 
 /// Arguments of `audit`.
 #[derive(Debug, Args)]
 pub struct AuditArgs {
-    /// The job whose plan is audited [default: a small job that is built in].
+    /// The job whose privacy mechanism is audited [default: a small job that is built in].
     #[arg(long, value_name = "JOB.toml", conflicts_with = "scenario")]
     pub job: Option<PathBuf>,
     /// A scenario whose job is audited, using the record counts of its tables.

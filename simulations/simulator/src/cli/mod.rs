@@ -33,9 +33,9 @@ pub use tables::TablesArgs;
 pub enum Command {
     /// Simulate a scenario's whole federation in this process, then write its results as `tributary job finish` does.
     ///
-    /// Uses the same coordinator, node engine, trainer and accountant as the daemons, without a network and in virtual
-    /// time. The same seed gives the same model, byte for byte. The noise of a simulation is derived from its seed and
-    /// protects nobody.
+    /// Uses the same code for coordinating rounds, training and privacy accounting as a real aggregator and real nodes,
+    /// but without a network and with a simulated clock. The same seed gives the same model, byte for byte. The noise
+    /// of a simulation is derived from its seed and protects nobody.
     ///
     /// Writes to OUT: run/ (the evidence), model.safetensors, summary.json, privacy-statement.json, rounds.jsonl,
     /// report.html. Files that an earlier run wrote to OUT are replaced; other files are never overwritten.
@@ -318,7 +318,8 @@ pub enum PrivacyAction {
     /// Audit the privacy of the node's pipeline from outside: noise, sensitivity, sampling, epsilon.
     ///
     /// Repeatedly runs the code that computes a node's noisy vector on synthetic records within a job's bounds, and
-    /// compares its output with the plan. Exit code 3 if a check fails.
+    /// compares its output with the noise, sensitivity and sampling that the job's privacy accounting assumes. Exit
+    /// code 3 if a check fails.
     #[command(after_help = audit::EXAMPLES)]
     Audit(AuditArgs),
     /// Calculate the cost of secure aggregation, and run one real round of it in this process.

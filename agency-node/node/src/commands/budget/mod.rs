@@ -58,7 +58,8 @@ pub enum Budget {
         #[arg(long)]
         key: Option<String>,
     },
-    /// Copy the budget ledger, as it is written, to a second folder or a bucket, so that a lost disk loses no budget.
+    /// Copy the budget ledger, as it is written, to a second folder or a bucket, so that the record of spent privacy
+    /// budget survives the loss of this node's disk.
     ///
     /// The node copies each entry before it sends anything that the entry pays for. While the copy cannot be reached,
     /// the node disconnects from the aggregator and answers no job or query. `backup restore` takes the charges since

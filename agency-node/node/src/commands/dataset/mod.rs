@@ -88,8 +88,9 @@ pub enum Dataset {
     /// Replace the mapping of a registered dataset. Its privacy budget, with its limit and privacy unit, stays as it
     /// is.
     ///
-    /// The new mapping must fit the dataset's file; otherwise the old mapping stays. The daemon may keep running. A job
-    /// in progress treats the new mapping like a change to the dataset's file, and may need a new approval.
+    /// A mapping is a TOML file that translates the table's column names, codes and units into those that jobs use. The
+    /// new mapping must fit the dataset's file; otherwise the old mapping stays. The daemon may keep running. A job in
+    /// progress treats the new mapping like a change to the dataset's file, and may need a new approval.
     Map {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -112,7 +113,8 @@ pub enum Dataset {
         #[arg(long, requires = "propose")]
         accept_mapping: bool,
     },
-    /// Change the privacy unit of a dataset's budget, while nothing is charged or reserved. The daemon may keep running.
+    /// Change the privacy unit of a dataset's budget, provided that no job has spent any of it and no job in progress
+    /// has reserved any. The daemon may keep running.
     ///
     /// The change applies to all datasets that share the budget. The command also updates their cards, and lets the
     /// policy allow jobs with the new unit.

@@ -29,9 +29,9 @@ pub enum Fairness {
     /// Show which kinds of this agency's records contribute to a gap between groups. The report stays at this agency:
     /// nothing is sent.
     ///
-    /// A job whose model failed the fairness gate may estimate how the gap would change without each agency's records.
-    /// This command breaks down the estimate for this agency by columns that you choose. It reads the registered
-    /// table's current contents.
+    /// A job whose model failed the fairness gate (the job's limits on differences between groups) may estimate how the
+    /// gap would change without each agency's records. This command breaks down the estimate for this agency by columns
+    /// that you choose. It reads the registered table's current contents.
     #[command(mut_arg("job", or_job_name))]
     Records {
         #[command(flatten)]

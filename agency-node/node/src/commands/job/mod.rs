@@ -27,9 +27,9 @@ pub enum Job {
     Show(ListingArgs),
     /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
-    /// The privacy budget that the job has spent stays spent. The unspent part of its reservation is freed, and its
-    /// secure aggregation keys are erased. This node never accepts the job again. The other agencies may continue
-    /// without it.
+    /// The privacy budget that the job has spent stays spent. Budget that was reserved for the job but not spent is
+    /// freed, and the job's secure aggregation keys are erased. This node never accepts the job again. The other
+    /// agencies may continue without it.
     Abandon {
         #[command(flatten)]
         dir: DataDirArg,

@@ -30,8 +30,8 @@ pub struct Predict {
     dir: DataDirArg,
     #[command(flatten)]
     model: ModelArgument,
-    /// A table or folder with the dataset's columns, in any format; a connection file (.toml); or `-` for standard input.
-    /// It needs no label column [default: the dataset itself].
+    /// A table or folder with the dataset's columns, in any format; a .toml file with a PostgreSQL connection and
+    /// query; or `-` for standard input. It needs no label column [default: the dataset itself].
     #[arg(value_name = "TABLE")]
     table: Option<PathBuf>,
     #[command(flatten)]
@@ -62,7 +62,8 @@ pub struct Adapt {
     dir: DataDirArg,
     #[command(flatten)]
     model: ModelArgument,
-    /// A table or folder in the layout of the dataset, or `-` for standard input [default: the job's periods of the dataset].
+    /// A table or folder in the layout of the dataset, or `-` for standard input [default: the dataset; if it is
+    /// divided into periods (see `dataset period`), only those that the job used].
     #[arg(value_name = "DATA")]
     table: Option<PathBuf>,
     #[command(flatten)]

@@ -45,7 +45,7 @@ pub struct Export {
     #[arg(long, conflicts_with = "working_state")]
     merged: bool,
     /// Write the state of the job's last round at this node instead of the release. It may be unfinished or have failed
-    /// its fairness gate, and it has no card.
+    /// its fairness gate (the job's limits on differences between groups), and it has no card.
     #[arg(long, conflicts_with_all = ["wait", "timeout"])]
     working_state: bool,
     #[command(flatten)]

@@ -35,9 +35,10 @@ pub enum Model {
     Export(export::Export),
     /// Predict the rows of the job's dataset, or of another table in its layout, through this agency's mapping.
     ///
-    /// The table is read exactly as jobs read it, and this agency's personalised tensors are used if the job has any.
-    /// Each output row starts with the person identifier, if there is one, and the input row's line number or, for a
-    /// folder, with the file's name and label. A row that cannot be read gets NaN and a warning.
+    /// The mapping translates the table's column names, codes and units into those that jobs use. The table is read
+    /// exactly as jobs read it, and this agency's personalised tensors are used if the job has any. Each output row
+    /// starts with the person identifier, if there is one, and the input row's line number or, for a folder, with the
+    /// file's name and label. A row that cannot be read gets NaN and a warning.
     Predict(Box<apply::Predict>),
     /// Compare a job's model with the best model that this agency can train alone, or with other versions.
     ///

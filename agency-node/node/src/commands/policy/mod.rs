@@ -18,8 +18,9 @@ pub(crate) enum Policy {
     Check(DataDirArg),
     /// Add a dataset, an operation, a steward or pretrained models to the policy file. Comments and all other rules are preserved.
     Allow(allow::Allow),
-    /// Add two rules of the `setup` presets to a policy file that lacks them. Separate trainer programs must run in a
-    /// sandbox, and a job needs its own approval unless it tolerates collusion by a fifth of the pinned agencies.
+    /// Add two rules of the `setup` presets to a policy file that lacks them. A trainer that runs as a separate program
+    /// from the daemon must run in a sandbox. A job that does not tolerate collusion by a fifth of the agencies whose
+    /// keys are pinned needs a data steward's approval of that particular job.
     Tighten(DataDirArg),
 }
 

@@ -26,7 +26,8 @@ pub(crate) const RECORD_TITLE: &str = "What the model sees";
 // The options of `study show` for a job or study that reads texts.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct Options {
-    /// Print a record as the model sees it even if the output is not a terminal. Keep that output out of logs and mail.
+    /// For a job that reads texts, the command shows one of your records as the model sees it, but by default only on a
+    /// terminal. With this option, it also does so if the output is redirected. Keep that output out of logs and mail.
     #[arg(long, conflicts_with_all = ["no_texts", "json"])]
     record: bool,
     /// Do not tokenize the dataset's texts, which takes minutes for a large one. The job's estimated running time is

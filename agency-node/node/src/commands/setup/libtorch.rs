@@ -17,10 +17,11 @@ use tributary_training::remote::{self, Library, Program};
 /// The command that installs libtorch.
 #[derive(Debug, Clone, Copy, clap::Subcommand)]
 pub enum LibtorchCommand {
-    /// Install the libtorch that custom networks and some text models need, beside any PyTorch.
+    /// Install the libtorch that custom networks and some text models need, without changing an installed PyTorch.
     ///
-    /// The libtorch trainer works with one version of PyTorch's libraries. This command downloads them through pip (540 MB)
-    /// into lib/tributary beside the folder of the programs, and changes no Python package.
+    /// The libtorch trainer works with one version of PyTorch's libraries. This command downloads them through pip (540
+    /// MB) into PREFIX/lib/tributary, where PREFIX/bin is the folder of the program `tributary-trainer`. It changes no
+    /// Python package.
     GetLibtorch {
         /// Install the build for NVIDIA's GPUs with its CUDA libraries, which takes several gigabytes.
         #[arg(long)]

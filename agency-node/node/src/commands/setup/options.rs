@@ -92,8 +92,8 @@ pub(super) struct Answers {
     /// own budget. For new records of an existing dataset, use `dataset period` instead.
     #[arg(long)]
     pub(super) new_records: bool,
-    /// Copy the budget ledger, as it is written, to this folder on another disk, so that a lost disk loses no budget.
-    /// `budget copy` does the same later, and also takes a bucket.
+    /// Copy the budget ledger, as it is written, to this folder on another disk, so that the record of spent privacy
+    /// budget survives the loss of this node's disk. `budget copy` does the same later, and also takes a bucket.
     #[arg(long, value_name = "FOLDER")]
     pub(super) ledger_copy: Option<PathBuf>,
     /// The record count to declare publicly. If left out, it is the smallest of 100, 150, 200, 300, 400, 600, 800,

@@ -15,10 +15,11 @@ const MAX_DEFAULT_SUMS: usize = 250_000;
 /// The options that choose the intervals.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct GridArgs {
-    /// The width of each time interval, in the unit of the time column. [default: 1, 2 or 5 times a power of ten,
-    /// chosen so that there are at most 40 intervals, the first of which is divided further; with --epsilon none, one
-    /// interval per distinct time if local files or dataset cards list the column's values and there are at most 100,
-    /// and otherwise the smallest width that gives at most 40,000 intervals, or fewer with many groups]
+    /// The width of each time interval, in the unit of the time column. The default is a round width (1, 2 or 5 times a
+    /// power of ten) that gives at most 40 intervals, and the first interval is then subdivided. With --epsilon none,
+    /// each distinct time gets its own interval instead, if local files or dataset cards list the column's values and
+    /// there are at most 100. Other analyses with --epsilon none use the smallest round width that gives at most 40,000
+    /// intervals; this limit is lower if there are many groups.
     #[arg(long, value_name = "WIDTH", conflicts_with_all = ["intervals", "breaks"])]
     every: Option<f64>,
     /// The number of equally wide time intervals between 0 and the end of follow-up (--until). More intervals mean more

@@ -9,6 +9,7 @@ mod hold_out;
 mod label_skew;
 mod rows;
 pub mod site_names;
+pub(super) mod test_table;
 mod writing;
 
 use std::path::{Path, PathBuf};
