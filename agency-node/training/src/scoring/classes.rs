@@ -271,7 +271,7 @@ mod tests {
             Vec::from_iter(scores.classes.iter().map(|one| one.recall.zip(one.precision)));
         assert_eq!(by_class, [Some((0.5, 0.5)), Some((1.0, 1.0 / 3.0)), None]);
         let line = scores.describe_automation().unwrap();
-        assert!(line.ends_with("40 % at accuracy 0.500 (confidence 0.9)"), "{line}");
+        assert!(line.ends_with("40 % at least 0.9, with 0.500"), "{line}");
         assert_eq!(ClassScores::new(&label, &[]), None);
     }
 

@@ -29,7 +29,7 @@ pub fn spent(s: &Summary) -> Markup {
     let reason = if s.stopped_by_callback {
         "a callback chose when to stop, and the smaller figure would hold only for a number of rounds fixed in advance"
     } else {
-        "only the aggregator vouches for the job log"
+        "the aggregator writes the job log, and the agencies need not trust it"
     };
     html! {
         section id="privacy-spent" {
