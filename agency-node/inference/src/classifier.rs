@@ -6,7 +6,7 @@ use tributary_data::dataset::RowNumbers;
 use tributary_data::{Assets, Dataset};
 use tributary_job::spec::{DataSpec, LabelValues, printable};
 use tributary_model_files::adapted_classifier::{self, Regression};
-use tributary_model_files::description::{KEY_FEW_LABELS, ModelDescription};
+use tributary_model_files::description::{KEY_FEW_LABELS, KEY_MISSING_TARGETS, ModelDescription};
 use tributary_model_files::export::{ExportError, ModelFile};
 use tributary_training::Trainer;
 use tributary_training::alone::own::{self, Mismatch, OwnModel, Records};
@@ -69,13 +69,14 @@ pub(crate) fn label_warnings(
     file: &ModelFile,
     adapted: Option<&Adapted>,
 ) -> Vec<String> {
-    let few_labels = file.metadata.get(KEY_FEW_LABELS).map(|text| printable(text));
-    let few_labels = few_labels.map(|text| match adapted {
+    let keys = [KEY_FEW_LABELS, KEY_MISSING_TARGETS].into_iter();
+    let stored = keys.filter_map(|key| file.metadata.get(key)).map(|text| printable(text));
+    let stored = stored.map(|text| match adapted {
         Some(_) => format!("About the shared model that was adapted: {text}"),
         None => text,
     });
     let data = adapted.map_or(&model.data, |adapted| &adapted.data);
-    data.unoffered_warning().into_iter().chain(few_labels).collect()
+    data.unoffered_warning().into_iter().chain(stored).collect()
 }
 
 /// Returns the specification of [`Table::for_regression`].

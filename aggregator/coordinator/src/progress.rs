@@ -72,7 +72,7 @@ pub struct Progress {
     pub slowest: Option<String>,
 }
 
-/// The agencies without which a job has too little of its weight.
+/// The agencies without which a job has too little of its weight, or no labels for a target.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MissingWeight {
     /// Their names.
@@ -81,17 +81,26 @@ pub struct MissingWeight {
     pub available_share: f64,
     /// The share that a round needs.
     pub required_share: f64,
+    /// The targets that none of the other agencies offers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub targets: Vec<String>,
 }
 
 impl fmt::Display for MissingWeight {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "without {}, the agencies have {:.1} % of the job's weight, and a round needs {:.1} %",
-            self.agencies.join(", "),
-            100.0 * self.available_share,
-            100.0 * self.required_share
-        )
+        let mut lacks = Vec::new();
+        if self.targets.is_empty() || self.available_share < self.required_share {
+            lacks.push(format!(
+                "the agencies have {:.1} % of the job's weight, and a round needs {:.1} %",
+                100.0 * self.available_share,
+                100.0 * self.required_share
+            ));
+        }
+        if !self.targets.is_empty() {
+            let targets = tributary_job::spec::printable(&self.targets.join(", "));
+            lacks.push(format!("no agency offers labels for {targets}"));
+        }
+        write!(f, "without {}, {}", self.agencies.join(", "), lacks.join("; "))
     }
 }
 

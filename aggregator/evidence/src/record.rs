@@ -116,6 +116,17 @@ impl JobLog {
         counts
     }
 
+    /// Returns the number of certified rounds whose sums include one of these agencies, counted as in [`Self::rounds_by_agency`].
+    #[must_use]
+    pub fn rounds_with_any(&self, agencies: &[&str]) -> usize {
+        let logged = self.rounds.iter().map(|round| (&round.entry.survivors, 1));
+        let lost = self.recoveries.iter().map(|lost| (&lost.agencies, lost.rounds().len()));
+        let including = logged
+            .chain(lost)
+            .filter(|(included, _)| included.iter().any(|name| agencies.contains(&name.as_str())));
+        including.map(|(_, rounds)| rounds).sum()
+    }
+
     /// Returns the certificate of the last certified round, in hex.
     #[must_use]
     pub fn last_certificate(&self) -> Option<&str> {

@@ -25,6 +25,9 @@ pub const KEY_REGRESSION: &str = "tributary.regression";
 /// Key of the warning about the targets whose noisy count of labels is near zero; absent if there are none.
 pub const KEY_FEW_LABELS: &str = "tributary.few_labels";
 
+/// Key of the warning about targets whose agencies were missing; absent if there are none.
+pub const KEY_MISSING_TARGETS: &str = "tributary.missing_targets";
+
 /// Key of the warning in the model of a simulation; absent from the model of a real job.
 pub const KEY_SIMULATION: &str = "tributary.simulation";
 

@@ -49,7 +49,14 @@ fn build_with(replayed: &Replay, sources: &[SignedSource]) -> Result<ModelCard, 
         (replayed.job_log.certified_rounds(), replayed.job_log.rounds_by_agency());
     let rounds_with = |agency: &str| by_agency.get(agency).copied().unwrap_or(0);
     let share = card::mean_weight_share(replayed.job.manifest(), rounds, rounds_with);
+    card.row_warnings.extend(missing_targets_warning(replayed));
     Ok(card.with_weight_share(&replayed.job, share))
+}
+
+/// Returns the warning about the targets whose agencies were missing from a run's rounds, if there are any.
+pub(crate) fn missing_targets_warning(replayed: &Replay) -> Option<String> {
+    let (manifest, log) = (replayed.job.manifest(), &replayed.job_log);
+    card::missing_targets_warning(manifest, log.certified_rounds(), |any| log.rounds_with_any(any))
 }
 
 /// Verifies a stored card against the run. If the card's Markdown page is present, verifies that it matches the card.

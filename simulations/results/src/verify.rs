@@ -12,7 +12,9 @@ use tributary_federation::evidence::RunDir;
 use tributary_job::query::Answer;
 use tributary_model_assessment::parameters::have_same_bits;
 use tributary_model_files::card::{Fairness, Stages, Tasks};
-use tributary_model_files::description::{KEY_FEW_LABELS, KEY_FROM_JOB, KEY_SIMULATION};
+use tributary_model_files::description::{
+    KEY_FEW_LABELS, KEY_FROM_JOB, KEY_MISSING_TARGETS, KEY_SIMULATION,
+};
 use tributary_model_files::export::{ModelFile, read_with_metadata};
 use tributary_model_files::reading::ReadingRules;
 use tributary_sql::show;
@@ -186,6 +188,7 @@ fn mismatched_metadata_key(
         ("tributary.training_rounds", Some(training.rounds.to_string())),
         ("tributary.choice", Some(training.choice)),
         ("tributary.certificate", certificate),
+        (KEY_MISSING_TARGETS, card::missing_targets_warning(replay)),
         (
             KEY_FEW_LABELS,
             replay.job.plan().unlabelled_targets_warning(replay.job.spec(), &replay.state),

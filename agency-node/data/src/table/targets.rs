@@ -2,7 +2,7 @@
 //!
 //! Each label depends on one cell. Whether a column is absent depends only on the header.
 
-use tributary_job::account::Change;
+use tributary_job::account::{Change, Omission};
 use tributary_job::spec::{CodeSet, DataSpec, ListedCodes, RowCause, RowOutcome, TargetSpec};
 use tributary_value::matching::ValueIndex;
 
@@ -126,37 +126,43 @@ impl TargetColumns {
     }
 
     /// Sets a row's label for each task, and notes the cells without any listed value. An unlisted class is a missing label,
-    /// and an unlisted code is no task.
+    /// and an unlisted code is no task. A row without any label remains a record, which the account lists as left out.
     pub(crate) fn fill(&self, row: &Row, out: &mut TypedRow) {
         let mut scratch = Vec::new();
+        let mut first_unusable = None;
         out.task_labels.clear();
         for (index, (at, values)) in (0..).zip(&self.targets) {
-            let is_unlisted = match values {
+            let change = match values {
                 Values::Classes(classes) => {
                     let text = row.list(*at).unwrap_or_else(|| row.cell(*at).text(&mut scratch));
                     let class = classes.find(text);
                     out.task_labels.push(class);
-                    class.is_none() && classes.is_unlisted(text)
+                    (class.is_none() && classes.is_unlisted(text)).then_some(Change::Unlisted)
                 }
                 Values::Codes(codes) => {
                     let (label, start) = (codes.read(row, *at), out.task_labels.len());
                     let is_known = matches!(label, CodeLabel::Listed { .. });
                     out.task_labels.resize(start + codes.count, is_known.then_some(0));
                     match label {
-                        CodeLabel::Missing => false,
-                        CodeLabel::Unreadable => true,
+                        CodeLabel::Missing => None,
+                        CodeLabel::Unreadable => Some(Change::Unparsable),
                         CodeLabel::Listed { learned, others } => {
                             learned
                                 .iter()
                                 .for_each(|code| out.task_labels[start + *code as usize] = Some(1));
-                            learned.is_empty() && !others.is_empty()
+                            (learned.is_empty() && !others.is_empty()).then_some(Change::Unlisted)
                         }
                     }
                 }
             };
-            if is_unlisted {
-                out.changes.push(RowOutcome::changed(Change::Unlisted, RowCause::Target(index)));
+            if let Some(change) = change {
+                out.changes.push(RowOutcome::changed(change, RowCause::Target(index)));
+                first_unusable.get_or_insert(RowCause::Target(index));
             }
+        }
+        if !self.targets.is_empty() && out.task_labels.iter().all(Option::is_none) {
+            let unusable = |cause| RowOutcome::left_out(Omission::UnusableLabel, cause);
+            out.changes.push(first_unusable.map_or(RowOutcome::NO_LABEL, unusable));
         }
     }
 }
@@ -341,5 +347,44 @@ mod tests {
         let data = Dataset::read_csv(table.as_bytes(), &spec()).unwrap();
         let of_first_code = Vec::from_iter(labels(&data).iter().map(|row| row[2]));
         assert_eq!(of_first_code, [Some(1), Some(0), None]);
+    }
+
+    /// Has no label, an unreadable list alone and beside a label, an unlisted class alone, and only an unlisted code.
+    const AWKWARD: &str = "text,a,b,c\nw x y,,,\nu,,,\"{01,\"\nu,yes,,\"{01,\"\nu,,w,\nu,,,7\n";
+
+    #[test]
+    fn rows_without_a_label_remain_records_and_count_as_left_out() {
+        for spec in [spec(), spec().for_scoring()] {
+            assert_eq!(Dataset::read_csv(AWKWARD.as_bytes(), &spec).unwrap().len(), 5);
+        }
+        let data = Dataset::read_csv(AWKWARD.as_bytes(), &spec()).unwrap();
+        assert_eq!(
+            data.row_account(&spec(), false).summary(),
+            "Rows: 5 read, 2 used; left out: 1 (no label), 1 (b unusable, and no other label), \
+             1 (c unusable, and no other label); changed: 1 (c not listed), 1 (c unparsable)."
+        );
+    }
+
+    #[test]
+    fn each_row_adds_one_to_the_counts_of_new_and_older_jobs() {
+        let data = Dataset::read_csv(AWKWARD.as_bytes(), &spec()).unwrap();
+        let older = spec().counted_outcomes(true);
+        let mut newer = [older.clone(), spec().target_outcomes()].concat();
+        newer.sort_unstable();
+        let outcome_of = |row: u32, counted: &[RowOutcome]| {
+            let counts = data.count_units(counted, &[row], &[]).into_values();
+            assert_eq!(counts.iter().sum::<f64>(), 1.0);
+            counted[counts.iter().position(|count| *count == 1.0).unwrap()]
+        };
+        let changed = |change, target| RowOutcome::changed(change, RowCause::Target(target));
+        let unusable =
+            |target| RowOutcome::left_out(Omission::UnusableLabel, RowCause::Target(target));
+        let [b, c] = [1, 2].map(|target| changed(Change::Unlisted, target));
+        let cut = RowOutcome::changed(Change::Cut, RowCause::Feature(0));
+        assert_eq!([0, 1, 2, 3, 4].map(|row| outcome_of(row, &older)), [cut, c, c, b, c]);
+        assert_eq!(
+            [0, 1, 2, 3, 4].map(|row| outcome_of(row, &newer)),
+            [RowOutcome::NO_LABEL, unusable(2), changed(Change::Unparsable, 2), unusable(1), c]
+        );
     }
 }

@@ -118,6 +118,9 @@ impl Evaluation {
         };
         let remedy = if first.data.is_language_model() && other.data.is_language_model() {
             "choose the same texts for both with --target and --prompt"
+        } else if first.data.label.has_targets() && other.data.label.has_targets() {
+            "their targets, classes or codes differ, so evaluate each with a command of its own, and compare the figures of \
+             the tasks that both have"
         } else {
             "their labels or classes differ, so evaluate them separately"
         };

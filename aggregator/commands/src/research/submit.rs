@@ -18,7 +18,7 @@ use tributary_control_plane::submission::{
 };
 use tributary_job::WrittenJob;
 use tributary_job::period::Period;
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, LabelSpec};
 use tributary_messages::{Diagnostic, note, say, warning};
 use tributary_model_files::tensor_file;
 use tributary_wire::Text;
@@ -183,10 +183,15 @@ pub(super) async fn print_plan(
 ) -> anyhow::Result<()> {
     let entries =
         client.find_datasets(CatalogueSearch::Words(Text::clipped(&spec.dataset))).await?;
+    let mut other_outputs = None;
     if let Some(id) = from_job {
-        let split = client.status(id).await?.split;
-        let earlier =
-            split.map(|split| DataSpec { key_column: split.key_column, ..DataSpec::default() });
+        let status = client.status(id).await?;
+        if status.outputs_hash.is_some() && status.outputs_hash != spec.data.label.outputs_hash() {
+            other_outputs = Some(LabelSpec::describe_other_outputs(id));
+        }
+        let earlier = status
+            .split
+            .map(|split| DataSpec { key_column: split.key_column, ..DataSpec::default() });
         spec.inherit_split_from(earlier.as_ref());
     }
     apply_default(&mut spec, &entries).iter().for_each(Diagnostic::emit);
@@ -207,6 +212,7 @@ pub(super) async fn print_plan(
     let mut other_refusals = picture_refusals(&spec, &entries);
     let revoked = client.agencies().await?.into_iter().filter(|agency| agency.revoked);
     other_refusals.extend(refuse_revoked(&spec, revoked.map(|report| report.agency.to_string())));
+    other_refusals.extend(other_outputs);
     let code = forecast::refusal_code(&findings, &other_refusals);
     refusals.extend(other_refusals);
     let warnings = forecast::format_findings(findings.iter().filter(|one| !one.is_certain));
@@ -231,7 +237,7 @@ pub(super) async fn print_plan(
         note!(
             "costs_add_up",
             "the plan covers only this job, whose cost adds to that of {earlier} for records that are in both; \
-             whether the two models fit is checked when the job is submitted"
+             whether the two models have the same inputs and layers is checked when the job is submitted"
         ).emit();
     }
     if spec.study.is_some() || spec.project.is_some() {

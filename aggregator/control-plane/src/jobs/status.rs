@@ -154,6 +154,10 @@ pub struct JobStatus {
     /// part of a job list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tasks: Vec<String>,
+    /// For a job with several targets that has ended: the hash of its outputs, with which the plan of a later stage compares its
+    /// own. It is never present when the status is part of a job list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs_hash: Option<String>,
     /// The mean share of the job's weight that took part in a round. Present only for a finished training job, and never when
     /// the status is part of a job list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -257,6 +261,7 @@ impl JobStatus {
             row_warnings: Vec::new(),
             worse_than_start: None,
             tasks: Vec::new(),
+            outputs_hash: None,
             mean_weight_share: None,
             tables_hash: None,
             specification: None,

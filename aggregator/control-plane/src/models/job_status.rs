@@ -35,6 +35,7 @@ pub async fn status(
     if !matches!(status.state, JobState::Waiting | JobState::Training)
         && let Ok(spec) = job.spec()
     {
+        status.outputs_hash = spec.data.label.outputs_hash();
         status.split = spec
             .evaluation
             .map(|_| crate::jobs::status::Split { key_column: spec.data.key_column.clone() });
@@ -69,6 +70,8 @@ pub async fn status(
         if let Some(Ok(manifest)) = manifest.map(tributary_job::Manifest::from_canonical) {
             let share = lineage::mean_weight_share(store, &job.id, &manifest).await;
             status.mean_weight_share = share.ok().flatten();
+            let missing = lineage::missing_targets_warning(store, &job.id, &manifest).await;
+            status.row_warnings.extend(missing.ok().flatten());
         }
     }
     if status.state == JobState::Done

@@ -1,7 +1,8 @@
-//! Keeps a job from spending its rounds and privacy budget without the agencies that have most of its weight.
+//! Keeps a job from spending its rounds and privacy budget without the agencies that have most of its weight, or without all
+//! that offer one of its targets.
 //!
 //! An attempt begins only with the required share of the weight, and is cancelled if it loses that share before anybody has
-//! paid. A paid attempt always finishes. Weights follow from declared counts, and must not depend on anything private.
+//! paid. A paid attempt always finishes. Weights and offers are in the manifest, and must not depend on anything private.
 //! The driver states the requirement, because older manifests cannot. A simulation states none, and so goes on.
 
 use tributary_job::{AttemptKind, Job};
@@ -28,6 +29,8 @@ pub(super) struct WeightRule {
     /// By roster index.
     weights: Vec<f64>,
     min_share: f64,
+    /// Each of several targets, with the agencies whose cards offered it.
+    targets: Vec<(String, NodeSet)>,
     /// The agencies without which a user has let the job go on. They count only while they take part.
     excused: NodeSet,
     /// The agencies that the latest attempt lost, if that left too little weight.
@@ -46,6 +49,7 @@ impl WeightRule {
                 .map(|entry| training.agency_weight(entry.declared_records))
                 .collect(),
             min_share: 0.0,
+            targets: list_offers(job),
             excused: NodeSet::new(job.roster().size()),
             dropouts: NodeSet::new(job.roster().size()),
             underweight_rounds: 0,
@@ -53,9 +57,34 @@ impl WeightRule {
         }
     }
 
-    /// Whether these agencies have the required share of the weight.
+    /// Whether these agencies have the required share of the weight, and offer every target that the job waits for.
     pub(super) fn is_met_by(&self, nodes: &NodeSet) -> bool {
+        self.has_share(nodes) && self.targets_without(nodes).next().is_none()
+    }
+
+    fn has_share(&self, nodes: &NodeSet) -> bool {
         self.share_of(nodes) + SHARE_TOLERANCE >= self.min_share
+    }
+
+    /// Returns the targets that none of these agencies offers, unless all that do are excused. A job that needs no weight waits
+    /// for no target either.
+    fn targets_without(&self, nodes: &NodeSet) -> impl Iterator<Item = &(String, NodeSet)> {
+        self.targets.iter().filter(move |(_, offering)| {
+            self.min_share > 0.0
+                && offering.intersection(nodes).is_empty()
+                && !offering.is_subset(&self.excused)
+        })
+    }
+
+    /// Returns the agencies that a user would have to excuse. If only targets are lacking, these are the ones that offer them.
+    fn awaited_by(&self, nodes: &NodeSet) -> NodeSet {
+        let missing = self.missing_from(nodes);
+        if !self.has_share(nodes) {
+            return missing;
+        }
+        let none = NodeSet::new(nodes.roster_size());
+        let offering = self.targets_without(nodes).fold(none, |all, (_, own)| all.union(own));
+        missing.intersection(&offering)
     }
 
     fn share_of(&self, nodes: &NodeSet) -> f64 {
@@ -69,6 +98,18 @@ impl WeightRule {
     fn missing_from(&self, nodes: &NodeSet) -> NodeSet {
         NodeSet::full(nodes.roster_size()).difference(nodes).difference(&self.excused)
     }
+}
+
+/// Returns each target of a job that accounts for its targets, with the agencies that offer it.
+fn list_offers(job: &Job) -> Vec<(String, NodeSet)> {
+    let (spec, roster) = (job.spec(), &job.manifest().roster);
+    let with_agencies = |target: &String| {
+        let entries = (0..).map(NodeIndex).zip(roster);
+        let offering = entries.filter(|(_, entry)| spec.data.is_offered_by(target, &entry.agency));
+        (target.clone(), NodeSet::from_nodes(job.roster().size(), offering.map(|(node, _)| node)))
+    };
+    let targets = spec.data.label.columns().filter(|_| spec.accounts_for_targets(job.version()));
+    targets.map(with_agencies).collect()
 }
 
 impl Coordinator {
@@ -85,7 +126,7 @@ impl Coordinator {
         (self.weight.min_share, self.weight.excused) = (min_share, excused);
     }
 
-    /// Returns the agencies whose weight the job lacks, provided that the others are numerous enough to go on alone.
+    /// Returns the agencies whose weight or targets the job lacks, provided that the others are numerous enough to go on alone.
     pub fn missing_weight(&self) -> Option<MissingWeight> {
         let u_min = usize::from(self.job.plan().thresholds.u_min);
         let is_failing = self.keeps_failing() || self.hold_cause() == Some(HoldCause::Dropouts);
@@ -100,10 +141,15 @@ impl Coordinator {
         if is_failing {
             available = available.difference(&self.weight.dropouts);
         }
-        (available.len() >= u_min && !self.weight.is_met_by(&available)).then(|| MissingWeight {
-            agencies: self.names(&self.weight.missing_from(&self.with_preparing(&available))),
+        if available.len() < u_min || self.weight.is_met_by(&available) {
+            return None;
+        }
+        let expected = self.with_preparing(&available);
+        Some(MissingWeight {
+            agencies: self.names(&self.weight.awaited_by(&expected)),
             available_share: self.weight.share_of(&available),
             required_share: self.weight.min_share,
+            targets: self.weight.targets_without(&expected).map(|(name, _)| name.clone()).collect(),
         })
     }
 

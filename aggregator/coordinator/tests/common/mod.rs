@@ -231,6 +231,17 @@ impl Federation {
         Self::create_with_records(&job, MANIFEST_VERSION, None, declared)
     }
 
+    /// Returns a job of five equal agencies with two targets, of which only `a` offers `part`.
+    pub fn with_targets(version: u32) -> Self {
+        let targets = r#"label.targets = [{ column = "y", positive = "1" }, { column = "part", positive = "1" }]
+absent_targets = { b = ["part"], c = ["part"], d = ["part"], e = ["part"] }"#;
+        let job = JOB
+            .replace(r#"label = { column = "y", positive = "1", negative = "0" }"#, targets)
+            .replace("mode = \"none\"", "mode = \"record\"\nnoise_multiplier = 4.0")
+            .replace("rounds = 3", "rounds = 12");
+        Self::create_with_records(&job, version, None, &[1000; 5])
+    }
+
     fn create_with_records(job: &str, version: u32, from: Option<&Self>, declared: &[u64]) -> Self {
         let identity = Arc::new(Identity::generate().unwrap());
         let keys: Vec<_> =

@@ -103,6 +103,10 @@ pub enum Omission {
     Missing,
     /// A value is not among those that the card or the job lists.
     Unlisted,
+    /// It has no label for any of a model's targets, because all those cells are empty or absent.
+    NoLabel,
+    /// It has no label for any target, and this target's cell has an unlisted class or an unreadable list of codes.
+    UnusableLabel,
     /// A value cannot be used, such as 0 under a logarithm.
     Invalid,
     /// Its follow-up does not begin before it ends.
@@ -160,6 +164,12 @@ impl Omission {
         if has_entry { Self::EntryAfterExit } else { Self::NegativeTime }
     }
 
+    /// Whether the row only lacks labels. It teaches a model nothing, but remains a record of its table, so that it can be
+    /// predicted, and is sampled and held out like any other.
+    pub fn keeps_record(self) -> bool {
+        matches!(self, Self::NoLabel | Self::UnusableLabel)
+    }
+
     /// Whether the row does not meet the user's condition.
     pub fn is_filter(self) -> bool {
         matches!(
@@ -197,6 +207,13 @@ impl RowAccount {
     /// Whether the counts have no noise.
     pub fn is_exact(&self) -> bool {
         self.read.sd == 0.0
+    }
+
+    /// Returns the number of rows that became records: the used ones, and those that [only lack labels](Omission::keeps_record).
+    pub fn records(&self) -> f64 {
+        let unlabelled = self.left_out.iter().filter(|entry| entry.reason.keeps_record());
+        let detected = unlabelled.filter(|entry| self.is_detected(entry.rows));
+        detected.fold(self.used.count, |records, entry| records + entry.rows.count)
     }
 
     /// Returns the form for a result's JSON.

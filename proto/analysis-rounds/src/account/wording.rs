@@ -46,7 +46,7 @@ impl ListedIn {
 pub enum ColumnRole {
     /// As hashed words.
     Words,
-    /// As one of several targets.
+    /// As one of several targets, on the model cards of manifest version 17.
     Target,
     /// In a job with this `data.max_windows_per_text`.
     Windows(u32),
@@ -146,9 +146,12 @@ impl RowAccount {
     /// Returns the warnings about rows that were left out.
     pub fn omission_warnings(&self, missing: MissingValues, listed: ListedIn) -> Vec<String> {
         let total = self.total_missing().filter(|_| missing == MissingValues::Total);
-        let others = self.detected(&self.left_out).filter(|entry| {
-            entry.reason != Omission::Missing
-                || (missing == MissingValues::ByColumn && self.are_many_missing(entry.rows))
+        let others = self.detected(&self.left_out).filter(|entry| match entry.reason {
+            Omission::Missing => {
+                missing == MissingValues::ByColumn && self.are_many_missing(entry.rows)
+            }
+            Omission::NoLabel => self.are_many_missing(entry.rows),
+            _ => true,
         });
         let left_out = total.iter().chain(others).filter_map(|entry| {
             let cause = entry.reason.cause(&entry.column_name(), listed)?;
@@ -254,6 +257,8 @@ impl Omission {
             Self::UnusableFile => "unusable file",
             Self::NoPerson | Self::Missing => "missing",
             Self::Unlisted => "not listed",
+            Self::NoLabel => "no label",
+            Self::UnusableLabel => "unusable, and no other label",
             Self::Invalid => "invalid",
             Self::EntryAfterExit => "not after entry",
             Self::NegativeTime => "negative",
@@ -263,10 +268,13 @@ impl Omission {
         }
     }
 
-    /// Returns the cause and the remedy, or `None` if the user asked for the omission.
+    /// Returns the cause and the remedy, or `None` if the user asked for the omission, or the job has its own warning.
     fn cause(self, column: &str, listed: ListedIn) -> Option<String> {
         Some(match self {
-            Self::Filter => return None,
+            Self::Filter | Self::UnusableLabel => return None,
+            Self::NoLabel => "they have no label for any target. An empty cell is a missing label: if it means that no \
+                code applies, write \"none\" in it."
+                .to_owned(),
             Self::FilterUnlisted => format!(
                 "which treats an unlisted value of {column} as \"other\". Such rows may belong in the result. Add the \
                  value to the dataset card, or map it to a listed one."

@@ -356,6 +356,11 @@ impl DataSpec {
         absent.chain(&self.unoffered_targets).collect()
     }
 
+    /// Whether an agency's card offered a target when the job was submitted, or was not known.
+    pub fn is_offered_by(&self, target: &str, agency: &str) -> bool {
+        !self.unread_targets(agency).iter().any(|name| *name == target)
+    }
+
     /// Returns the specification with which an agency reads its table.
     #[must_use]
     pub fn at_agency(mut self, agency: &str) -> Self {

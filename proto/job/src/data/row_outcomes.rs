@@ -47,6 +47,34 @@ impl RowOutcome {
     /// The row is an unusable file of a folder. Unlike a malformed line, it belongs to exactly one privacy unit.
     pub const UNUSABLE_FILE: Self = Self::left_out(Omission::UnusableFile, RowCause::Table);
 
+    /// The row's cells are empty or absent for all of several targets.
+    pub const NO_LABEL: Self = Self::left_out(Omission::NoLabel, RowCause::Table);
+
+    /// Returns the outcomes among which a row is divided, in a plan that counts the `counted` ones. There is at least one.
+    ///
+    /// A row without labels has only that outcome. A plan without entries for such rows, for filled cells or for unknown tokens
+    /// counts their rows as if there were none, and one without entries for unreadable lists counts those as unlisted.
+    #[must_use]
+    pub fn select_counted(outcomes: &[Self], counted: &[Self]) -> Vec<Self> {
+        let is_unlabelled =
+            |one: &Self| matches!(one.fate, Fate::LeftOut(reason) if reason.keeps_record());
+        if let Some(one) = outcomes.iter().find(|one| is_unlabelled(one) && counted.contains(one)) {
+            return vec![*one];
+        }
+        let select = |one: &Self| match (one.fate, one.cause) {
+            _ if is_unlabelled(one) => None,
+            (Fate::Changed(Change::Filled | Change::UnknownTokens), _) => {
+                counted.contains(one).then_some(*one)
+            }
+            (Fate::Changed(Change::Unparsable), RowCause::Target(_)) if !counted.contains(one) => {
+                Some(Self::changed(Change::Unlisted, one.cause))
+            }
+            _ => Some(*one),
+        };
+        let selected = Vec::from_iter(outcomes.iter().filter_map(select));
+        if selected.is_empty() { vec![Self::USED] } else { selected }
+    }
+
     /// Returns the position of this outcome among the sorted ones that a plan counts. A plan without an entry for
     /// unusable files counts them as it counts malformed lines.
     #[must_use]
@@ -116,7 +144,7 @@ impl DataSpec {
         }
         all.extend(self.record_key().map(|_| left_out(Omission::Missing, RowCause::Key)));
         if self.label.has_targets() {
-            // A row stays, whichever labels it lacks.
+            // A row remains a record, whichever labels it lacks.
             let targets = (0..).zip(self.label.columns());
             all.extend(
                 targets.map(|(index, _)| changed(Change::Unlisted, RowCause::Target(index))),
@@ -175,6 +203,21 @@ impl DataSpec {
             other => other.is_array() && self.arrays_as_pixels,
         });
         filled.map(|(index, _)| RowOutcome::changed(Change::Filled, RowCause::Feature(index)))
+    }
+
+    /// Returns the further outcomes of a job that [accounts for its targets](crate::JobSpec::accounts_for_targets): rows without
+    /// any label, and unreadable lists of codes.
+    #[must_use]
+    pub fn target_outcomes(&self) -> Vec<RowOutcome> {
+        let mut all = vec![RowOutcome::NO_LABEL];
+        for (index, target) in (0..).zip(self.label.targets().iter()) {
+            let cause = RowCause::Target(index);
+            all.push(RowOutcome::left_out(Omission::UnusableLabel, cause));
+            if !target.codes.is_empty() {
+                all.push(RowOutcome::changed(Change::Unparsable, cause));
+            }
+        }
+        all
     }
 
     /// Returns an outcome for each text of a classifier or a masked language model, if its tokenizer can meet unknown

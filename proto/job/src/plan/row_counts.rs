@@ -73,6 +73,9 @@ impl RowCountPlan {
         if version.counts_unknown_tokens() {
             outcomes.extend(spec.data.unknown_token_outcomes());
         }
+        if spec.accounts_for_targets(version) {
+            outcomes.extend(spec.data.target_outcomes());
+        }
         outcomes.sort_unstable();
         // A job that continues a model has no statistics, and keeps that model's biases.
         let sets_biases = statistics_len > 0 && spec.starts_from_base_rates();

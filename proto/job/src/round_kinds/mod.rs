@@ -15,6 +15,7 @@ mod query;
 pub(crate) mod recount;
 mod row_account;
 mod statistics;
+mod target_cells;
 pub(crate) mod training;
 mod version_selection;
 

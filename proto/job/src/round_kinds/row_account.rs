@@ -31,7 +31,8 @@ const UNLISTED_SHARE: f64 = 0.05;
 /// Replaces `UNLISTED_SHARE` if the values were read from the table, which lists the common ones.
 const DRAFTED_UNLISTED_SHARE: f64 = 0.9;
 
-/// Replaces both for a list of codes, of which a job may learn only some. A row counts if it has none of those.
+/// Replaces both for a list of codes, of which a job may learn only some. A row counts if it has none of those. A job that
+/// [accounts for its targets](JobSpec::accounts_for_targets) measures against the target's labels instead.
 const UNLISTED_CODES_SHARE: f64 = 0.5;
 
 /// A job warns if the rows that count in calibration and evaluation are less than this share of those expected.
@@ -132,8 +133,13 @@ impl Plan {
             ListedIn::Card
         };
         let mut warnings = Vec::from_iter(Self::collapse_warning(spec, state));
-        if let Some(account) = self.first_row_account(spec, state) {
+        if let Some(mut account) = self.first_row_account(spec, state) {
             warnings.extend(account.omission_warnings(missing, listed));
+            if spec.accounts_for_targets(self.main().version) {
+                let labels = self.label_counts(state).map(|(labels, _)| labels);
+                warnings.extend(spec.data.target_cell_warnings(&account, labels.as_deref()));
+                spec.data.mute_target_changes(&mut account);
+            }
             let role = |name: &str| spec.data.column_role(name);
             warnings.extend(account.change_warnings(min_share, role, listed));
         }
@@ -194,7 +200,7 @@ impl Plan {
             return None;
         }
         let (scale, account) = (self.person_scale(state)?, self.first_row_account(spec, state)?);
-        let used_share = (account.used.count / account.read.count.max(1.0)).clamp(0.0, 1.0);
+        let used_share = (account.records() / account.read.count.max(1.0)).clamp(0.0, 1.0);
         let expected = self.row_count_plan()?.1.declared as f64 * used_share;
         let share = scale.weighted_rows / expected;
         let is_limited =
@@ -257,7 +263,12 @@ impl DataSpec {
     /// Returns all warnings of the account of a table that was read with this specification.
     #[must_use]
     pub fn account_warnings(&self, account: &RowAccount) -> Vec<String> {
-        account.warnings_by_role(|column| self.column_role(column), ListedIn::Job)
+        let mut others = account.clone();
+        self.mute_target_changes(&mut others);
+        let mut warnings =
+            others.warnings_by_role(|column| self.column_role(column), ListedIn::Job);
+        warnings.extend(self.target_cell_warnings(account, None));
+        warnings
     }
 
     /// Returns the share of a column's cells from which a change causes a warning.

@@ -23,7 +23,8 @@
 //! - 16: the features in `spec/version/sixteen.rs`. The tables of such a job may change while it runs.
 //! - 17: the features in `spec/version/seventeen.rs`. Model cards state the share of the weight that took part.
 //!   Row accounts count the texts that become mostly unknown tokens.
-//! - 18: the features in `spec/version/eighteen.rs`.
+//! - 18: the features in `spec/version/eighteen.rs`. Row accounts count the rows without any label, and model cards warn of
+//!   targets whose agencies were missing.
 //!
 //! All other jobs have at most version 3. If an agency's software is older, a job can fall back to an earlier version
 //! that supports the job's features: see [`Version::known_for`].

@@ -18,6 +18,12 @@ impl Version {
         self >= Self::EIGHTEEN
     }
 
+    /// Whether a job with several targets may [account for each of them](crate::JobSpec::accounts_for_targets).
+    #[must_use]
+    pub fn accounts_for_targets(self) -> bool {
+        self >= Self::EIGHTEEN
+    }
+
     /// Whether software whose newest version is this one is older than release 0.8.0.
     #[must_use]
     pub fn predates_release_0_8(self) -> bool {

@@ -11,6 +11,7 @@ use tributary_job::spec::printable;
 use tributary_job::{JobSpec, have_same_tokenizer};
 use tributary_render::{Section, Table, format_sections};
 
+use super::common_tasks::{CommonTasks, MEANS};
 use super::metrics::{LOSSES, format_with_margin};
 use super::per_record::{BITS_PER_TOKEN, cap_warning};
 use super::{BaseFigure, ModelCard, Quality, SecondModel, Tasks};
@@ -63,8 +64,8 @@ pub struct ComparedMetric {
     /// The estimate with its 95 % interval.
     pub interval: Interval,
     /// The difference from the first model, with its 95 % interval. One that is measured in pairs has less noise than the two
-    /// estimates, and so differs from their difference. Absent for the first model, and if the two
-    /// are not comparable.
+    /// estimates, and so differs from their difference. For a mean over tasks, it covers those that both models have.
+    /// Absent for the first model, and if the two are not comparable.
     pub difference: Option<Interval>,
 }
 
@@ -97,6 +98,7 @@ impl Comparison {
                     first.name
                 ));
             }
+            warnings.extend(first.into_iter().flat_map(|first| model.common_tasks_warnings(first)));
             if !model.is_base {
                 let second = model.quality().into_iter().flat_map(|quality| &quality.base);
                 warnings.extend(
@@ -132,6 +134,35 @@ impl Evaluated<'_> {
                 if missing.len() > SHOWN { " and others" } else { "" }
             )
         })
+    }
+
+    /// Returns the tasks that both models' means cover, if `name` is a mean over tasks and these are not the same for both.
+    fn common_tasks(&self, first: &Self, name: &str) -> Option<CommonTasks> {
+        let (_, metric) = MEANS.iter().find(|(mean, _)| *mean == name)?;
+        let (own, other) = self.card.tasks.as_ref().zip(first.card.tasks.as_ref())?;
+        if self.is_base || first.is_base {
+            // A card lists only the tasks of its job's own model.
+            return Some(CommonTasks::default());
+        }
+        CommonTasks::of_unequal(own, other, metric)
+    }
+
+    /// Says which differences are not those of the two means that are shown.
+    fn common_tasks_warnings(&self, first: &Self) -> Vec<String> {
+        let describe = |(name, metric): &(&str, &str)| {
+            self.figure(name).and(first.figure(name))?;
+            let consequence = match self.common_tasks(first, name)?.count() {
+                0 => "so they are not compared".to_owned(),
+                count => format!(
+                    "so the difference covers only the tasks that both have, {count} in all"
+                ),
+            };
+            Some(format!(
+                "the values of mean {metric} of {} and {} cover different tasks, {consequence}",
+                self.name, first.name
+            ))
+        };
+        MEANS.iter().filter_map(describe).collect()
     }
 
     /// Returns why the card has no metrics, and the remedy.
@@ -224,6 +255,9 @@ impl Evaluated<'_> {
             && self.job.model.family().intervals() != first.job.model.family().intervals()
         {
             return None;
+        }
+        if let Some(common) = self.common_tasks(first, name) {
+            return common.mean_difference();
         }
         let measured = self.figure_of_second(first, name).map(|figure| figure.difference);
         let reversed = first.figure_of_second(self, name).map(|figure| figure.difference);

@@ -7,6 +7,7 @@
 
 mod base;
 pub mod calibration;
+mod common_tasks;
 pub mod comparison;
 mod details;
 mod difference;
@@ -46,7 +47,7 @@ pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use figure::Figure;
 pub use metrics::Quality;
-pub use participation::{describe_weight_share, mean_weight_share};
+pub use participation::{describe_weight_share, mean_weight_share, missing_targets_warning};
 pub use second_model::{BaseFigure, SecondModel};
 pub use stages::Stages;
 pub use tasks::{TaskFigures, Tasks};

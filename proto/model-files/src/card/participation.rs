@@ -1,11 +1,15 @@
-//! The mean share of a job's weight that took part in its rounds.
+//! The mean share of a job's weight that took part in its rounds, and the targets whose agencies were missing.
 //!
-//! It follows from declared counts and the survivors in the job log, and must not depend on any sum. Verification compares
+//! Both follow from the manifest and the survivors in the job log, and must not depend on any sum. Verification compares
 //! stored cards with this text, so its wording is frozen.
 
-use tributary_job::{Job, Manifest};
+use tributary_job::spec::printable;
+use tributary_job::{Job, Manifest, Version};
 
 use super::ModelCard;
+
+/// A target causes a warning if less than this share of the weight of the agencies that offer it took part.
+const MIN_TARGET_SHARE: f64 = 0.5;
 
 /// Returns the mean share of the job's weight in the sums of `rounds` certified rounds, from 0 to 1, or `None` without a round.
 /// `rounds_with` gives the number of those sums that include an agency.
@@ -32,6 +36,47 @@ pub fn describe_weight_share(share: f64) -> String {
         "On average, agencies with {:.1} % of the job's weight took part in a round. Rounds of earlier jobs are not counted.",
         100.0 * share
     )
+}
+
+/// Returns a warning about the targets that some of `rounds` certified rounds trained without any agency that offers them, or
+/// that lacked most of those agencies' weight. `rounds_with_any` gives the number of sums that include one of some agencies.
+#[must_use]
+pub fn missing_targets_warning(
+    manifest: &Manifest,
+    rounds: usize,
+    rounds_with_any: impl Fn(&[&str]) -> usize,
+) -> Option<String> {
+    let spec = &manifest.spec;
+    if !spec.accounts_for_targets(Version::new(manifest.version)?) || spec.only_evaluates() {
+        return None;
+    }
+    let describe = |target: &String| {
+        let (mut offering, mut present, mut total) = (Vec::new(), 0.0, 0.0);
+        for entry in &manifest.roster {
+            if spec.data.is_offered_by(target, &entry.agency) {
+                let weight = spec.training.agency_weight(entry.declared_records);
+                present += weight * rounds_with_any(&[entry.agency.as_str()]) as f64;
+                total += weight * rounds as f64;
+                offering.push(entry.agency.as_str());
+            }
+        }
+        let empty_rounds = rounds.saturating_sub(rounds_with_any(&offering));
+        (total > 0.0 && (empty_rounds > 0 || present < MIN_TARGET_SHARE * total)).then(|| {
+            format!(
+                "{} ({:.0} % of their weight took part, and {empty_rounds} of {rounds} rounds had none of them)",
+                printable(target),
+                (100.0 * present / total).floor()
+            )
+        })
+    };
+    let targets = Vec::from_iter(spec.data.label.columns().filter_map(describe));
+    (!targets.is_empty()).then(|| {
+        format!(
+            "Agencies that offer a target were missing from the job: {}. The predictions of such a target may be poor, \
+             however confident they are. Check them on labelled records, or train again with those agencies.",
+            targets.join("; ")
+        )
+    })
 }
 
 impl ModelCard {

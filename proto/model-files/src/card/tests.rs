@@ -381,3 +381,27 @@ fn cards_from_version_17_on_weight_participation_by_declared_records() {
     assert!(card_of(17).to_string().contains("agencies with 40.0 %"));
     assert!(!card_of(16).to_json().unwrap().contains("mean_weight_share"));
 }
+
+#[test]
+fn a_target_causes_a_warning_if_its_agencies_were_missing() {
+    let targets = r#"label.targets = [{ column = "y", positive = "1" }, { column = "part", positive = "1" }]
+absent_targets = { south = ["part"], west = ["part"], isle = ["part"] }"#;
+    let job = JOB.replace(r#"label = { column = "y", positive = "1", negative = "0" }"#, targets);
+    // `north` has three quarters of the weight of `part`. It and `east` leave after these numbers of ten rounds.
+    let warning = |version, north: usize, east: usize| {
+        let mut manifest = Manifest { version, ..manifest(&job) };
+        manifest.roster.iter_mut().for_each(|entry| entry.declared_records = 1000);
+        manifest.roster[0].declared_records = 3000;
+        let rounds_of = |agency: &&str| match *agency {
+            "north" => north,
+            "east" => east,
+            _ => 10,
+        };
+        missing_targets_warning(&manifest, 10, |any| any.iter().map(rounds_of).max().unwrap_or(0))
+    };
+    assert_eq!([warning(18, 10, 0), warning(18, 4, 10), warning(17, 1, 1)], [None, None, None]);
+    let light = warning(18, 2, 10).unwrap();
+    assert!(light.contains(": part (40 % of their weight took part, and 0 of 10"), "{light}");
+    let left = warning(18, 8, 8).unwrap();
+    assert!(left.contains(": part (80 % of their weight took part, and 2 of 10"), "{left}");
+}

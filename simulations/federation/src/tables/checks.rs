@@ -72,18 +72,24 @@ impl Tables {
         let (names, target_labels) = self.count_labels(job);
         warnings.extend(spec.unoffered_warning());
         warnings.extend(unlabelled_targets_warning(spec, &names, &target_labels));
+        warnings.extend(spec.target_cell_warnings(&account, Some(&self.accounted_labels(spec))));
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
         // Unlisted labels are left out only if the scenario asks for it.
         let mut others = account.clone();
         others.left_out.retain(|entry| {
-            !matches!(entry.reason, Omission::Missing | Omission::Invalid | Omission::Unlisted)
+            !matches!(
+                entry.reason,
+                Omission::Missing
+                    | Omission::Invalid
+                    | Omission::Unlisted
+                    | Omission::UnusableLabel
+            )
         });
         others.changed.retain(|entry| {
             let column = entry.column.as_deref().unwrap_or_default();
             match entry.reason {
-                Change::Unlisted => spec.optional_columns().any(|target| target == column),
                 Change::Cut => {
                     spec.has_words() && spec.text.as_ref().is_none_or(|text| text.column != column)
                 }
@@ -113,6 +119,22 @@ impl Tables {
             counts.iter_mut().zip(own).for_each(|(count, own)| *count += own);
         }
         (names, counts)
+    }
+
+    /// Returns the number of labels of each of several targets, in the rows of [`Self::row_account`].
+    fn accounted_labels(&self, spec: &DataSpec) -> Vec<f64> {
+        if !spec.label.has_targets() {
+            return Vec::new();
+        }
+        let held_out = self.data.is_test_held_out.then_some(&self.test);
+        let mut labels = vec![0.0; spec.label.columns().count()];
+        for data in self.silos.iter().map(|(_, data)| data).chain(held_out) {
+            let of_tasks = count_labels(data.tasks().len(), &data.task_labels(&all_rows(data)));
+            for (total, task) in labels.iter_mut().zip(spec.label.first_tasks()) {
+                *total += of_tasks.get(task).map_or(0.0, |count| *count as f64);
+            }
+        }
+        labels
     }
 
     /// Returns the warnings about test tables that the user has given. Their rows are not in `training`, the account of the

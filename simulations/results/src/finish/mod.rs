@@ -34,7 +34,7 @@ use tributary_job::calibration::MeanCheck;
 use tributary_job::spec::{DataSpec, LabelValues};
 use tributary_model_assessment::baselines::{self, Baselines, Start};
 use tributary_model_files::card::MARKDOWN;
-use tributary_model_files::description::ModelDescription;
+use tributary_model_files::description::{KEY_MISSING_TARGETS, ModelDescription};
 use tributary_model_files::export::{read_model, write_model};
 use tributary_model_files::hugging_face::write_config;
 use tributary_model_files::reading::ReadingRules;
@@ -275,6 +275,7 @@ fn compute_results(
     } else {
         summary.warnings.extend(plan.row_warnings(task.job, state, replayed.job.declared_counts()));
     }
+    summary.warnings.extend(card::missing_targets_warning(&replayed));
     summary.warnings.extend(task.job.first_rows_warning());
     summary
         .warnings
@@ -393,6 +394,8 @@ fn write_released_model(task: &FinishTask<'_>, replayed: &Replay) -> Result<(), 
     let (job, plan) = (&replayed.job, replayed.job.plan());
     let description = ModelDescription::from_job(job, &replayed.state.normalisation);
     let mut metadata = description.to_metadata_of(job, &replayed.state).map_err(|e| refuse(&e))?;
+    let missing = card::missing_targets_warning(replayed);
+    metadata.extend(missing.map(|warning| (KEY_MISSING_TARGETS.to_owned(), warning)));
     if let Some(scenario) = task.scenario {
         let (formats, notations) = (scenario.training_formats(), task.data.notations());
         let rules = TableFormat::to_reading_rules(&formats, notations, &description.data);

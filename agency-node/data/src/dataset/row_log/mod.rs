@@ -21,7 +21,7 @@ pub(super) struct Origin {
     /// Number of the table's rows: 1, except for the later windows of a document (0) and for windows of the joined texts
     /// of a person, which each hold the person's number of rows.
     pub rows: u32,
-    /// The changes to these rows, sorted and distinct.
+    /// The changes to these rows, and their omission if they have no label; sorted and distinct.
     pub changes: Vec<RowOutcome>,
     /// See [`TextProblem::Blank`].
     pub lacks_text: bool,
@@ -59,7 +59,7 @@ pub(super) struct RowLog {
 /// Rows that have the same outcomes.
 struct RowGroup {
     rows: u64,
-    /// One omission, or any number of changes.
+    /// Any number of changes, and at most one omission, which takes their place in an account.
     outcomes: Vec<RowOutcome>,
 }
 
@@ -78,8 +78,10 @@ impl Dataset {
         let sample_size = self.sample_size().filter(|_| is_private);
         let sample_size = sample_size.map(|size| size.min(spec.windows_per_text() as usize));
         self.visit_all(sample_size, |RowGroup { rows, outcomes }| {
-            let is_left_out = outcomes.iter().any(|one| matches!(one.fate, Fate::LeftOut(_)));
-            used += if is_left_out { 0 } else { rows };
+            let omission =
+                outcomes.iter().find(|one| matches!(one.fate, Fate::LeftOut(_))).copied();
+            used += if omission.is_some() { 0 } else { rows };
+            let outcomes = omission.map_or(outcomes, |omission| vec![omission]);
             outcomes.into_iter().for_each(|outcome| *counts.entry(outcome).or_default() += rows);
         });
         let items: Vec<_> = counts.keys().map(|outcome| spec.to_item(*outcome)).collect();
@@ -248,15 +250,7 @@ fn shares(
     divisor: u64,
     counted: &[RowOutcome],
 ) -> impl Iterator<Item = (usize, u64)> {
-    // A plan without entries for filled cells or unknown tokens counts their rows as if there were none.
-    let mut outcomes = group.outcomes.clone();
-    outcomes.retain(|outcome| {
-        !matches!(outcome.fate, Fate::Changed(Change::Filled | Change::UnknownTokens))
-            || counted.contains(outcome)
-    });
-    if outcomes.is_empty() {
-        outcomes.push(RowOutcome::USED);
-    }
+    let outcomes = RowOutcome::select_counted(&group.outcomes, counted);
     let share = group.rows.saturating_mul(ONE) / (divisor.max(1) * outcomes.len() as u64);
     outcomes.into_iter().filter_map(move |outcome| Some((outcome.position_in(counted)?, share)))
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use tributary_evidence::{MANIFEST, SOURCES, WITHDRAWALS, roster, statement};
 use tributary_job::evaluation::Quality;
 use tributary_job::{ModelState, canonical_json};
+use tributary_model_files::description::KEY_MISSING_TARGETS;
 use tributary_model_files::reading::ReadingRules;
 use tributary_model_files::tensor_file;
 use tributary_model_files::{ModelCard, ModelDescription};
@@ -191,6 +192,8 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     {
         metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
     }
+    let missing = lineage::missing_targets_warning(store, &job.id, planned_job.manifest()).await?;
+    metadata.extend(missing.map(|warning| (KEY_MISSING_TARGETS.to_owned(), warning)));
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
@@ -268,6 +271,8 @@ async fn build_card(
     if planned_job.version().states_weight_share() {
         let share = lineage::mean_weight_share(store, &job.id, planned_job.manifest()).await?;
         card = card.with_weight_share(planned_job, share);
+        let missing = lineage::missing_targets_warning(store, &job.id, planned_job.manifest());
+        card.row_warnings.extend(missing.await?);
     }
     // A model card includes the lineage only if one of the model's datasets has been withdrawn, so that all other cards
     // stay readable by older software.

@@ -4,7 +4,7 @@
 //! This module does not verify the log's signatures or hash chain. Other code verifies them in the job's exported
 //! evidence.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tributary_job::Manifest;
@@ -56,6 +56,26 @@ pub async fn mean_weight_share(
     let participation = RoundParticipation::load(store, id, ReadMode::Incremental).await?;
     let rounds_with = |agency: &str| participation.by_agency.get(agency).map_or(0, Vec::len);
     Ok(card::mean_weight_share(manifest, participation.rounds.len(), rounds_with))
+}
+
+/// Loads the warning about the targets whose agencies were missing from a job's certified rounds, if there are any.
+///
+/// # Errors
+/// From the store, or if a log line is malformed.
+pub async fn missing_targets_warning(
+    store: &Store,
+    id: &str,
+    manifest: &Manifest,
+) -> Result<Option<String>, StoreError> {
+    if !manifest.spec.data.label.has_targets() {
+        return Ok(None);
+    }
+    let participation = RoundParticipation::load(store, id, ReadMode::Incremental).await?;
+    let rounds_with_any = |agencies: &[&str]| {
+        let rounds = agencies.iter().filter_map(|agency| participation.by_agency.get(*agency));
+        BTreeSet::from_iter(rounds.flatten()).len()
+    };
+    Ok(card::missing_targets_warning(manifest, participation.rounds.len(), rounds_with_any))
 }
 
 impl RoundParticipation {

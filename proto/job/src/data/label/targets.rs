@@ -215,6 +215,25 @@ impl LabelSpec {
         tasks
     }
 
+    /// Returns a hash of the outputs of several targets, in order. A job can continue only a model that has the same ones.
+    #[must_use]
+    pub fn outputs_hash(&self) -> Option<String> {
+        let outputs = Vec::from_iter(self.targets().iter().flat_map(TargetSpec::output_columns));
+        let hash =
+            || tributary_secagg::hash("tributary/outputs/v1", &[outputs.join("\n").as_bytes()]);
+        self.has_targets().then(|| hash().to_string())
+    }
+
+    /// Returns the refusal of a job whose [outputs](Self::outputs_hash) differ from those of the job that it would continue.
+    #[must_use]
+    pub fn describe_other_outputs(earlier_job: &str) -> String {
+        format!(
+            "data.label must be as in job {earlier_job}, because a model cannot gain, lose or reorder a target, a class or a \
+             code. Copy that job's targets, or submit this job without --from-job to train a new model. An agency can also \
+             add a target by itself, with `tributary model adapt`"
+        )
+    }
+
     /// Returns the index of each target's first task. A record has a label for all tasks of a target, or for none.
     #[must_use]
     pub fn first_tasks(&self) -> Vec<usize> {

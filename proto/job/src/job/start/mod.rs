@@ -18,7 +18,7 @@ use tributary_secagg::{Digest, ResultQc};
 use super::Job;
 use crate::manifest::{JobHash, Manifest, Start};
 use crate::model::state::{ModelState, Normalisation};
-use crate::spec::{DataSpec, JobSpec, ModelSpec, TokenizerSpec};
+use crate::spec::{DataSpec, JobSpec, LabelSpec, ModelSpec, TokenizerSpec};
 use crate::version::Version;
 
 /// A job cannot continue from its predecessor.
@@ -154,6 +154,10 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         return Err(StartError(format!("its model may be used only in project {project}")));
     }
     let (previous, current) = (&old.data, &new.data);
+    if previous.label.has_targets() && previous.label.outputs_hash() != current.label.outputs_hash()
+    {
+        return Err(StartError(LabelSpec::describe_other_outputs(&old.name)));
+    }
     let is_tuning_stage = new.from_job.is_some() && old.model.tunes_language_model();
     let comparable = |model| comparable_model(model, is_tuning_stage);
     let sections = [

@@ -491,3 +491,17 @@ fn a_continuation_keeps_the_split_of_its_model() {
         assert!(check_continuation(&earlier, &next).is_err());
     }
 }
+
+#[test]
+fn an_added_target_is_refused_with_the_remedy() {
+    use crate::spec::TargetSpec;
+    let mut old = predecessor_fixture(JOB).job.manifest().clone();
+    let label = |names: &[&str]| {
+        LabelSpec::several(names.iter().map(|name| TargetSpec::of_unknown_kind(name)).collect())
+    };
+    old.spec.data.label = label(&["fever"]);
+    let mut new = old.spec.clone();
+    new.data.label = label(&["fever", "rash"]);
+    let error = check_continuation(&old, &new).unwrap_err().0;
+    assert!(error.contains("cannot gain") && error.contains("without --from-job"), "{error}");
+}

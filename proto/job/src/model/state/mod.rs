@@ -527,6 +527,7 @@ mod tests {
             centring_rounds: None,
             recount: None,
             count_unusable_files: None,
+            account_for_targets: None,
         };
         let mut s = state();
         let before = s.parameters[0];
@@ -570,6 +571,7 @@ mod tests {
             centring_rounds: None,
             recount: None,
             count_unusable_files: None,
+            account_for_targets: None,
         };
         let mut s = state();
         let d = s.parameters.len();
@@ -614,6 +616,7 @@ mod tests {
             centring_rounds: None,
             recount: None,
             count_unusable_files: None,
+            account_for_targets: None,
         };
         let mut s = state().with_optimiser(OptimiserKind::Adam);
         let d = s.parameters.len();

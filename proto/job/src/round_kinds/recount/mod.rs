@@ -71,7 +71,7 @@ fn first_count(round: &Round<'_>, split_variance: f64) -> Option<PooledMean> {
         let is_used = match round.spec.data.to_item(*outcome).fate {
             Fate::Used => true,
             Fate::Changed(_) => value > MIN_CHANGE_DEVIATIONS * noise,
-            Fate::LeftOut(_) => false,
+            Fate::LeftOut(reason) => reason.keeps_record() && value > MIN_CHANGE_DEVIATIONS * noise,
         };
         if is_used {
             (units, variance) = (units + value, variance + noise * noise);

@@ -67,6 +67,11 @@ pub struct TrainingSpec {
     /// default of a private job that omits a derived setting, and of any other job whose manifest version has this count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count_unusable_files: Option<bool>,
+    /// With `data.label.targets`: whether the row account counts rows without any label and unreadable lists of codes, a job
+    /// with a `min_weight_share` is held while no agency that offers a target takes part, and its results warn of targets
+    /// whose agencies were missing. It is the default with `defaults = 3`, and in any other job of manifest version 18.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_for_targets: Option<bool>,
     /// Learning rate of the first round. The default depends on the model, epsilon and the declared records. If the job
     /// has neither `server` nor `local`, the optimiser, momentum and final learning rate also get derived defaults. Without
     /// `defaults = 2` or 3, they do so only if the job omits all four.

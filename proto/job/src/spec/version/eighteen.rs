@@ -2,6 +2,7 @@
 //! them.
 
 use super::feature::Feature;
+use crate::spec::derived_defaults::eighteen::accounts_by_default;
 use crate::spec::{FeatureSpec, Terms, WrittenJob};
 
 /// Every feature that version 18 introduced. A strategy needs `training.exact_mean`, and so has no entry of its own.
@@ -19,12 +20,24 @@ pub(super) static ALL: &[Feature] = &[
         outdated_message: "the installed version cannot read lists of codes or whole words as inputs (`terms` in data.features)",
     },
     Feature {
+        is_used_by: |spec| spec.training.account_for_targets.is_some(),
+        field: "training.account_for_targets",
+        name: "an account of each target",
+        outdated_message: "the installed version cannot read training.account_for_targets",
+    },
+    Feature {
         is_used_by: |spec| spec.data.label.targets().iter().any(|target| target.flags),
         field: "data.label.targets",
         name: "lists of codes that are written as flags",
         outdated_message: "the installed version cannot read a target that is written as flags",
     },
 ];
+
+/// Returns what a job loses without the default of `training.account_for_targets`.
+pub(super) fn omit_target_account(before: &WrittenJob) -> Vec<String> {
+    let loss = "the job does not count the rows without any label, and does not wait for the agencies that offer a target";
+    Vec::from_iter(accounts_by_default(&before.outline(), before).then(|| loss.to_owned()))
+}
 
 /// Makes a job read only the stems of its texts' words, as older software does, and returns what it loses.
 pub(super) fn cut_words_to_stems(job: &mut WrittenJob) -> Vec<String> {

@@ -68,6 +68,8 @@ impl WrittenJob {
         training.recount = training.recount.or(run.training.recount);
         training.count_unusable_files =
             training.count_unusable_files.or(run.training.count_unusable_files);
+        training.account_for_targets =
+            training.account_for_targets.or(run.training.account_for_targets);
         if self.has_omissions() {
             data.row_account |= run.data.row_account;
             data.balance_exposures = data.balance_exposures.or(run.data.balance_exposures);
