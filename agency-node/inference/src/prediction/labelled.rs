@@ -2,11 +2,12 @@
 //! after each batch. The adapter also records what a dataset does not keep: identifiers, exposures (the time or size to which
 //! a count is proportional), unscaled numbers, and the rows that the model cannot read.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
+use tributary_data::source::survey::is_placeholder;
 use tributary_data::source::{ArrayProblem, Cell, Defect, Notes, Number, Row, Table};
 use tributary_data::{DataError, DatePartsTable};
-use tributary_job::account::{Omission, RowAccount, RowCounter};
+use tributary_job::account::{Change, Omission, RowAccount, RowCounter};
 use tributary_job::spec::{DataSpec, FeatureSpec};
 
 /// Name of the placeholder label column. The surrounding spaces ensure that no feature has the same name.
@@ -128,6 +129,10 @@ pub(super) struct LabelledTable<'a> {
     reads_text: bool,
     /// The features that are vectors or arrays, by column.
     wide_features: HashMap<String, FeatureSpec>,
+    /// The columns of the numeric features.
+    numeric_columns: HashSet<String>,
+    /// The number of placeholders that were read as missing numbers, by selected column.
+    placeholders: BTreeMap<usize, u64>,
     /// The label's index among the selected columns.
     label: Option<usize>,
     /// The selected columns of the wrapped table.
@@ -158,6 +163,9 @@ impl<'a> LabelledTable<'a> {
         let observed =
             TableObservations { categories: categories.collect(), ..TableObservations::default() };
         let wide = spec.features.iter().filter(|feature| feature.is_vector() || feature.is_array());
+        let numeric = spec.features.iter().filter(|feature| {
+            matches!(feature, FeatureSpec::Numeric { .. } | FeatureSpec::Block { .. })
+        });
         Self {
             table,
             exposure,
@@ -166,6 +174,11 @@ impl<'a> LabelledTable<'a> {
             wide_features: wide
                 .map(|feature| (feature.name().to_owned(), feature.clone()))
                 .collect(),
+            numeric_columns: numeric
+                .flat_map(FeatureSpec::columns)
+                .map(|name| name.to_string())
+                .collect(),
+            placeholders: BTreeMap::new(),
             label: None,
             columns: Vec::new(),
             row,
@@ -191,18 +204,37 @@ impl<'a> LabelledTable<'a> {
         &self.observations
     }
 
-    /// Returns the account of the rows that the model cannot read.
-    pub(super) fn unscored_account(&self) -> RowAccount {
+    /// Returns the account of the rows that the model cannot read, and of the cells that the dataset has not seen.
+    pub(super) fn account(&self) -> RowAccount {
         let mut counter = RowCounter::new(self.columns.clone());
         for (&(reason, column), &rows) in &self.unscored {
             counter.count_read(rows);
             counter.count_left_out(reason, column, rows);
+        }
+        for (&column, &cells) in &self.placeholders {
+            counter.count_changed(Change::Unparsable, Some(column), cells);
         }
         counter.account()
     }
 
     pub(super) fn into_observations(self) -> TableObservations {
         self.observations
+    }
+
+    /// Empties the current row's numeric cells that hold a spreadsheet error or a dash, and returns their positions. Any other
+    /// text still stops a strict reading, because it may be a number in another format.
+    fn clear_placeholders(&mut self) -> Vec<usize> {
+        if self.extras.are_records || self.row.defect().is_some() {
+            return Vec::new();
+        }
+        let has_placeholder = |at: &usize| {
+            matches!(self.row.cell(*at), Cell::Text(text) if is_placeholder(text))
+                && self.numeric_columns.contains(&self.columns[*at])
+                && matches!(self.row.number(*at), Number::Invalid)
+        };
+        let positions = Vec::from_iter((0..self.observations.ranges.len()).filter(has_placeholder));
+        positions.iter().for_each(|at| self.row.set_cell(*at, Cell::Missing));
+        positions
     }
 
     /// Counts the current row, and keeps its identifiers.
@@ -362,6 +394,7 @@ impl Table for LabelledTable<'_> {
                 self.is_finished = true;
                 break;
             }
+            let cleared = self.clear_placeholders();
             row.start(self.row.line(), width);
             match self.row.defect() {
                 Some(defect) if !self.extras.are_records && !matches!(defect, Defect::File(_)) => {
@@ -379,6 +412,7 @@ impl Table for LabelledTable<'_> {
                 self.record_problem(problem);
                 continue;
             }
+            cleared.into_iter().for_each(|at| *self.placeholders.entry(at).or_default() += 1);
             let state = if self.reads_text { RowState::Scored } else { self.record_features() };
             self.batch.states.push(state);
             self.batch.records += 1;

@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
             .date_problem()
             .map(|text| format!("{text}. As in jobs, such dates count as missing"));
         let mut account = self.account.with_non_records(notes.non_record_count());
-        account.merge(&self.table.unscored_account());
+        account.merge(&self.table.account());
         let mut observed = self.table.into_observations();
         let mut found = Vec::from_iter(dates);
         if self.source.as_records().is_some() {

@@ -44,16 +44,22 @@ pub(super) struct ColumnStats {
     examples: Vec<(Class, Vec<String>)>,
 }
 
+/// Whether a text among numbers stands for a missing value: a dash, or a spreadsheet error such as `#NV` or `#DIV/0!`.
+#[must_use]
+pub fn is_placeholder(text: &[u8]) -> bool {
+    text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation)
+}
+
 impl ColumnStats {
     /// Counts one cell's text; `missing` are the texts that mean a missing value.
     pub(super) fn add(&mut self, text: &[u8], missing: &[String]) {
         let class = Class::from_text(text);
         let is_plain_number =
             matches!(class, Class::ShortInteger | Class::NoDecimalMark | Class::Point);
-        // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
-        let is_placeholder = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
         let is_missing_value_code = || missing.iter().any(|code| code.as_bytes() == text);
-        if (!is_plain_number && (is_placeholder() || is_missing(text))) || is_missing_value_code() {
+        if (!is_plain_number && (is_placeholder(text) || is_missing(text)))
+            || is_missing_value_code()
+        {
             return;
         }
         self.count(class);

@@ -20,6 +20,7 @@ use tributary_value::number::MAX_EXACT_INTEGER;
 
 use self::classes::Counts;
 use self::column_stats::ColumnStats;
+pub use self::column_stats::is_placeholder;
 pub use self::findings::{Ambiguity, Findings, Setting};
 use self::inference::{FileEvidence, is_format_sensitive, own_decimal_mark};
 pub use self::notation::Notation;
