@@ -14,6 +14,11 @@ data.features = [{ kind = "words", column = "text", buckets = 256, max_words = 8
 data.label.targets = [{ column = "fire", positive = "yes" }, { column = "place", classes = ["home", "road"] }]
 model = { family = "mlp", hidden = [] }"#;
 
+const CODES: &str = r#"
+data.features = [{ kind = "words", column = "text", buckets = 256, max_words = 8 }]
+data.label.targets = [{ column = "fire", positive = "yes" }, { column = "place", codes = ["home", "road"] }]
+model = { family = "mlp", hidden = [] }"#;
+
 const NUMBERS: &str = r#"
 data.features = [{ kind = "numeric", column = "size", min = 0, max = 3 }]
 data.label = { column = "place", classes = ["home", "road"] }
@@ -74,6 +79,14 @@ impl Agency {
         let output = command.args(line.split(' ')).current_dir(self.0.path()).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    /// Returns the output and the warnings of a command that succeeds.
+    fn call_with_warnings(&self, line: &str) -> [String; 2] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_tributary"));
+        let output = command.args(line.split(' ')).current_dir(self.0.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
     }
 
     fn json(&self, line: &str) -> Value {
@@ -201,4 +214,60 @@ fn a_perceptron_on_a_table_learns_an_own_class() {
     );
     let printed = agency.call("model compare own own.csv --test test.csv").unwrap();
     assert!(printed.contains("1.000 adapted, 1.000 alone"), "{printed}");
+}
+
+#[test]
+fn codes_of_another_system_are_named_and_erase_nothing() {
+    let agency = Agency::new(CODES);
+    let own = fs::read_to_string(agency.0.path().join("own.csv")).unwrap();
+    let recoded = own.replace(",home,", ",Y92.0,").replace(",road,", ",Y92.4,");
+    fs::write(agency.0.path().join("recoded.csv"), recoded).unwrap();
+    let card =
+        agency.json("model adapt shared recoded.csv --strength 0.25 --test test.csv --out own");
+    let warnings = card["warnings"].to_string();
+    for words in ["no case of", "place=home", "place=road", "Y92.0", "Y92.4"] {
+        assert!(warnings.contains(words), "{words}: {warnings}");
+    }
+    assert!(!warnings.contains("ignored"), "{warnings}");
+    let home = &card["scores"]["tasks"][1]["calibration"];
+    assert!((score(home, "observed") - 1.0 / 3.0).abs() < 1e-9, "{home}");
+    for number in [&home["predicted"], &home["loss"]] {
+        assert!((score(number, "adapted") - score(number, "shared")).abs() < 1e-3, "{home}");
+    }
+    assert!(score(&home["predicted"], "alone") < 0.05, "{home}");
+    let [printed, warnings] =
+        agency.call_with_warnings("model adapt shared own.csv --test test.csv --out right");
+    assert!(printed.contains("observed rate") && printed.contains("adapted loss"), "{printed}");
+    assert!(!warnings.contains("the shared model expects"), "{warnings}");
+}
+
+#[test]
+fn a_target_without_labels_takes_one_line_of_a_comparison() {
+    let agency = Agency::new(CODES);
+    for (name, rows) in [("fires.csv", 0..80), ("new.csv", 100..180)] {
+        let row =
+            |at: usize| format!("{} {at},{}\n", ["calm", "flame"][at % 2], ["no", "yes"][at % 2]);
+        let table = "text,fire\n".to_owned() + &rows.map(row).collect::<String>();
+        fs::write(agency.0.path().join(name), table).unwrap();
+    }
+    agency.call("model adapt shared fires.csv --out own").unwrap();
+    for other in ["fires.csv", "own"] {
+        let printed = agency.call(&format!("model compare shared {other} --test new.csv")).unwrap();
+        let lines = Vec::from_iter(printed.lines().filter(|line| line.contains("place")));
+        assert!(lines.len() == 1 && lines[0].contains("no labels"), "{printed}");
+        assert!(!printed.contains("undefined") && !printed.contains("too few"), "{printed}");
+    }
+}
+
+#[test]
+fn a_spreadsheet_error_is_predicted_as_a_missing_number_with_a_warning() {
+    let agency = Agency::new(NUMBERS);
+    let predict = |cell: &str| {
+        let table = format!("id,size\n1,0.25\n2,{cell}\n3,1.25\n");
+        fs::write(agency.0.path().join("new.csv"), table).unwrap();
+        agency.call_with_warnings("predict new.csv --model shared --out -")
+    };
+    let ([with_error, warnings], [with_gap, _]) = (predict("#DIV/0!"), predict(""));
+    assert_eq!(with_error, with_gap);
+    assert!(warnings.contains("cannot be parsed and was treated as missing"), "{warnings}");
 }

@@ -144,6 +144,9 @@ pub struct TaskTable {
 pub struct TaskRow {
     /// The task's name.
     pub name: String,
+    /// The column of its target. It is empty for a mean.
+    #[serde(skip)]
+    pub target: String,
     /// The name of the scores' metric.
     pub metric: &'static str,
     /// The number of its labels in the agency's training records.
@@ -164,6 +167,30 @@ pub struct TaskRow {
     pub interval: Option<[f64; 2]>,
     /// `better`, `worse` or `undecided`.
     pub verdict: Option<&'static str>,
+    /// How well the models' probabilities fit the test labels.
+    pub calibration: Calibration,
+}
+
+/// The calibration of each model on the test records of a task.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+pub struct Calibration {
+    /// For a yes-or-no task, the share of the labels that say yes.
+    pub observed: Option<f64>,
+    /// For a yes-or-no task, the mean probability.
+    pub predicted: ByModel,
+    /// The mean log loss.
+    pub loss: ByModel,
+}
+
+/// A number for each model that has it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+pub struct ByModel {
+    /// That of the shared model.
+    pub shared: Option<f64>,
+    /// That of the agency alone.
+    pub alone: Option<f64>,
+    /// That of the adapted model.
+    pub adapted: Option<f64>,
 }
 
 /// Reads any model file. For an adapted classifier, it returns the shared model and the regression.
@@ -274,10 +301,9 @@ impl fmt::Display for ClassifierCard {
             ("differential privacy", "none".to_owned()),
         ];
         facts.extend(self.origin.iter().flat_map(describe_origin));
-        let quality = Section::new("Quality")
-            .paragraphs([records.to_string(), strength.to_string()])
-            .table(scores.table())
-            .warn(warnings);
+        let quality =
+            Section::new("Quality").paragraphs([records.to_string(), strength.to_string()]);
+        let quality = scores.tables().into_iter().fold(quality, Section::table).warn(warnings);
         writeln!(f, "# Model card: adapted model\n\n{}", Text::strong(self.warning).markdown())?;
         write!(f, "\n{}\n{}", Section::new("Model").facts(facts).markdown(), quality.markdown())
     }
@@ -309,9 +335,23 @@ impl fmt::Display for Strength {
 }
 
 impl TaskTable {
-    /// Returns a table with one row for each task and mean. It omits the empty columns.
+    /// Returns the tables as a terminal shows them.
     #[must_use]
-    pub fn table(&self) -> Table {
+    pub fn to_text(&self) -> String {
+        Vec::from_iter(self.tables().iter().map(|table| table.lines().join("\n"))).join("\n\n")
+    }
+
+    /// Returns the table of scores and, if there were test labels, that of the calibration.
+    fn tables(&self) -> Vec<Table> {
+        [self.score_table()].into_iter().chain(self.calibration_table()).collect()
+    }
+
+    fn means(&self) -> impl Iterator<Item = &TaskRow> {
+        self.mean.iter().chain(&self.mean_of_new)
+    }
+
+    /// Returns a table with a row for each task and mean. A target without any label gets one row for all its tasks.
+    fn score_table(&self) -> Table {
         const HEADINGS: [&str; 10] = [
             "task",
             "own labels",
@@ -324,16 +364,67 @@ impl TaskTable {
             "gain (95 % interval)",
             "verdict",
         ];
-        let rows = self.tasks.iter().chain(&self.mean).chain(&self.mean_of_new);
-        let rows: Vec<[String; 10]> = rows.map(TaskRow::cells).collect();
-        let is_used = |at: &usize| rows.iter().any(|row| !row[*at].is_empty());
-        let used: Vec<usize> = (0..HEADINGS.len()).filter(is_used).collect();
-        Table::new_numeric("Tasks", used.iter().map(|at| HEADINGS[*at]))
-            .rows(rows.iter().map(|row| used.iter().map(move |at| row[*at].clone())))
+        let mut rows = Vec::new();
+        for tasks in self.tasks.chunk_by(|one, next| one.target == next.target) {
+            match tasks {
+                [first, ..] if tasks.iter().all(TaskRow::lacks_labels) => {
+                    let (name, verdict) = (first.target.clone(), Some("no labels"));
+                    rows.push(TaskRow { name, verdict, ..first.clone() }.cells());
+                }
+                _ => rows.extend(tasks.iter().map(TaskRow::cells)),
+            }
+        }
+        rows.extend(self.means().map(TaskRow::cells));
+        tabulate("Tasks", HEADINGS, &rows)
+    }
+
+    fn calibration_table(&self) -> Option<Table> {
+        const HEADINGS: [&str; 8] = [
+            "calibration",
+            "observed rate",
+            "shared rate",
+            "alone rate",
+            "adapted rate",
+            "shared loss",
+            "alone loss",
+            "adapted loss",
+        ];
+        let rows = self.tasks.iter().chain(self.means());
+        let rows = rows.filter(|row| row.calibration != Calibration::default());
+        let rows = Vec::from_iter(rows.map(TaskRow::calibration_cells));
+        (!rows.is_empty()).then(|| tabulate("Calibration", HEADINGS, &rows))
     }
 }
 
+/// Returns a table without its empty columns.
+fn tabulate<const N: usize>(title: &str, headings: [&str; N], rows: &[[String; N]]) -> Table {
+    let is_used = |at: &usize| rows.iter().any(|row| !row[*at].is_empty());
+    let used: Vec<usize> = (0..N).filter(is_used).collect();
+    Table::new_numeric(title, used.iter().map(|at| headings[*at]))
+        .rows(rows.iter().map(|row| used.iter().map(move |at| row[*at].clone())))
+}
+
 impl TaskRow {
+    fn lacks_labels(&self) -> bool {
+        self.labels == Some(0) && self.test_labels == Some(0)
+    }
+
+    fn calibration_cells(&self) -> [String; 8] {
+        let Calibration { observed, predicted, loss } = self.calibration;
+        let number =
+            |value: Option<f64>| value.map(|value| format!("{value:.4}")).unwrap_or_default();
+        [
+            self.name.clone(),
+            number(observed),
+            number(predicted.shared),
+            number(predicted.alone),
+            number(predicted.adapted),
+            number(loss.shared),
+            number(loss.alone),
+            number(loss.adapted),
+        ]
+    }
+
     fn cells(&self) -> [String; 10] {
         let count = |count: Option<usize>| count.map(|count| count.to_string()).unwrap_or_default();
         let score =

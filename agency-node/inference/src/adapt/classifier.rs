@@ -12,6 +12,7 @@ use tributary_training::alone::own::{
 };
 use tributary_training::scoring::tasks::count_labels;
 
+use super::absent_cases;
 use super::request::Request;
 use super::targets::{OwnTargets, find_own_targets};
 use crate::classifier::{Adapted, SharedModel, Table, label_warnings, regression_spec};
@@ -34,7 +35,7 @@ pub(super) fn run(
     let SharedModel { host, model, file, assets, .. } = shared;
     on_status("reading the records");
     let learned: Vec<&Path> = [path].into_iter().chain(options.validation.as_deref()).collect();
-    let OwnTargets { mut data, empty_lists, mut warnings } =
+    let OwnTargets { mut data, empty_lists, unlisted, mut warnings } =
         find_own_targets(shared, options, &learned)?;
     let shared = SharedModel { empty_lists: &empty_lists, ..shared };
     let spec = local_spec(&data).for_scoring();
@@ -87,6 +88,10 @@ pub(super) fn run(
             "has only the answer yes in {column}. An empty cell is a missing label: if it means no, write no into it"
         );
         return Err(InferenceError::file(path, problem));
+    }
+    // At the strength 0, the user has asked to drop the shared predictions.
+    if options.strength != Some(0.0) {
+        warnings.extend(absent_cases::describe((&data, &model.data), &examples, &unlisted));
     }
     on_status("fitting the regression");
     let base = Shared { data: &model.data, weight: options.strength };

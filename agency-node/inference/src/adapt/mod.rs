@@ -3,6 +3,7 @@
 //!
 //! This module runs no federation, spends no privacy budget and sends nothing.
 
+mod absent_cases;
 mod classifier;
 mod request;
 mod scores;
@@ -183,7 +184,7 @@ impl Card {
                 )
             }
             Self::Classifier(card) => {
-                let (report, table) = (&card.report, card.report.scores.table().lines().join("\n"));
+                let (report, table) = (&card.report, card.report.scores.to_text());
                 format!("{}\n{}\n\n{table}\n\n{}", report.records, report.strength, card.warning)
             }
         };

@@ -1,12 +1,15 @@
 //! Counts the cells of an agency's targets, as a draft counts those of its table.
 
 use std::cell::RefCell;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use tributary_data::missing_markers::is_real_value;
 use tributary_data::source::{Row, Table as _, column_key};
+use tributary_data::{CodeIndex, CodeLabel};
 use tributary_decisions::ListAnswers;
-use tributary_job::spec::DataSpec;
+use tributary_job::spec::{DataSpec, TargetSpec};
 use tributary_profile::counts::{Column, ColumnsBuilder};
 use tributary_profile::training::CodeCounts;
 
@@ -19,6 +22,8 @@ use crate::source::Source;
 pub(super) struct TargetCells {
     pub values: Column,
     pub codes: CodeCounts,
+    /// For one of the model's lists, the codes that it lacks, the commonest first.
+    pub unlisted: Vec<String>,
 }
 
 impl TargetCells {
@@ -64,6 +69,7 @@ pub(super) fn count_targets(
         builder.with_codes(&column.name, &column.profile.numerically_equal_codes(false))
     };
     let columns = count(count(first).iter().fold(second, with_codes));
+    let targets = spec.label.targets();
     let to_cells = |(at, mut values): (usize, Column)| {
         let texts = Vec::from_iter(values.words().map(|word| word.text.clone()));
         values.read_markers_as_values(|marker| {
@@ -71,9 +77,26 @@ pub(super) fn count_targets(
         });
         let mut codes = CodeCounts::new(&values.name, answers.format(&values.name));
         (0..).zip(&rows).for_each(|(person, row)| _ = codes.add(row, at, person));
-        is_present[at].then_some(TargetCells { values, codes })
+        let unlisted = find_unlisted(&targets[at], &rows, at);
+        is_present[at].then_some(TargetCells { values, codes, unlisted })
     };
     Ok(columns.into_iter().enumerate().map(to_cells).collect())
+}
+
+/// Returns the codes in the cells `at` of the rows that a list of codes lacks, the commonest first.
+fn find_unlisted(target: &TargetSpec, rows: &[Row], at: usize) -> Vec<String> {
+    if target.codes.is_empty() {
+        return Vec::new();
+    }
+    let (index, mut counts) = (CodeIndex::new(target), BTreeMap::<String, usize>::new());
+    for row in rows {
+        if let CodeLabel::Listed { others, .. } = index.read(row, at) {
+            others.into_iter().for_each(|code| *counts.entry(code).or_default() += 1);
+        }
+    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    counts.into_iter().map(|(code, _)| code).collect()
 }
 
 /// Returns which of the columns a table has, and its rows with a cell for each. An absent column's cells are missing labels.

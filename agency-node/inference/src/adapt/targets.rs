@@ -23,6 +23,8 @@ pub(super) struct OwnTargets {
     pub data: DataSpec,
     /// The targets whose empty cells mean that no code applies.
     pub empty_lists: Vec<String>,
+    /// For each target, the codes in its cells that the model lacks, the commonest first.
+    pub unlisted: Vec<Vec<String>>,
     pub warnings: Vec<String>,
 }
 
@@ -47,9 +49,12 @@ pub(super) fn find_own_targets(
         targets[..known].iter().cloned().chain(targets[known..].iter().map(as_binary));
     let spec = DataSpec { label: LabelSpec::several(provisional.collect()), ..input_spec(model) };
     let ask: Ask<'_> = &mut |question: &Question| host.ask(&question.text, &question.choices);
-    let (own, warnings) = loop {
+    let (own, unlisted, warnings) = loop {
         let (asked, mut own, mut warnings) = (answers.formats.len(), targets.clone(), Vec::new());
         let counted = count_targets(shared, &spec, tables, &answers, &request.category)?;
+        let unlisted =
+            counted.iter().map(|cells| cells.as_ref().map(|cells| cells.unlisted.clone()));
+        let unlisted = Vec::from_iter(unlisted.map(Option::unwrap_or_default));
         for (at, (target, cells)) in own.iter_mut().zip(counted).enumerate() {
             let is_open = model.data.is_unoffered(&target.column)
                 && *target == TargetSpec::of_unknown_kind(&target.column);
@@ -70,7 +75,7 @@ pub(super) fn find_own_targets(
         }
         // A newly named format changes the codes, so they are counted again.
         if answers.formats.len() == asked {
-            break (own, warnings);
+            break (own, unlisted, warnings);
         }
     };
     let targets = own;
@@ -86,7 +91,7 @@ pub(super) fn find_own_targets(
             "your targets and their classes do not make a valid model: {error}"
         ))
     })?;
-    Ok(OwnTargets { data, empty_lists: answers.empty_means_none, warnings })
+    Ok(OwnTargets { data, empty_lists: answers.empty_means_none, unlisted, warnings })
 }
 
 /// Parses the options about lists, and spells their columns as the targets do. A target of the model keeps its own format.

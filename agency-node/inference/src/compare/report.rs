@@ -72,7 +72,15 @@ impl Comparison {
         if !is_json {
             return self.to_string();
         }
-        let to_json = |scores: &Scores| json!({ "score": self.score(scores), "loss": scores.whole.log_loss, "classes": self.score_classes(scores) });
+        let to_json = |scores: &Scores| {
+            json!({
+                "score": self.score(scores),
+                "loss": scores.whole.log_loss,
+                "predicted_rate": scores.rates.map(|rates| rates.predicted),
+                "observed_rate": scores.rates.map(|rates| rates.observed),
+                "classes": self.score_classes(scores),
+            })
+        };
         let gain = self.gain();
         let mut report = json!({
             "records": { "training": self.records[0], "test": self.records[1] },
@@ -146,7 +154,16 @@ impl fmt::Display for Comparison {
         writeln!(f, "alone      {alone_model}, trained on {training} records")?;
         self.review.iter().try_for_each(|review| writeln!(f, "review     {review}"))?;
         if let Some(tasks) = &self.tasks {
-            writeln!(f, "\n{}", tasks.table().lines().join("\n"))?;
+            writeln!(f, "\n{}", tasks.to_text())?;
+        } else if self.data.class_count().is_some() {
+            writeln!(f, "log loss   {}", pair(shared.whole.log_loss, alone.whole.log_loss))?;
+            if let Some((own, alone)) = shared.rates.zip(alone.rates) {
+                writeln!(
+                    f,
+                    "rate       {:.4} observed; predicted {:.4} {name}, {:.4} alone",
+                    own.observed, own.predicted, alone.predicted
+                )?;
+            }
         }
         let (Some(shared), Some(alone)) = (&self.score_classes(shared), &self.score_classes(alone))
         else {

@@ -63,6 +63,10 @@ impl Request {
             (self.accuracy.unwrap_or(DEFAULT_ACCURACY), targets.len() > 1);
         let mut reviews = Vec::new();
         for (target, answers) in targets.iter().zip(answers).filter(|(one, _)| is_wanted(one)) {
+            // The report's table says that the target has no labels.
+            if answers.is_empty() && is_one_of_several {
+                continue;
+            }
             // Blank rows are taken to have this target's label as often as the others.
             let blanks = blanks * answers.len() as u64 / test.rows.len().max(1) as u64;
             let (target, finding) =

@@ -1,7 +1,7 @@
 //! Reports each task of a classifier: its labels, the models' scores, and the gain.
 
 use tributary_job::spec::DataSpec;
-use tributary_model_files::adapted_classifier::{TaskRow, TaskTable};
+use tributary_model_files::adapted_classifier::{ByModel, Calibration, TaskRow, TaskTable};
 use tributary_training::alone::own::shared_outputs;
 use tributary_training::scoring::gain::Gain;
 use tributary_training::scoring::parts::Scores;
@@ -19,7 +19,7 @@ impl Models {
     /// Returns the table for the tasks of `data`. `shared` is the shared model's data, and `labels` has the agency's training
     /// labels `[records, tasks]`.
     pub fn table(&self, data: &DataSpec, shared: &DataSpec, labels: &[f32]) -> TaskTable {
-        let tasks = data.label.tasks();
+        let (tasks, targets) = (data.label.tasks(), data.label.targets());
         let is_shared: Vec<bool> =
             shared_outputs(&data.label, shared).iter().map(|outputs| !outputs.is_empty()).collect();
         let (mut table, is_predicted) = (TaskTable::default(), data.predicted_tasks());
@@ -30,6 +30,7 @@ impl Models {
             let any = self.adapted.as_ref().or(self.shared.as_ref());
             table.tasks.push(TaskRow {
                 name: task.name.clone(),
+                target: targets[task.target].column.clone(),
                 labels: Some(own.clone().filter(|label| !label.is_nan()).count()),
                 cases: task.is_yes_or_no().then(|| own.filter(|label| **label == 1.0).count()),
                 test_labels: any.map(|scores| select(scores).whole.records),
@@ -90,6 +91,7 @@ impl Models {
         let [shared, alone, adapted] = models.map(|scores| scores.map(select));
         let pair = adapted.as_ref().or(shared.as_ref()).zip(alone.as_ref());
         let gain = pair.and_then(|(model, alone)| Gain::in_task(model, alone));
+        let calibration = compare_calibration([&shared, &alone, &adapted].map(Option::as_ref));
         let score = |scores: Option<Scores>| metric(&scores?.whole);
         TaskRow {
             metric: if has_auc { "AUC" } else { "accuracy" },
@@ -99,7 +101,21 @@ impl Models {
             gain: gain.map(|gain| gain.value),
             interval: gain.and_then(|gain| gain.interval),
             verdict: gain.map(|gain| gain.verdict.name()),
+            calibration,
             ..TaskRow::default()
         }
+    }
+}
+
+/// Collects the rates and the losses of the shared model, the agency alone and the adapted model.
+fn compare_calibration(models: [Option<&Scores>; 3]) -> Calibration {
+    let by_model = |number: fn(&Scores) -> Option<f64>| {
+        let [shared, alone, adapted] = models.map(|scores| number(scores?));
+        ByModel { shared, alone, adapted }
+    };
+    Calibration {
+        observed: models.into_iter().find_map(|scores| Some(scores?.rates?.observed)),
+        predicted: by_model(|scores| Some(scores.rates?.predicted)),
+        loss: by_model(|scores| scores.whole.log_loss),
     }
 }

@@ -10,6 +10,7 @@ use tributary_job::spec::{DataSpec, LabelValues};
 
 use super::classes::{Decision, decide, mark_uncodable};
 use super::evaluation::{CHUNK, Evaluation, evaluate, measure_windows, predict};
+use super::metrics::is_unlisted;
 use super::tasks;
 use crate::scoring::network::AppliedNetwork;
 use crate::selected_units::Source;
@@ -29,8 +30,31 @@ pub struct Scores {
     pub parts: Vec<Evaluation>,
     /// A classifier's decision on each record.
     pub decisions: Vec<Decision>,
+    /// The predicted and the observed rate of a yes-or-no label.
+    pub rates: Option<Rates>,
     /// The results on each task, if the model has several targets.
     pub tasks: Vec<Scores>,
+}
+
+/// How often a yes-or-no label says yes. A calibrated model predicts the observed rate.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Rates {
+    /// The mean probability.
+    pub predicted: f64,
+    /// The share of the labels that say yes.
+    pub observed: f64,
+}
+
+impl Rates {
+    /// Returns `None` without labels, or for classes, which have several probabilities for each label.
+    fn measure(probabilities: &[f32], labels: &[f32]) -> Option<Self> {
+        let pairs = probabilities.iter().zip(labels).filter(|(_, label)| !is_unlisted(**label, 1));
+        let count = pairs.clone().count();
+        (count > 0 && probabilities.len() == labels.len()).then(|| Self {
+            predicted: pairs.clone().map(|pair| f64::from(*pair.0)).sum::<f64>() / count as f64,
+            observed: pairs.map(|pair| f64::from(*pair.1)).sum::<f64>() / count as f64,
+        })
+    }
 }
 
 /// Returns the independent unit of each record: its person, its text, or else the record itself.
@@ -141,6 +165,7 @@ impl Scores {
             whole: Evaluation::from_probabilities(probabilities, outputs, &labels),
             parts: parts.iter().map(evaluate_part).collect(),
             decisions: mark_uncodable(decide(probabilities, outputs, &labels), test),
+            rates: Rates::measure(probabilities, &labels),
             tasks: Vec::new(),
         }
     }
@@ -153,10 +178,16 @@ impl Scores {
         parts: &[Vec<u32>],
     ) -> Self {
         let (outputs, Source { dataset, rows }) = (data.output_width(), test);
-        let whole = tasks::evaluate(dataset.tasks(), probabilities, &dataset.task_labels(rows));
+        let labels = dataset.task_labels(rows);
+        let whole = tasks::evaluate(dataset.tasks(), probabilities, &labels);
+        let to_scores = |(index, whole)| {
+            let (probabilities, labels) =
+                tasks::select(dataset.tasks(), index, probabilities, &labels);
+            Self { whole, rates: Rates::measure(&probabilities, &labels), ..Self::default() }
+        };
         let mut scores = Self::default();
         scores.whole.records = rows.len();
-        scores.tasks = whole.into_iter().map(|whole| Self { whole, ..Self::default() }).collect();
+        scores.tasks = whole.into_iter().enumerate().map(to_scores).collect();
         for positions in parts {
             let positions = positions.iter().map(|position| *position as usize);
             let own = positions.clone().flat_map(|at| &probabilities[at * outputs..][..outputs]);

@@ -14,6 +14,8 @@ pub(super) struct Measure {
     pub metric: &'static str,
     /// The task, unless the score covers all that the versions share.
     pub task: Option<String>,
+    /// The task's target, if no test record has a label for it.
+    pub unlabelled_target: Option<String>,
     /// 1 if a higher score is better, and otherwise -1.
     pub sign: f64,
     /// One for each version.
@@ -36,6 +38,7 @@ pub(super) fn list(
     let mut measures = vec![Measure {
         metric: metric::name(data),
         task: None,
+        unlabelled_target: None,
         sign: if data.has_label() { 1.0 } else { -1.0 },
         scores: scores.iter().map(|own| metric::score(data, own)).collect(),
         gains: scores[1..].iter().map(|own| metric::gain(data, own, &scores[0])).collect(),
@@ -94,7 +97,9 @@ fn list_for_classifiers(
     for task in tasks.iter().filter(|_| tasks.len() > 1) {
         let own: Vec<Scores> = (0..scores.len()).map(|version| select(task, version)).collect();
         let measure = Measure::of_labels(task.is_yes_or_no, &own);
-        measures.push(Measure { task: Some(task.name.clone()), ..measure });
+        let is_unlabelled = own.iter().all(|scores| scores.whole.records == 0);
+        let unlabelled_target = is_unlabelled.then(|| task.target.clone());
+        measures.push(Measure { task: Some(task.name.clone()), unlabelled_target, ..measure });
     }
     measures
 }
@@ -110,7 +115,7 @@ impl Measure {
         let finite = |own: &Scores| score(&own.whole).filter(|value| value.is_finite());
         let (scores, gains) =
             (all.iter().map(finite).collect(), all[1..].iter().map(gain).collect());
-        Self { metric, task: None, sign, scores, gains }
+        Self { metric, task: None, unlabelled_target: None, sign, scores, gains }
     }
 
     fn of_loss(all: &[Scores]) -> Self {

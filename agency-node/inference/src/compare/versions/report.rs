@@ -105,7 +105,7 @@ impl Report {
     fn table(&self) -> Vec<Vec<String>> {
         let header = ["metric", "version", "score", "difference", "95 % interval", "verdict"];
         let mut rows = vec![header.map(str::to_owned).to_vec()];
-        for measure in &self.measures {
+        for measure in self.measures.iter().filter(|measure| measure.unlabelled_target.is_none()) {
             let task = measure.task.as_ref().map(|task| format!(" of {}", printable(task)));
             let mut label = format!("{}{}", measure.metric, task.unwrap_or_default());
             for (index, version) in self.versions.iter().enumerate() {
@@ -145,6 +145,16 @@ impl fmt::Display for Report {
             self.origin,
             persons.unwrap_or_default()
         )?;
+        let mut unlabelled =
+            Vec::from_iter(self.measures.iter().filter_map(|one| one.unlabelled_target.as_ref()));
+        unlabelled.dedup();
+        for target in unlabelled {
+            writeln!(
+                f,
+                "unscored   {}: the test records have no labels for it",
+                printable(target)
+            )?;
+        }
         for VersionReport { name, review, riskiest_tenth } in &self.versions {
             if let Some(tenth) = riskiest_tenth {
                 writeln!(f, "risk       {name}: {tenth}")?;

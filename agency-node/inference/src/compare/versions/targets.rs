@@ -11,6 +11,8 @@ use crate::error::InferenceError;
 /// A task that all versions predict.
 pub(super) struct CommonTask {
     pub name: String,
+    /// The column of its target.
+    pub target: String,
     pub is_yes_or_no: bool,
     /// Whether all versions list the same classes, in any order. Otherwise their losses cover different records.
     pub has_same_classes: bool,
@@ -75,18 +77,24 @@ pub(super) fn common_tasks<'a>(all: impl Iterator<Item = &'a DataSpec>) -> Vec<C
         let mut classes =
             Vec::from_iter(data.label.targets().iter().map(|one| one.classes.clone()));
         classes.iter_mut().for_each(|classes| classes.sort());
-        (data.label.tasks(), data.predicted_tasks(), classes)
+        (
+            data.label.tasks(),
+            data.predicted_tasks(),
+            classes,
+            Vec::from_iter(data.label.columns().cloned()),
+        )
     };
     let all: Vec<_> = all.map(describe).collect();
-    let Some((tasks, _, classes)) = all.first() else { return Vec::new() };
+    let Some((tasks, _, classes, columns)) = all.first() else { return Vec::new() };
     let mut common = Vec::new();
     for task in tasks {
-        let found = all.iter().map(|(tasks, is_predicted, own)| {
+        let found = all.iter().map(|(tasks, is_predicted, own, _)| {
             let at = tasks.iter().position(|own| own.name == task.name)?;
             is_predicted[at].then(|| (at, own[tasks[at].target] == classes[task.target]))
         });
         common.extend(found.collect::<Option<Vec<_>>>().map(|found| CommonTask {
             name: task.name.clone(),
+            target: columns[task.target].clone(),
             is_yes_or_no: task.is_yes_or_no(),
             has_same_classes: found.iter().all(|(_, is_same)| *is_same),
             indices: found.iter().map(|(at, _)| *at).collect(),

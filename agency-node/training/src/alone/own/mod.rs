@@ -3,8 +3,10 @@
 //!
 //! A task's logits are the shared scores times one weight, the titles' scores times the rest, and a ridge regression. That
 //! regression reads the agency's own features. For a task with few labels it also reads the scores of the well-labelled
-//! tasks, and for a task that the shared model lacks, all shared scores. The model has no privacy, and must stay at the agency.
+//! tasks, and for a task that the shared model lacks, all shared scores. Where the agency has few cases, the result moves back
+//! towards the shared scores. The model has no privacy, and must stay at the agency.
 
+mod evidence;
 mod features;
 mod records;
 mod task;
@@ -28,6 +30,7 @@ use crate::scoring::evaluation::Evaluation;
 use crate::scoring::parts::{Scores, parts};
 use crate::trainer::{Trainer, TrainerError};
 
+pub use self::evidence::ENOUGH_CASES;
 pub use self::records::{Examples, Records, shared_scores, widen};
 pub use self::tensors::Tensors;
 pub use self::weight::{FIXED_WEIGHT, MIN_UNSEEN_RECORDS};
@@ -122,7 +125,8 @@ impl OwnModel {
         let mut candidates = Vec::new();
         if shared.is_some_and(|shared| shared.weight.is_none()) {
             candidates = weight::compare(&tasks, &table, (examples, &labelled), settings)?;
-            let best = candidates.iter().min_by(|a, b| a.1.total_cmp(&b.1));
+            // The weights tie if no task has a case, and the new tasks should then still read the shared scores.
+            let best = candidates.iter().rev().min_by(|a, b| a.1.total_cmp(&b.1));
             settings.weight = best.map_or(settings.weight, |best| best.0);
         }
         scale_scores(&mut table, SHARED, settings.weight * SCORE_NORMS[SHARED]);
@@ -308,6 +312,7 @@ fn list_tasks(data: &DataSpec, shared: Option<&DataSpec>) -> Vec<TaskModel> {
         shared,
         is_poorly_labelled: false,
         classes: Vec::new(),
+        evidence: Vec::new(),
         layer: None,
     };
     data.label.tasks().into_iter().zip(outputs).map(unfitted).collect()

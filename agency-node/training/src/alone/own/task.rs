@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use tributary_data::sparse::SparseRows;
 use tributary_job::spec::Task;
 
-use super::TooLarge;
 use super::records::Examples;
+use super::{TooLarge, evidence};
 use crate::alone::regression::{Example, Layer, Offsets, Outcome, Regression};
 
 /// The penalties without a cross-validation, for a yes-or-no task and for classes.
@@ -55,7 +55,9 @@ pub(super) struct TaskModel {
     pub is_poorly_labelled: bool,
     /// The classes that have their own outputs in the layer, ascending. The other classes share one further output.
     pub classes: Vec<u32>,
-    /// The regression, unless the task has no labels.
+    /// The [evidence] about each shared output. It is empty if the regression alone decides.
+    pub evidence: Vec<f32>,
+    /// The regression, unless the task has no labels, or is a shared yes-or-no task with only one of the answers.
     pub layer: Option<Layer>,
 }
 
@@ -90,7 +92,11 @@ impl TaskModel {
         settings: Settings<'_>,
     ) -> Result<(), TooLarge> {
         self.layer = None;
-        if labelled.is_empty() {
+        let outputs = self.shared.clone();
+        let with_shared =
+            |&(row, label): &(usize, u32)| (&table.row(SHARED, row)[outputs.clone()], label);
+        self.evidence = evidence::measure(outputs.len(), labelled.iter().map(with_shared));
+        if labelled.is_empty() || self.evidence == [0.0] {
             return Ok(());
         }
         let is_binary = self.task.is_yes_or_no();
@@ -160,7 +166,7 @@ impl TaskModel {
     /// Replaces `out` with a record's logits: those of the task's outputs, and then those of the [`Self::unlisted`] labels.
     pub fn write_logits(&self, table: &Table<'_>, row: usize, weight: f32, out: &mut Vec<f32>) {
         let Some(Layer { weights, biases }) = &self.layer else {
-            // Without labels, there is nothing to correct the shared model with.
+            // Without evidence, there is nothing to correct the shared model with.
             return self.write_prior(table, row, 1.0, out);
         };
         self.write_prior(table, row, weight, out);
@@ -180,6 +186,7 @@ impl TaskModel {
                 out.push(correction);
             }
         }
+        evidence::restore_shared(&self.evidence, &table.row(SHARED, row)[self.shared.clone()], out);
     }
 
     /// Returns the parts of [`Table::scores`] that are inputs.

@@ -31,6 +31,9 @@ impl OwnModel {
             add(&format!("tasks.{index}.classes"), &classes);
             add(&format!("tasks.{index}.weights"), weights);
             add(&format!("tasks.{index}.biases"), biases);
+            if !task.evidence.is_empty() {
+                add(&format!("tasks.{index}.evidence"), &task.evidence);
+            }
         }
         tensors
     }
@@ -63,6 +66,13 @@ impl OwnModel {
             let (biases, width) = (take("biases")?, task.width(features.width(), &factors));
             if biases.len() != task.outputs() || weights.len() != width * biases.len() {
                 return None;
+            }
+            if let Some(evidence) = take("evidence") {
+                let are_shares = evidence.iter().all(|share| (0.0..=1.0).contains(share));
+                if evidence.len() != task.shared.len() || !are_shares {
+                    return None;
+                }
+                task.evidence = evidence;
             }
             task.layer = Some(Layer { weights, biases });
         }

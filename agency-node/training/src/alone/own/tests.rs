@@ -224,3 +224,77 @@ fn alone_reads_a_large_array_which_an_adapted_model_sees_through_the_shared_one(
     let sample = Sample { data, dataset, rows: (0..20).collect(), numbers: Vec::new() };
     assert_eq!(sample.score_alone(&sample).tasks[0].whole.auc, Some(1.0));
 }
+
+/// Returns the adapted probabilities of 100 records, of which only the first `cases` have the rare label. Both labels are
+/// given as cells, and the common one may depend on the record's random number.
+fn adapt_to_rare_label(
+    (label, rare, common): (&str, &str, fn(u32) -> &'static str),
+    shared: impl Fn(u32) -> Vec<f32>,
+    (cases, weight): (u32, f32),
+) -> (Sample, OwnModel, Vec<f32>) {
+    let write = |row, number: u32| {
+        format!("w{},{}", number % 7, if row < cases { rare } else { common(number) })
+    };
+    let own = Sample::new(label, (100, 1), write);
+    let (examples, base) =
+        (own.examples(false, shared), Shared { data: &own.data, weight: Some(weight) });
+    let (model, _) = OwnModel::fit(&own.data, &examples, Some(base)).unwrap();
+    let predicted = model.predict(&examples.records).unwrap();
+    (own, model, predicted)
+}
+
+const ONE_TASK: &str = r#"{"targets": [{"column": "a", "positive": "1"}]}"#;
+
+/// A logit of about 0.4 % or 3 %, which the text does not show.
+fn rare_risk(number: u32) -> f32 {
+    if number >> 31 == 1 { -3.5 } else { -5.5 }
+}
+
+#[test]
+fn a_task_with_only_one_answer_keeps_the_shared_predictions() {
+    let answers: [fn(u32) -> &'static str; 2] = [|_| "0", |_| "1"];
+    for answer in answers {
+        let (own, _, predicted) =
+            adapt_to_rare_label((ONE_TASK, "", answer), |n| vec![rare_risk(n)], (0, 0.25));
+        let shared = own.numbers.iter().map(|number| sigmoid(rare_risk(*number)));
+        assert!(shared.zip(predicted).all(|(shared, own)| (shared - own).abs() < 1e-6));
+    }
+}
+
+#[test]
+fn few_cases_keep_the_shared_rate_and_ranking_at_any_weight() {
+    for weight in [0.01, 0.5, 1.0] {
+        let shared = |number| vec![rare_risk(number)];
+        let (own, model, predicted) =
+            adapt_to_rare_label((ONE_TASK, "1", |_| "0"), shared, (1, weight));
+        for (number, predicted) in own.numbers.iter().zip(&predicted) {
+            let ratio = predicted / sigmoid(rare_risk(*number));
+            let is_ranked = (*predicted > 0.02) == (number >> 31 == 1);
+            assert!((0.89..3.0).contains(&ratio) && is_ranked, "{weight}: {ratio}");
+        }
+        let (records, mut tensors) = (own.examples(false, shared).records, model.to_tensors());
+        let restore = |tensors| OwnModel::from_tensors(&own.data, &own.data, tensors).unwrap();
+        assert_eq!(restore(tensors.clone()).predict(&records).unwrap(), predicted);
+        // A file without this tensor is applied with its regression alone.
+        tensors.remove("tasks.0.evidence").unwrap();
+        assert_ne!(restore(tensors).predict(&records).unwrap(), predicted);
+    }
+}
+
+#[test]
+fn a_rare_class_without_cases_keeps_its_risk_but_a_common_one_does_not() {
+    let label = r#"{"targets": [{"column": "a", "classes": ["x", "y", "z"]}]}"#;
+    let common: fn(u32) -> &'static str = |number| if number % 7 < 3 { "x" } else { "y" };
+    for weight in [0.01, 1.0] {
+        let shared = |number| vec![0.0, 0.0, rare_risk(number)];
+        let (own, _, predicted) = adapt_to_rare_label((label, "z", common), shared, (0, weight));
+        for (number, predicted) in own.numbers.iter().zip(predicted.chunks(3)) {
+            let risk = rare_risk(*number).exp() / 2.0;
+            assert!((0.85 * risk..risk + 0.01).contains(&predicted[2]), "{weight}: {predicted:?}");
+            assert!(predicted[usize::from(number % 7 >= 3)] > 0.6, "{predicted:?}");
+        }
+        let (_, _, predicted) =
+            adapt_to_rare_label((label, "z", common), |_| vec![0.0; 3], (0, weight));
+        assert!(predicted.chunks(3).all(|row| row[2] < 0.15));
+    }
+}
