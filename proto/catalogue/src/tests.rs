@@ -279,3 +279,24 @@ fn the_length_of_texts_is_published_where_older_releases_ignore_it() {
     assert!(mistakes(&with.replace("12000", "0"))[0].contains("at least 1"));
     assert!(mistakes(&format!("{with}category.values = ['a']"))[0].contains("only to texts"));
 }
+
+#[test]
+fn lists_of_codes_are_published_where_older_releases_ignore_them() {
+    let without = format!("{CARD}[columns.dx]\nmissing = ['not coded']\n");
+    for codes in ["{}", r"{ values = ['R21'], pattern = 'R\d+', dots_matter = true }"] {
+        let with = format!("{without}codes = {codes}\n");
+        let card = DatasetCard::from_toml(&with, facts()).unwrap();
+        let published = card.to_canonical().unwrap();
+        assert!(card.columns["dx"].codes.is_some());
+        assert_eq!(DatasetCard::from_canonical(&published).unwrap(), card);
+        let older = DatasetCard::from_toml(&without, facts()).unwrap().to_canonical().unwrap();
+        assert_eq!(tributary_job::extensions::plain_form(&published), older);
+
+        let shared = SharedCodebook::from_toml(&with).unwrap();
+        let published = shared.to_published().unwrap();
+        assert_eq!(SharedCodebook::from_toml(&published).unwrap(), shared);
+        assert_eq!(SharedCodebook::from_toml(&shared.to_toml().unwrap()).unwrap(), shared);
+        let older = SharedCodebook::from_toml(&without).unwrap().to_published().unwrap();
+        assert_eq!(published.split_once('\n').unwrap().1, older);
+    }
+}

@@ -136,6 +136,13 @@ mod tests {
     }
 
     #[test]
+    fn lists_of_codes_stay_out_of_the_rules_because_older_releases_would_refuse_them() {
+        let rules = merge(&["columns.c = { missing = ['-9'], codes.values = ['R21'] }"]);
+        assert_eq!(rules, merge(&["columns.c.missing = ['-9']"]));
+        assert!(rules.card.columns.contains_key("c") && !rules.to_entry().1.contains("codes"));
+    }
+
+    #[test]
     fn columns_with_different_rules_are_named() {
         let rules =
             merge(&[&CARD.replace("'-9'", "'-9', '99'").replace("'1', '2'", "'2', '1'"), CARD]);

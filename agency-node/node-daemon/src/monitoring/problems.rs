@@ -42,8 +42,8 @@ pub struct ProblemWatch {
     logged: Vec<Problem>,
 }
 
-/// Changes whenever the inputs have to be read again: with a command's write, the policy, or a job's read.
-type Revision = (i64, Option<SystemTime>, BTreeMap<String, ReadCounts>);
+/// Changes whenever the inputs have to be read again: with a command's write, the policy, a job's read, or its offer or end.
+type Revision = (i64, Option<SystemTime>, BTreeMap<String, ReadCounts>, BTreeSet<String>);
 
 /// A dataset's schedule, or the thread that is advancing it.
 #[derive(Default)]
@@ -119,7 +119,8 @@ impl ProblemWatch {
         reads: &BTreeMap<String, ReadCounts>,
     ) -> anyhow::Result<Arc<Inputs>> {
         let modified = self.policy.metadata().and_then(|file| file.modified()).ok();
-        let revision = (self.storage.data_version().await?, modified, reads.clone());
+        let jobs = self.storage.unfinished_jobs().await?;
+        let revision = (self.storage.data_version().await?, modified, reads.clone(), jobs);
         let start = Instant::now();
         if let Some((known, inputs)) = &self.inputs
             && (*known == revision || start < self.next_load)

@@ -72,7 +72,7 @@ impl Basis {
                 (Vec::from_iter(registrations), row.declared_records, codebook),
                 (inputs.person_column(name), inputs.protects_persons(name)),
                 (ledger.date_rule(name), ledger.periods(name), Vec::from_iter(budgets)),
-                inputs.last_command,
+                (inputs.last_command, inputs.code_targets(name)),
                 // The source's stamp does not cover the folders above it.
                 TransactionLog::find_enclosing(path),
             )

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_catalogue::DatasetCard;
+use tributary_job::spec::TargetSpec;
 
 use super::problem::Problem;
-use super::unstated;
+use super::{job_targets, unstated};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::config::policy_file;
 use crate::data_dir::DataDir;
@@ -31,13 +32,15 @@ pub struct Inputs {
     /// The datasets that the node may no longer read.
     pub(super) withdrawn: BTreeSet<String>,
     person_columns: BTreeMap<String, String>,
+    code_targets: BTreeMap<String, Vec<TargetSpec>>,
 }
 
 impl Inputs {
     /// Reads the node's state. Other checks report an unusable policy.
     pub async fn load(storage: &Storage) -> anyhow::Result<Self> {
         let dir = DataDir::new_unchecked(storage.dir());
-        let policy = policy_file::load(&dir.path().join(dir.config()?.policy));
+        let config = dir.config()?;
+        let policy = policy_file::load(&dir.path().join(&config.policy));
         let entries = storage.ledger_entries().await?;
         let replay = move || {
             let ledger = BudgetLedger::replay(&entries)?;
@@ -56,6 +59,7 @@ impl Inputs {
             closed: retired.into_keys().chain(withdrawn.keys().cloned()).collect(),
             withdrawn: withdrawn.into_keys().collect(),
             person_columns: policy.map(|policy| policy.person_columns).unwrap_or_default(),
+            code_targets: job_targets::load(storage, config.agency.as_str()).await?,
         })
     }
 
@@ -72,6 +76,11 @@ impl Inputs {
     /// Returns the policy's person column for a dataset.
     pub fn person_column(&self, dataset: &str) -> Option<&str> {
         self.person_columns.get(dataset).map(String::as_str)
+    }
+
+    /// Returns the lists of codes that recent jobs learn from a dataset.
+    pub(super) fn code_targets(&self, dataset: &str) -> &[TargetSpec] {
+        self.code_targets.get(dataset).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn protects_persons(&self, dataset: &str) -> bool {

@@ -9,6 +9,7 @@ pub mod calendar;
 mod copies;
 mod database;
 mod inputs;
+mod job_targets;
 mod pass;
 mod priority;
 pub(crate) mod problem;
@@ -34,6 +35,7 @@ pub use self::problem::{
 };
 pub(crate) use self::schedule::{Intervals, Schedule};
 pub use self::stored::{Findings, Remark, Stored};
+pub use self::values::describe_target_remedy;
 use crate::datasets::records::postgres;
 use crate::state::lock;
 use crate::state::storage::{DatasetRow, Storage, StorageError};

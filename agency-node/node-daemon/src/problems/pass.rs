@@ -106,7 +106,12 @@ fn read_rows(
     let variants = person.and_then(|person| {
         conformance::count_persons(&used.records, person).ok()?.find_variants(person)
     });
-    for finding in conformance.findings(&codebook).into_iter().chain(variants) {
+    // A job may name a column that cannot be read. The node then refuses that job, and the dataset has no problem.
+    let usable = used.records.clone().without_unusable(&conformance.files);
+    let of_targets =
+        conformance::compare_code_targets(&usable, &codebook, inputs.code_targets(name))
+            .unwrap_or_default();
+    for finding in conformance.findings(&codebook).into_iter().chain(variants).chain(of_targets) {
         let is_consequence = match finding.kind {
             FindingKind::IdentifierVariants => false,
             FindingKind::NoRows => has_cause || is_loss_explained,

@@ -16,6 +16,8 @@ pub const CHANGED_FORMAT: &str = "changed_format";
 pub const EXCESS_ROWS: &str = "excess_rows";
 /// The code of a damaged export.
 pub const BROKEN_EXPORT: &str = "broken_export";
+/// The code of a target that has almost none of a job's codes.
+pub(super) const OTHER_CODES: &str = "other_codes";
 
 /// The share of a table's rows whose unintended loss fails the checks.
 const MAX_LOST_SHARE: f64 = 0.05;
@@ -91,7 +93,7 @@ pub struct Problem {
     pub subject: Option<String>,
     /// What it does to jobs.
     pub effect: Effect,
-    /// What is wrong. It quotes no cell.
+    /// What is wrong. It quotes no cell, apart from the common codes that `other_codes` names.
     pub message: String,
     /// What to do about it.
     pub remedy: String,
@@ -129,12 +131,14 @@ impl Problem {
 
     /// Returns the line for a service's log, which must hold no data. The path of a record's file may name a person or a label.
     pub fn to_log_line(&self) -> String {
-        if !["copied_files", "unusable_files", "outdated_texts"].contains(&self.code.as_str()) {
-            return self.to_string();
-        }
+        let summary = match self.code.as_str() {
+            "copied_files" | "unusable_files" | "outdated_texts" => "some files have a problem",
+            OTHER_CODES => "a column has almost none of a job's codes",
+            _ => return self.to_string(),
+        };
         let (name, code) = (self.owner(), &self.code);
         format!(
-            "dataset {name}: some files have a problem [{code}]. Remedy: see `tributary node dataset check {name}`"
+            "dataset {name}: {summary} [{code}]. Remedy: see `tributary node dataset check {name}`"
         )
     }
 

@@ -24,7 +24,7 @@ pub struct Stored {
     pub(crate) audited: BTreeSet<(String, String)>,
 }
 
-/// What a pass has found in one dataset. It has exact counts, but no cell.
+/// What a pass has found in one dataset. It has exact counts and may name common codes, but has no cell.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Findings {

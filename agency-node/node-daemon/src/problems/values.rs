@@ -3,7 +3,7 @@
 use tributary_catalogue::Codebook;
 use tributary_profile::conformance::{Conformance, Finding, FindingKind};
 
-use super::problem::{EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, Problem};
+use super::problem::{EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, OTHER_CODES, Problem};
 use super::source::describe_mapping_edit;
 use super::stored::Remark;
 use crate::datasets::declared;
@@ -25,7 +25,20 @@ pub(super) fn to_problem(
             ("unusable_files", loss, (remedy, Fix::Node(check)))
         }
         FindingKind::UnreadableRows => ("unreadable_rows", loss, new_export()),
+        FindingKind::AmbiguousDots => {
+            let remedy = format!(
+                "If they are different codes, set `dots_matter = true` in the column's `codes`, in the federation's codebook \
+                 and on the card (`tributary node dataset card {name} --show`). Otherwise correct the export"
+            );
+            ("ambiguous_dots", loss, (remedy, Fix::EditCard))
+        }
+        FindingKind::OtherCodes => {
+            (OTHER_CODES, loss, (describe_target_remedy(name, finding), Fix::EditMapping))
+        }
         _ if !finding.is_serious => return None,
+        FindingKind::DamagedLists => {
+            ("unfit_values", loss, (describe_target_remedy(name, finding), Fix::EditMapping))
+        }
         FindingKind::NoRows => ("no_rows", loss, new_export()),
         FindingKind::IdentifierVariants => {
             ("identifier_variants", Effect::FalseEpsilon, new_export())
@@ -37,6 +50,19 @@ pub(super) fn to_problem(
     };
     let problem = Problem::new(code, name, effect, finding.text.clone(), remedy).with_fix(fix);
     Some(Problem { subject: finding.column.clone(), ..problem })
+}
+
+/// Returns the remedy for a finding about a job's target in the dataset `name`.
+pub fn describe_target_remedy(name: &str, finding: &Finding) -> String {
+    let edit = describe_mapping_edit(name);
+    if finding.kind != FindingKind::OtherCodes {
+        return format!("Correct the export, or {edit}");
+    }
+    format!(
+        "If the job's codes are only rare here, name the valid codes in the column's `codes` on the card. If the table \
+         uses another coding system, give the column `codes = {{}}` on the card, and translate each code with the mapping's \
+         `values`: {edit}"
+    )
 }
 
 pub(super) fn to_remark(Finding { column, text, .. }: Finding) -> Remark {

@@ -6,6 +6,7 @@ use tributary_catalogue::{ArrayCard, ColumnCard, NumberCard};
 use tributary_data::source::{ArrayProblem, Cell, Number, Row, UnmappedCodes, Zone};
 use tributary_value::matching::{ValueIndex, exact_number, is_missing};
 
+use super::code_lists::ListCounter;
 use crate::lengths::{cell_text, count_characters};
 
 /// Maximum number of distinct unlisted texts that are kept for a column.
@@ -25,13 +26,14 @@ pub struct ColumnCounts {
     pub rows: u64,
     /// Number of empty cells and markers of missing values.
     pub missing: u64,
-    /// Number of cells that are not among the listed values, or are not the numbers, dates or arrays that are described.
+    /// Number of cells that are not among the listed values, or are not the numbers, dates, arrays or lists of codes that
+    /// are described.
     pub unlisted: u64,
     /// Number of numbers or dates beyond the bounds, or of texts beyond the length.
     pub out_of_bounds: u64,
     /// Number of cells that are stored as a number which several listed values spell, as `1.1` and `1.10` do.
     pub ambiguous: u64,
-    /// The first distinct unlisted texts of a categorical column, each with its number of cells.
+    /// The first distinct unlisted texts of a category, or unread codes of lists, each with its number of cells.
     pub spellings: BTreeMap<String, u64>,
     /// The positions of the listed values that occur.
     pub levels: BTreeSet<u32>,
@@ -39,6 +41,8 @@ pub struct ColumnCounts {
     pub range: Option<(f64, f64)>,
     /// Whether some date has a time of day other than midnight.
     pub has_times: bool,
+    /// Whether two codes of lists differ only in the place of a dot, although the card lets models ignore dots.
+    pub has_ambiguous_dots: bool,
 }
 
 /// Accumulates the [`ColumnCounts`] of rows that were read with the codebook's rules.
@@ -58,6 +62,7 @@ enum Kind {
     Days(std::ops::RangeInclusive<f64>),
     /// Listed values, and the numbers that several of them spell.
     Values(Box<ValueIndex>, Vec<f64>),
+    Lists(ListCounter),
     /// Anything else, with the length that texts should not exceed.
     Texts(Option<u32>),
 }
@@ -79,7 +84,12 @@ impl ColumnCounts {
 
     fn add_unlisted(&mut self, text: &[u8]) {
         self.unlisted += 1;
-        let Ok(text) = std::str::from_utf8(text) else { return };
+        if let Ok(text) = std::str::from_utf8(text) {
+            self.add_spelling(text);
+        }
+    }
+
+    pub(super) fn add_spelling(&mut self, text: &str) {
         if let Some(cells) = self.spellings.get_mut(text) {
             *cells += 1;
         } else if self.spellings.len() < MAX_SPELLINGS && text.len() <= MAX_SPELLING_BYTES {
@@ -104,9 +114,10 @@ impl ColumnCounter {
             }
             (None, Some(number), _) => Kind::Numbers(number.clone()),
             (None, None, Some((first, last))) => Kind::Days(first.days as f64..=last.days as f64),
-            (None, None, None) => {
-                card.array.clone().map_or(Kind::Texts(card.characters), Kind::Arrays)
-            }
+            (None, None, None) => match &card.codes {
+                Some(codes) => Kind::Lists(ListCounter::new(codes)),
+                None => card.array.clone().map_or(Kind::Texts(card.characters), Kind::Arrays),
+            },
         };
         let counts = ColumnCounts { name: name.to_owned(), ..ColumnCounts::default() };
         Self { kind, counts, scratch: Vec::new() }
@@ -176,6 +187,7 @@ impl ColumnCounter {
                     None => counts.add_unlisted(text),
                 }
             }
+            Kind::Lists(lists) => lists.observe(row.codes_text(at, scratch), counts),
             Kind::Texts(length) => {
                 let is_empty = row.number(at) == Number::Missing && !row.has_list(at);
                 counts.missing += u64::from(is_empty);
@@ -189,6 +201,8 @@ impl ColumnCounter {
     /// Returns the counts.
     #[must_use]
     pub fn finish(self) -> ColumnCounts {
-        self.counts
+        let has_ambiguous_dots =
+            matches!(&self.kind, Kind::Lists(lists) if lists.has_ambiguous_dots());
+        ColumnCounts { has_ambiguous_dots, ..self.counts }
     }
 }

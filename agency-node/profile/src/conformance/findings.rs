@@ -1,14 +1,15 @@
 //! Words the result of a comparison: a table of shares, and a sentence for each mismatch. Neither contains a cell.
+//! The findings of [`super::compare_code_targets`] may name common codes.
 
 use tributary_catalogue::Codebook;
 use tributary_data::source::Inventory;
 use tributary_value::matching::{exact_number, fold};
 use tributary_value::number::format_thousands;
 
-use super::{ColumnCounts, Conformance, PersonCounts, propose_values};
+use super::{ColumnCounts, Conformance, PersonCounts, propose_codes, propose_values};
 
 /// From this share of the rows on, unlisted values and unreadable rows are serious.
-const SERIOUS_SHARE: f64 = 0.05;
+pub(super) const SERIOUS_SHARE: f64 = 0.05;
 
 /// From this share of the rows on, values beyond the bounds are serious. Bounds often cut off a long tail on purpose,
 /// whereas a large share suggests another unit.
@@ -32,6 +33,12 @@ pub enum FindingKind {
     IdentifierVariants,
     /// The values of cells.
     Values,
+    /// Codes that differ only in the place of a dot, which models ignore.
+    AmbiguousDots,
+    /// Cells of a job's target that are no lists of codes.
+    DamagedLists,
+    /// A target that has almost none of a job's codes. Only this finding quotes the table: it names common codes.
+    OtherCodes,
 }
 
 /// A way in which a table does not fit its codebook.
@@ -144,6 +151,7 @@ impl Conformance {
         for column in self.columns.iter().filter(|_| self.rows > 0) {
             findings.extend(column.findings(codebook));
             findings.extend(column.find_absent_times(codebook));
+            findings.extend(column.find_ambiguous_dots());
         }
         findings
     }
@@ -210,6 +218,10 @@ impl ColumnCounts {
                     "are not read as a number, so they count as missing. The card's `coded` can give a text a \
                      number, and the mapping's `decimal` sets the decimal mark"
                 }
+                (None, None) if card.codes.is_some() => {
+                    "are damaged lists, or have a code that the card or the mapping does not list, so they count as \
+                     missing labels"
+                }
                 (None, None) if card.array.is_some() => {
                     "are not arrays of the card's shape, so jobs leave out their rows"
                 }
@@ -222,7 +234,8 @@ impl ColumnCounts {
             let has_other_spellings = card
                 .category
                 .as_ref()
-                .is_some_and(|category| !propose_values(self, category).is_empty());
+                .is_some_and(|category| !propose_values(self, category).is_empty())
+                || card.codes.as_ref().is_some_and(|codes| !propose_codes(self, codes).is_empty());
             let has_unused_level = card
                 .category
                 .as_ref()
@@ -315,10 +328,10 @@ pub fn format_share(part: u64, whole: u64) -> String {
     }
 }
 
-fn describe_part(part: u64, whole: u64) -> String {
+pub(super) fn describe_part(part: u64, whole: u64) -> String {
     format!("{} ({})", format_thousands(part), format_share(part, whole))
 }
 
-fn reaches(part: u64, whole: u64, share: f64) -> bool {
+pub(super) fn reaches(part: u64, whole: u64, share: f64) -> bool {
     part as f64 >= share * whole as f64
 }

@@ -4,6 +4,8 @@
 //! The results are exact facts about the records. They are for the table's owner only, and must never decide whether a
 //! node answers a job. This module prints nothing and changes no mapping.
 
+mod code_lists;
+mod code_targets;
 mod counter;
 mod findings;
 mod lengths;
@@ -21,6 +23,8 @@ use tributary_data::source::{
     FILE_NAME, Inventory, Names, Notes, Row, Shape, SkippedRows, Table as _,
 };
 
+pub use self::code_lists::{match_code, propose_codes};
+pub use self::code_targets::{compare_code_targets, list_code_targets};
 pub use self::counter::{ColumnCounter, ColumnCounts};
 pub use self::findings::{Finding, FindingKind, format_share};
 use self::persons::PersonCounter;
@@ -44,7 +48,7 @@ pub struct Conformance {
     pub excluded_values: Option<String>,
     /// The counts of the person identifiers.
     pub persons: PersonCounts,
-    /// The counts of the person column and of each column that has bounds, values, a length or long texts, sorted by name.
+    /// The counts of the person column and of each column that has bounds, values, codes, a length or long texts, sorted by name.
     pub columns: Vec<ColumnCounts>,
     /// The columns that the codebook names and the table lacks.
     pub absent: Vec<String>,
@@ -88,6 +92,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
             || (card.array.is_some() && card.array != records.describe_pictures(name))
             || card.date.is_some()
             || card.category.is_some()
+            || card.codes.is_some()
             || (card.characters.is_some() && !card.hidden)
             || person == Some(name)
     };

@@ -2,6 +2,7 @@
 
 use tributary_catalogue::CategoryCard;
 use tributary_data::records::Source;
+use tributary_job::spec::TargetSpec;
 
 use super::*;
 
@@ -325,4 +326,85 @@ fn texts_are_compared_with_their_stated_or_assumed_length() {
             "{found:?}"
         );
     }
+}
+
+/// Returns a table with an identifier and these cells in the column `c`, each as often as stated.
+fn table_of_lists(cells: &[(&str, usize)]) -> String {
+    let rows = cells.iter().map(|(cell, count)| format!("1,\"{cell}\"\n").repeat(*count));
+    format!("id,c\n{}", rows.collect::<String>())
+}
+
+fn compare_lists(card: &str, mapping: &str, cells: &[(&str, usize)]) -> (Codebook, Conformance) {
+    let codebook = Codebook::from_toml(&format!("columns.c.codes = {card}")).unwrap();
+    let read = |records: &Records| compare(records, &codebook).unwrap();
+    let conformance = with_table("t.csv", &table_of_lists(cells), mapping, read);
+    (codebook, conformance)
+}
+
+#[test]
+fn lists_of_codes_are_counted_by_cell_and_their_invalid_codes_by_code() {
+    let cells = [("{R50.9,R21}", 2), ("R509;R21;R509;x", 2), ("none", 1), ("", 2), ("{R21", 1)];
+    let card = "{ values = ['R50.9', 'R21'] }";
+    let (codebook, found) = compare_lists(card, "", &cells);
+    assert_eq!(found.shares(), [["c", "25.0 %", "37.5 %", "0 %"]]);
+    let spellings = found.columns[0].spellings.iter().map(|(text, cells)| (text.as_str(), *cells));
+    assert_eq!(Vec::from_iter(spellings), [("R509", 2), ("x", 2), ("{R21", 1)]);
+    let findings = found.findings(&codebook);
+    assert!(matches!(&findings[..], [one] if one.is_serious && !one.text.contains("R509")));
+
+    let mapping = "columns.c = { values = { R509 = 'R50.9', x = '' }, keep_others = true }";
+    assert_eq!(compare_lists(card, mapping, &cells).1.columns[0].unlisted, 1);
+    assert_eq!(compare_lists("{}", "", &cells).1.columns[0].unlisted, 1);
+}
+
+#[test]
+fn a_dot_is_added_or_removed_only_if_one_valid_code_results() {
+    let propose = |card: &str, cell: &str| {
+        let (codebook, found) = compare_lists(card, "", &[(cell, 1)]);
+        let codes = propose_codes(&found.columns[0], codebook.columns["c"].codes.as_ref().unwrap());
+        Vec::from_iter(codes.iter().map(|(text, code)| format!("{text}={code}"))).join(" ")
+    };
+    assert_eq!(propose("{ values = ['R50.9', 'I10'] }", "r509;I1.0;R5.09"), "I1.0=I10 r509=R50.9");
+    assert_eq!(propose(r"{ pattern = '[A-Z]\d\d(\.\d+)?' }", "E119;fever"), "E119=E11.9");
+    assert_eq!(propose(r"{ pattern = '\d+\.\d+' }", "111;x"), "");
+    assert_eq!(propose("{ values = ['41', '4.1'] }", "410;4.10"), "");
+    assert_eq!(propose("{ values = ['R50.9'], dots_matter = true }", "R509"), "");
+}
+
+#[test]
+fn codes_that_differ_only_in_dots_are_reported_unless_dots_matter() {
+    let kinds = |card: &str, cell: &str| {
+        let (codebook, found) = compare_lists(card, "", &[(cell, 1), ("1.11;2.5", 1)]);
+        Vec::from_iter(found.findings(&codebook).iter().map(|finding| finding.kind))
+    };
+    assert_eq!(kinds("{}", "11.1;2.5"), [FindingKind::AmbiguousDots]);
+    assert_eq!(kinds("{}", "111;2.5"), []);
+    assert_eq!(kinds("{ dots_matter = true }", "11.1;2.5"), []);
+}
+
+#[test]
+fn a_target_without_the_jobs_codes_is_reported_with_its_common_codes() {
+    let find = |card: &str, cells: &[(&str, usize)]| {
+        let codebook = Codebook::from_toml(&format!("columns.c.{card}")).unwrap();
+        let target = |column: &str| TargetSpec {
+            column: column.to_owned(),
+            codes: vec!["R50.9".to_owned()],
+            ..TargetSpec::default()
+        };
+        let targets = ["absent", "c", "c"].map(target);
+        let read = |records: &Records| compare_code_targets(records, &codebook, &targets).unwrap();
+        with_table("t.csv", &table_of_lists(cells), "", read)
+    };
+    let other_system = [("780.6", 30), ("780.6;782.1", 30), ("rare", 1), ("{780.6", 10)];
+    let found = find("about = 'Symptoms'", &other_system);
+    let [other, damaged] = &found[..] else { panic!("{found:?}") };
+    assert!(other.is_serious && other.text.ends_with(r#"are "780.6", "782.1""#), "{other:?}");
+    assert!(damaged.is_serious && damaged.text.starts_with("c: 10 (14.1 %)"), "{damaged:?}");
+    assert_eq!(find("codes = {}", &other_system), std::slice::from_ref(other));
+    assert_eq!(find("codes.pattern = '.*'", &other_system), []);
+
+    // Cells without codes say nothing about the coding system.
+    assert_eq!(find("codes = {}", &[("R50.9", 2), ("R21", 28), ("none", 500)]), []);
+    let rare = find("codes = {}", &[("R50.9", 1), ("R21", 99)]);
+    assert!(matches!(&rare[..], [one] if !one.is_serious), "{rare:?}");
 }

@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::{Context, bail};
-use tributary_catalogue::DatasetCard;
+use anyhow::{Context, bail, ensure};
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_data::Assets;
 use tributary_data::mapping::Mapping;
 use tributary_data::periods::PeriodFilter;
-use tributary_data::records::RegistrationError;
+use tributary_data::records::{Records, RegistrationError};
 use tributary_job::WrittenJob;
-use tributary_job::spec::PLACEHOLDER_RECORDS;
+use tributary_job::spec::{DataSpec, PLACEHOLDER_RECORDS};
 use tributary_messages::warning;
+use tributary_profile::conformance::{compare_code_targets, list_code_targets};
 
 use super::new_version::NewReading;
 use super::table_location::inherit_table_location;
@@ -20,6 +21,7 @@ use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;
 use crate::data_dir::DataDir;
 use crate::datasets::{duplicates, format_changes};
+use crate::problems::describe_target_remedy;
 use crate::state::storage::{Change, DatasetRow, Source};
 
 /// The options of a dataset check.
@@ -33,6 +35,8 @@ pub(super) struct CheckOptions<'a> {
     pub(super) assets: Assets,
     /// The dataset's open periods.
     pub(super) periods: Option<PeriodFilter>,
+    /// The columns of the dataset's card.
+    pub(super) codebook: Codebook,
 }
 
 /// Reads the table as the job specifies and prints a report. Returns the sentence that says that the table fits.
@@ -100,7 +104,30 @@ pub(super) fn check_dataset(row: &DatasetRow, check: &CheckOptions<'_>) -> anyho
     }
     let used_rows = report.used;
     report.verdict().with_context(error_context)?;
+    check_code_targets(name, &records, &spec.data, &check.codebook).with_context(error_context)?;
     Ok(format!("\n{name} fits job {}: {used_rows} rows", spec.name))
+}
+
+/// Warns of targets whose lists are unreadable or have almost none of the job's codes, and fails if that is serious.
+fn check_code_targets(
+    name: &str,
+    records: &Records,
+    data: &DataSpec,
+    codebook: &Codebook,
+) -> anyhow::Result<()> {
+    let mut unfit = Vec::new();
+    for finding in compare_code_targets(records, codebook, &list_code_targets(data))? {
+        let remedy = describe_target_remedy(name, &finding);
+        warning!("dataset_check", "{}. Remedy: {remedy}", finding.text).emit();
+        unfit.extend(finding.column.filter(|_| finding.is_serious));
+    }
+    unfit.dedup();
+    ensure!(
+        unfit.is_empty(),
+        "the codes in {} do not fit the job; the warnings above give the remedy",
+        unfit.join(", ")
+    );
+    Ok(())
 }
 
 /// Gives `row` the mapping in `file` with the detected file format, as `dataset map` would. Nothing is stored.
@@ -201,7 +228,7 @@ pub(super) async fn store_mapping(
             super::confirmed_key::check_identifiers(before, (&old, &records), &filter)
                 .with_context(unchanged_context)?;
             let moved = old.count_moved_rows(&records, &filter).with_context(unchanged_context)?;
-            anyhow::ensure!(
+            ensure!(
                 moved == 0,
                 "the new mapping would move {moved} rows out of their period, and give them a second budget: read {} as before",
                 filter.rule
@@ -304,7 +331,8 @@ mod tests {
     }
 
     fn options_for(job: &Path) -> CheckOptions<'_> {
-        CheckOptions { job, person: None, codes: true, assets: Assets::none(), periods: None }
+        let (assets, codebook) = (Assets::none(), Codebook::default());
+        CheckOptions { job, person: None, codes: true, assets, periods: None, codebook }
     }
 
     #[test]

@@ -75,12 +75,16 @@ impl Job {
 async fn show(dir: &DataDir, output: Output) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let jobs = storage.open_jobs().await?;
+    let daemon = Daemon::probe(dir)?;
     if jobs.is_empty() && !output.is_json() {
-        println!("no job is in progress");
+        let starting = daemon.describe_preparations(dir.config()?.agency.as_str(), &[]);
+        if starting.is_empty() {
+            println!("no job is in progress");
+        }
+        starting.iter().for_each(|line| println!("{line}"));
         return Ok(());
     }
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let daemon = Daemon::probe(dir)?;
     if output.is_json() {
         return print_json(
             &jobs.iter().map(|job| job_json(dir, job, &ledger, &daemon)).collect::<Vec<_>>(),

@@ -7,7 +7,7 @@ use tributary_arguments::Wait;
 use tributary_daemon::process::ErrorCode;
 use tributary_daemon::waiting::{Progress, wait_until};
 
-use super::{RequestStatus, studies, texts};
+use super::{RequestStatus, list_requests, studies, texts};
 use crate::commands::DataDirArg;
 use crate::commands::support::context::CommandContext;
 use crate::commands::support::terminal::Terminal;
@@ -23,7 +23,8 @@ pub(super) async fn choose(
     wait_until(wait, async || {
         let context = CommandContext::load_quietly(&data_dir).await?;
         Ok(if pending(&context, dataset).await?.is_empty() {
-            Progress::Pending(format!("no study on {dataset} awaits a decision"))
+            let jobs = describe_pending_jobs(&context, dataset).await?;
+            Progress::Pending(format!("no study on {dataset} awaits a decision{jobs}"))
         } else {
             Progress::Done
         })
@@ -32,7 +33,10 @@ pub(super) async fn choose(
     let context = CommandContext::open(dir).await?;
     let hash = match pending(&context, dataset).await?.as_slice() {
         [only] => only.hash.clone(),
-        [] => bail!("no study on {dataset} awaits a decision; --wait waits for one"),
+        [] => {
+            let jobs = describe_pending_jobs(&context, dataset).await?;
+            bail!("no study on {dataset} awaits a decision; --wait waits for one{jobs}")
+        }
         several => {
             let lines =
                 several.iter().map(|study| format!("\n  {:.12}  {}", study.hash, study.name));
@@ -64,4 +68,32 @@ async fn pending(context: &CommandContext, dataset: &str) -> anyhow::Result<Vec<
     let mut found = studies::list(context, false).await?;
     found.retain(|study| study.kind == "study" && study.dataset == dataset && study.is_pending());
     Ok(found)
+}
+
+/// Returns a sentence to append that names the jobs on a dataset that await a decision, or an empty text.
+async fn describe_pending_jobs(context: &CommandContext, dataset: &str) -> anyhow::Result<String> {
+    let mut jobs = list_requests(context, false).await?;
+    jobs.retain(|job| job.kind == "job" && job.dataset == dataset && job.is_pending());
+    let Some(first) = jobs.first() else { return Ok(String::new()) };
+    let names = Vec::from_iter(jobs.iter().map(RequestStatus::label)).join(", ");
+    Ok(format!(
+        ". These jobs await their own approval, which --dataset does not give: {names}. `tributary node study approve \
+         {:.12}` approves the first",
+        first.hash
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::steward::node_with_pending_job;
+
+    #[tokio::test]
+    async fn a_pending_job_without_a_study_is_named() {
+        let (_root, dir, job) = node_with_pending_job().await;
+        let context = CommandContext::from_dir(dir).await.unwrap();
+        let text = describe_pending_jobs(&context, "d").await.unwrap();
+        assert!(text.contains(&format!("study approve {}`", &job[..12])), "{text}");
+        assert_eq!(describe_pending_jobs(&context, "other").await.unwrap(), "");
+    }
 }

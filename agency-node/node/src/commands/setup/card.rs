@@ -4,13 +4,19 @@
 //! The prompts say which type a column seems to have, but take no bound or value from the records. A draft is never
 //! published without the user's confirmation.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use toml::{Table, Value};
-use tributary_catalogue::{ArrayCard, CategoryCard, Codebook, ColumnCard, DateCard, NumberCard};
+use tributary_catalogue::{
+    ArrayCard, CategoryCard, Codebook, CodesCard, ColumnCard, DateCard, NumberCard,
+};
+use tributary_data::DataError;
+use tributary_data::source::Row;
 use tributary_messages::say;
 use tributary_profile::propose_codebook;
+use tributary_profile::training::CodeCounts;
 
 use super::Steps;
 use super::dataset::AddedDataset;
@@ -24,6 +30,12 @@ use crate::state::storage::DatasetRow;
 
 /// Maximum number of columns to prompt for. Wider tables are described faster in an editor.
 const MAX_ASKED_COLUMNS: usize = 40;
+
+/// Number of rows in which lists of codes are sought.
+const ROWS_SEARCHED_FOR_LISTS: usize = 50_000;
+
+/// The answer for lists of codes in which the place of a dot distinguishes codes.
+const CODES_WITH_DOTS: &str = "codes with dots";
 
 impl Steps {
     /// Creates a card for a dataset that has none. Publishes `--card` if it is given; otherwise keeps a draft, which is
@@ -136,6 +148,7 @@ fn prompt_for_card(
         "For each column give bounds (0..120), dates (2020-01-01..2024-12-31) or values (female, male) from public\n\
          knowledge, never from the records. `text` and `messages` describe texts and conversations, `hidden` forbids the\n\
          column's use, and an empty answer leaves the column off the card. A type in parentheses is a guess from the cells.\n\
+         `codes` describes cells that list any number of codes, and `{CODES_WITH_DOTS}` those in which 1.11 is not 11.1.\n\
          For long texts, add the number of characters that few of them exceed, at about 3000 a page: text 12000\n\
          To let researchers use the time of day, as in durations, add `time` to the dates: 2020-01-01..2024-12-31 time"
     );
@@ -145,6 +158,8 @@ fn prompt_for_card(
         records.open_mapped().and_then(|mut table| propose_codebook(&mut table, &stated, &columns));
     // The types are only hints, so a column that cannot be read does not stop the prompts.
     let (proposed, arrays) = proposals.map(|all| (all.codebook, all.arrays)).unwrap_or_default();
+    let lists = records.open_mapped().and_then(|mut table| find_code_lists(&mut table, &proposed));
+    let lists = lists.unwrap_or_default();
     for name in columns {
         if described.column(&name).is_some() {
             continue;
@@ -154,6 +169,10 @@ fn prompt_for_card(
         let hint = match (stated.describe_range(), proposed.column(&name)) {
             (range, _) if !range.is_empty() => {
                 format!(" (`file` takes the file's own description: {range})")
+            }
+            (_, Some((listed, _))) if lists.contains_key(listed) => {
+                let answer = if lists[listed].dots_matter { CODES_WITH_DOTS } else { "codes" };
+                format!(" (lists of codes: type `{answer}`)")
             }
             (_, Some((_, ColumnCard { number: Some(_), .. }))) => " (numbers)".to_owned(),
             (_, Some((_, ColumnCard { date: Some(_), .. }))) => " (dates)".to_owned(),
@@ -179,6 +198,34 @@ fn prompt_for_card(
     Ok(Some(codebook::card_text(card, &described)?))
 }
 
+/// Returns a description for each of the `proposed` columns that holds lists of codes. It names no code.
+fn find_code_lists(
+    table: &mut dyn tributary_data::source::Table,
+    proposed: &Codebook,
+) -> Result<BTreeMap<String, CodesCard>, DataError> {
+    let may_be_lists = |card: &ColumnCard| {
+        let is_short_text = !card.has_type() && card.characters.is_none();
+        card.category.is_some() || card.number.is_some() || is_short_text
+    };
+    let candidates = proposed.columns.iter().filter(|(_, card)| may_be_lists(card));
+    let names = Vec::from_iter(candidates.map(|(name, _)| name.clone()));
+    let mut counts = Vec::from_iter(names.iter().map(|name| CodeCounts::new(name, None)));
+    table.select(&names)?;
+    let mut row = Row::default();
+    for _ in 0..ROWS_SEARCHED_FOR_LISTS {
+        if !table.next(&mut row)? {
+            break;
+        }
+        for (at, counts) in counts.iter_mut().enumerate().filter(|_| row.defect().is_none()) {
+            // Persons matter only to the codes that a job lists.
+            counts.add(&row, at, 0);
+        }
+    }
+    let describe =
+        |counts: &CodeCounts| Some((counts.column.clone(), counts.describe_input(false)?));
+    Ok(counts.iter().filter_map(describe).collect())
+}
+
 /// Parses an answer into the column's description. An empty answer gives `None`, which omits the column.
 /// `stated` is what the card beside the table says about the column.
 fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Option<ColumnCard>> {
@@ -188,6 +235,9 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
         return Ok(None);
     } else if answer == "hidden" {
         column = codebook::hidden();
+    } else if matches!(answer, "codes" | CODES_WITH_DOTS) {
+        let dots_matter = answer == CODES_WITH_DOTS;
+        column.codes = Some(CodesCard { dots_matter, ..CodesCard::default() });
     } else if matches!(answer, "text" | "messages") {
         column.messages = answer == "messages";
     } else if let Some((kind @ ("text" | "messages"), length)) = answer.split_once(' ')
@@ -214,7 +264,7 @@ fn parse_column_answer(answer: &str, stated: &ColumnCard) -> anyhow::Result<Opti
         column.category = Some(CategoryCard::from_values(values.map(str::to_owned).collect()));
     } else {
         bail!(
-            "give bounds (0..120), dates (2020-01-01..2024-12-31), comma-separated values, `text`, `messages`, `hidden`, or nothing"
+            "give bounds (0..120), dates (2020-01-01..2024-12-31), comma-separated values, `codes`, `text`, `messages`, `hidden`, or nothing"
         );
     }
     Codebook { columns: [("NAME".to_owned(), column.clone())].into(), ..Codebook::default() }
@@ -228,7 +278,27 @@ fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
 
 #[cfg(test)]
 mod tests {
+    use tributary_data::source::JsonLines;
+
     use super::*;
+
+    #[test]
+    fn lists_of_codes_are_proposed_without_their_codes() {
+        let rows = [("I10;E11.9", "1.11;11.1"), ("E11.9;J20", "11.1"), ("I10", "1.11")];
+        let line =
+            |(dx, items)| format!("{{\"dx\": \"{dx}\", \"items\": \"{items}\", \"sex\": \"f\"}}\n");
+        let text = rows.map(line).concat().repeat(20);
+        let names = ["dx", "items", "sex"].map(str::to_owned);
+        let open = || JsonLines::new(text.as_bytes());
+        let proposed = propose_codebook(&mut open(), &Codebook::default(), &names).unwrap();
+        let lists = find_code_lists(&mut open(), &proposed.codebook).unwrap();
+        let typed = |answer| parse_column_answer(answer, &ColumnCard::default()).unwrap()?.codes;
+        assert_eq!(
+            names.map(|name| lists.get(&name).cloned()),
+            [typed("codes"), typed(CODES_WITH_DOTS), None]
+        );
+        assert_eq!(lists["dx"], CodesCard::default());
+    }
 
     #[test]
     fn column_answers_parse_and_ambiguous_ones_are_rejected() {

@@ -7,7 +7,7 @@ use anyhow::bail;
 use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_job::Job;
-use tributary_wire::summary::{JobProgress, JobSummary};
+use tributary_wire::summary::{Cause, JobProgress, JobSummary};
 
 use crate::data_dir::DataDir;
 use crate::engine::StoredJob;
@@ -44,6 +44,25 @@ impl Daemon {
             Self::Running(status) if status.connected => &status.jobs,
             _ => &[],
         }
+    }
+
+    /// Returns a line for each job that has not begun here because this node is reading or preparing its records.
+    /// `running` holds the hashes of the jobs in progress.
+    pub(crate) fn describe_preparations(&self, agency: &str, running: &[String]) -> Vec<String> {
+        let describe = |job: &JobProgress| {
+            let mut own = job
+                .summary
+                .waits
+                .iter()
+                .filter(|wait| wait.agencies.iter().any(|name| name == agency));
+            let activity = own.find_map(|wait| match wait.cause {
+                Cause::Preparing => Some("preparing the records"),
+                Cause::Reply => Some("checking the job and reading the table"),
+                _ => None,
+            })?;
+            Some(format!("job {} is starting: this node is {activity}", job.id))
+        };
+        self.jobs().iter().filter(|job| !running.contains(&job.hash)).filter_map(describe).collect()
     }
 
     /// Returns the summary of a training job in progress. Without a report from the aggregator, it has only the round

@@ -31,6 +31,8 @@ pub(crate) struct Overview {
     pub(super) is_daemon_running: bool,
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
+    /// A line for each job whose records this node is still reading or preparing.
+    pub(crate) preparations: Vec<String>,
     /// The summaries of the training jobs that are in progress or waiting, by hex hash.
     pub(crate) summaries: BTreeMap<String, JobSummary>,
     /// Queries in progress.
@@ -112,6 +114,7 @@ impl Overview {
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
+            preparations: daemon.describe_preparations(config.agency.as_str(), &hashes),
             summaries,
             queries: open_queries,
             requests,

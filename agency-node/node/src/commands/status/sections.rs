@@ -93,8 +93,10 @@ impl Overview {
     }
 
     fn running_section(&self) -> Section {
+        let is_idle = self.jobs.is_empty() && self.preparations.is_empty();
         let mut section = Section::new("Running")
-            .paragraphs(self.jobs.is_empty().then_some("no job is in progress"));
+            .paragraphs(is_idle.then_some("no job is in progress"))
+            .paragraphs(self.preparations.iter().cloned());
         for job in self.jobs.iter().chain(&self.queries) {
             section =
                 section.paragraph(format!("in job {}: {}", job.identifier(), job.spec.purpose()));
@@ -175,9 +177,27 @@ fn certificate_line(dir: &DataDir, config: &Config) -> String {
 #[cfg(test)]
 mod tests {
     use tributary_render::format_sections;
+    use tributary_wire::summary::{Cause, JobProgress, Wait};
 
     use super::*;
     use crate::fixtures::steward::node_with_pending_job;
+    use crate::monitoring::status_file::DaemonStatus;
+
+    #[tokio::test]
+    async fn a_job_whose_records_are_being_prepared_is_shown_as_starting() {
+        let (_root, dir, hash) = node_with_pending_job().await;
+        let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
+        let waits = vec![Wait { cause: Cause::Preparing, agencies: vec!["a".into()] }];
+        let summary = JobSummary { waits, ..JobSummary::default() };
+        let jobs = vec![JobProgress { id: "toy".into(), hash: hash.clone(), summary }];
+        let daemon = Daemon::Running(DaemonStatus { connected: true, jobs, ..Default::default() });
+        assert!(daemon.describe_preparations("b", &[]).is_empty());
+        assert!(daemon.describe_preparations("a", &[hash]).is_empty());
+        let mut overview = Overview::load(&dir, &config, &storage).await.unwrap();
+        overview.preparations = daemon.describe_preparations("a", &[]);
+        let text = format_sections(&[overview.running_section()]);
+        assert!(text.contains("job toy is starting") && !text.contains("no job"), "{text}");
+    }
 
     #[tokio::test]
     async fn status_shows_pending_jobs_budget_and_missing_table() {

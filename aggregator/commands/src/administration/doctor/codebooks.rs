@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_catalogue::{Calendar, Codebook};
+use tributary_catalogue::{Calendar, Codebook, DatasetCard};
 use tributary_control_plane::catalogue::{self, Entry};
 use tributary_control_plane::data_dir::CODEBOOKS_FILE;
 use tributary_control_plane::text::join_truncated;
@@ -39,8 +39,10 @@ impl DoctorContext<'_> {
             entries.retain(|entry| entry.card.is_some());
             let all_open = Vec::from_iter(entries.iter().map(Entry::periods));
             let expected = expected_periods(shared.calendar, &all_open, now);
-            for entry in &entries {
-                check_columns(report, dataset, entry, &shared);
+            let cards = entries.iter().filter_map(|entry| entry.card.as_ref());
+            let cards = Vec::from_iter(cards.map(DatasetCard::codebook));
+            for (entry, card) in entries.iter().zip(&cards) {
+                report_columns(report, dataset, entry, &find_differences(card, &cards, &shared));
                 let (open, name) = (entry.periods(), entry.name());
                 let mut lacking = expected.clone();
                 lacking.retain(|period| !period.is_union_of(open));
@@ -78,9 +80,17 @@ impl DoctorContext<'_> {
     }
 }
 
-fn check_columns(report: &mut Report, dataset: &str, entry: &Entry, shared: &Codebook) {
-    let differing = entry.card.iter().flat_map(|card| card.codebook().differing_columns(shared));
-    let Some(columns) = join_truncated(differing, MAX_COLUMNS) else { return };
+/// Returns the codebook's columns that a card describes differently, or that none of `all` cards has. An agency need not have
+/// every column, such as the targets that only others label.
+fn find_differences<'a>(card: &Codebook, all: &[Codebook], shared: &'a Codebook) -> Vec<&'a str> {
+    let is_offered = |name: &str| all.iter().any(|other| other.column(name).is_some());
+    let mut differing = card.differing_columns(shared);
+    differing.retain(|name| card.column(name).is_some() || !is_offered(name));
+    differing
+}
+
+fn report_columns(report: &mut Report, dataset: &str, entry: &Entry, differing: &[&str]) {
+    let Some(columns) = join_truncated(differing.iter().copied(), MAX_COLUMNS) else { return };
     let message = format!(
         "the card of {} differs from the published codebook in {columns}; send the codebook to the agency",
         entry.name()
@@ -104,6 +114,15 @@ fn expected_periods(calendar: Option<Calendar>, open: &[&[Period]], now: (i32, u
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_card_may_omit_the_columns_that_others_offer() {
+        let parse = |columns: &str| Codebook::from_toml(&format!("columns = {columns}")).unwrap();
+        let shared = parse("{ added = {}, symptoms.codes = {}, vaccine = {} }");
+        let cards = [parse("{ symptoms = {} }"), parse("{ vaccine = {} }")];
+        assert_eq!(find_differences(&cards[0], &cards, &shared), ["added", "symptoms"]);
+        assert_eq!(find_differences(&cards[1], &cards, &shared), ["added"]);
+    }
 
     #[test]
     fn the_calendar_or_else_the_commonest_periods_are_expected() {

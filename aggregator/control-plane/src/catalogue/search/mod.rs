@@ -58,7 +58,8 @@ impl Index {
                 index.add(position, COLUMN_WEIGHT, name);
                 index.add(position, COLUMN_WEIGHT, &column.about);
                 let values = column.category.iter().flat_map(|category| &category.values);
-                values.for_each(|value| index.add(position, TEXT_WEIGHT, value));
+                let codes = column.codes.iter().flat_map(|codes| &codes.values);
+                values.chain(codes).for_each(|value| index.add(position, TEXT_WEIGHT, value));
             }
             for text in [&card.description, &card.collected, &card.changed, &card.limits] {
                 index.add(position, TEXT_WEIGHT, text);

@@ -28,6 +28,7 @@ modifiers = []                            # such as "NCU" (no commercial use), "
 # Numeric and date columns may have bounds, and categorical columns a list of values. Both must be public knowledge, never
 # taken from the records: number = { min = 0, max = 120, unit = "years" }    category = { values = ["f", "m"] }
 # date = { min = "2013-01-01", max = "2013-12-31" }, with time = true if queries may use the hour
+# codes = {}, for cells that list any number of codes; with values = [...] or pattern = "..." if the valid codes are known
 # characters = 12000, for texts or conversations: a length that few of them exceed
 "#;
 

@@ -1,8 +1,8 @@
 //! Parses the operator's corrections to a proposed mapping, such as `days = los; sex: 1 = male, 2 = female`.
 
 use anyhow::{Context, bail, ensure};
-use tributary_catalogue::Codebook;
-use tributary_profile::conformance::match_spelling;
+use tributary_catalogue::{Codebook, CodesCard};
+use tributary_profile::conformance::{match_code, match_spelling};
 
 use super::MappingEdits;
 
@@ -77,6 +77,9 @@ fn find_column(text: &str, codebook: &Codebook) -> anyhow::Result<String> {
 /// Returns the listed value that a text names, an empty text for `missing`, or `None` for `none`.
 fn find_value(text: &str, column: &str, codebook: &Codebook) -> anyhow::Result<Option<String>> {
     let card = codebook.column(column).map(|(_, card)| card);
+    if let Some(codes) = card.and_then(|card| card.codes.as_ref()) {
+        return find_code(text, column, codes);
+    }
     let Some((card, category)) = card.and_then(|card| Some((card, card.category.as_ref()?))) else {
         bail!("{column} has no list of values");
     };
@@ -92,6 +95,22 @@ fn find_value(text: &str, column: &str, codebook: &Codebook) -> anyhow::Result<O
             None => bail!("{name:?} is not a value of {column}: {}", card.describe_range()),
         },
     }
+}
+
+/// Returns the valid code that a text names, or `None` for `none`.
+fn find_code(text: &str, column: &str, card: &CodesCard) -> anyhow::Result<Option<String>> {
+    // A code that maps to an empty text is dropped from its list, which then means "no" instead of "unknown".
+    ensure!(
+        text != "missing",
+        "{column} holds lists of codes: to read a whole cell as missing, add its text to the column's `missing` on the card"
+    );
+    if text == "none" {
+        return Ok(None);
+    }
+    let name = unquote(text);
+    match_code(&name, card)
+        .map(Some)
+        .with_context(|| format!("{name:?} is not a valid code of {column}"))
 }
 
 fn split_pair(text: &str) -> anyhow::Result<(&str, &str)> {

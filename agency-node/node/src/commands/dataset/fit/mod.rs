@@ -101,9 +101,10 @@ pub(crate) async fn check(
     let verdict = match job {
         Some(job) => {
             let (person, assets) = (inputs.person_column(name), dir.assets());
+            let codebook = inputs.card(name).map(|card| card.codebook()).unwrap_or_default();
             check::check_dataset(
                 &row,
-                &CheckOptions { job, person, codes, assets, periods: filter },
+                &CheckOptions { job, person, codes, assets, periods: filter, codebook },
             )
         }
         None => require_card(dir, name).await.map(|_| match &conformance {

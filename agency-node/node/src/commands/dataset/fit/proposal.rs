@@ -6,7 +6,7 @@ use std::path::Path;
 use tributary_catalogue::Codebook;
 use tributary_messages::{say, warning};
 use tributary_profile::conformance::{
-    self, Conformance, Renames, format_share, propose_renames, propose_values,
+    self, Conformance, Renames, format_share, propose_codes, propose_renames, propose_values,
 };
 
 use super::MappingEdits;
@@ -180,15 +180,16 @@ impl Comparison<'_> {
             conformance::compare(&records, self.codebook)?
         };
         let is_person = |name: &String| self.codebook.person.as_ref() == Some(name);
-        let mut categories = Vec::new();
+        let mut with_values = Vec::new();
         for column in renamed.columns.iter().filter(|column| !is_person(&column.name)) {
-            let card = self.codebook.columns.get(&column.name);
-            if let Some((card, category)) =
-                card.and_then(|card| Some((card, card.category.as_ref()?)))
-            {
-                edits.values.insert(column.name.clone(), propose_values(column, category));
-                categories.push((column, card));
-            }
+            let Some(card) = self.codebook.columns.get(&column.name) else { continue };
+            let values = match (&card.category, &card.codes) {
+                (Some(category), _) => propose_values(column, category),
+                (None, Some(codes)) => propose_codes(column, codes),
+                (None, None) => continue,
+            };
+            edits.values.insert(column.name.clone(), values);
+            with_values.push((column, card));
         }
         corrections.apply(&mut edits);
         edits.values.retain(|name, _| !renamed.absent.contains(name));
@@ -201,7 +202,7 @@ impl Comparison<'_> {
         for name in absent.filter(|_| !free.is_empty()) {
             questions.push(format!("{name}: is it one of your columns {free}?"));
         }
-        for (column, card) in categories {
+        for (column, card) in with_values {
             let mapped = edits.values.get(&column.name);
             let mut open = Vec::from_iter(column.spellings.clone());
             open.retain(|(text, _)| !mapped.is_some_and(|mapped| mapped.contains_key(text)));

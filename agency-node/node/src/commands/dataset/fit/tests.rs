@@ -7,6 +7,7 @@ use super::answers::Corrections;
 use super::*;
 use crate::commands::dataset::add::AddArgs;
 use crate::commands::dataset::card::{self, codebook};
+use crate::fixtures::steward::node_with_pending_job_from;
 
 const COLUMNS: &str = "[columns.sex]\ncategory = { values = ['female', 'male'] }\n\
                        [columns.age]\nnumber = { min = 0, max = 120 }\n";
@@ -52,6 +53,57 @@ async fn each_refresh_that_breaks_the_fit_is_found_and_the_proposal_repairs_it()
     }
     let audit_log = dir.storage().await.unwrap().audit_lines().await.unwrap().concat();
     assert!(!audit_log.contains("Woman") && !audit_log.contains(" %"), "{audit_log}");
+}
+
+#[tokio::test]
+async fn the_proposal_respells_each_code_of_a_list() {
+    let columns = "columns.dx.codes.values = ['R50.9', 'R21.0']";
+    let (_root, dir) = node_with("age,dx\n30,R509;R21.0\n41,R210\n52,none\n", "", columns).await;
+    let error = check(&dir, "d", None, None, true).await.unwrap_err().to_string();
+    assert!(error.contains("unfit_values"), "{error}");
+    propose(&dir, "d", Confirmation::Given).await.unwrap();
+    let mapping = load_row(&dir).await.source.mapping.unwrap();
+    assert!(mapping.contains(r#""R509" = "R50.9""#), "{mapping}");
+    check(&dir, "d", None, None, false).await.unwrap();
+
+    let codebook = Codebook::from_toml(columns).unwrap();
+    let is_accepted = |line: &str| Corrections::default().with_line(line, &codebook).is_ok();
+    let lines = ["dx: 780.6 = r50.9", "dx: 780.6 = R51", "dx: 780.6 = missing"];
+    assert_eq!(lines.map(is_accepted), [true, false, false]);
+}
+
+#[tokio::test]
+async fn a_target_in_another_coding_system_is_named_except_in_the_log() {
+    let job = crate::fixtures::JOB.replace(
+        r#"label = { column = "y", positive = "1", negative = "0" }"#,
+        r#"label = { targets = [{ column = "y", codes = ["R50.9", "R21"] }] }"#,
+    );
+    let (root, dir, _) = node_with_pending_job_from(&job).await;
+    let (file, storage) = (root.path().join("job.toml"), dir.storage().await.unwrap());
+    std::fs::write(&file, job).unwrap();
+    let examine = async |cell: &str| {
+        let table = format!("x,y\n{}", format!("1,{cell}\n").repeat(30));
+        std::fs::write(root.path().join("t.csv"), table).unwrap();
+        let mut problems = OpenProblems::load(&storage).await.unwrap().problems;
+        problems.retain(|problem| problem.code == "other_codes");
+        let (assets, codebook) = (dir.assets(), Codebook::default());
+        let options = CheckOptions {
+            job: &file,
+            person: None,
+            codes: false,
+            assets,
+            periods: None,
+            codebook,
+        };
+        (problems, check::check_dataset(&load_row(&dir).await, &options))
+    };
+    let (problems, verdict) = examine("780.6;782.1").await;
+    let [problem] = &problems[..] else { panic!("{problems:?}") };
+    assert!(problem.effect.fails_checks() && problem.message.contains("780.6"), "{problem}");
+    assert!(!problem.to_log_line().contains("780.6"));
+    assert!(format!("{:#}", verdict.unwrap_err()).contains("the codes in y do not fit"));
+    let (problems, verdict) = examine("R21;782.1").await;
+    assert!(problems.is_empty() && verdict.is_ok(), "{problems:?} {verdict:?}");
 }
 
 #[tokio::test]

@@ -104,7 +104,9 @@ fn jobs_section(overview: &Overview, agency: &str) -> Markup {
             }
         }
     };
-    let jobs: Vec<_> = overview.jobs.iter().chain(&overview.queries).map(item).collect();
+    let starting = overview.preparations.iter().map(|line| html! { (message(line)) });
+    let jobs: Vec<_> =
+        overview.jobs.iter().chain(&overview.queries).map(item).chain(starting).collect();
     html! {
         section {
             h2 { "Running here" }

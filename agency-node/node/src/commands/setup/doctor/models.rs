@@ -106,7 +106,9 @@ impl NodeDiagnostics<'_> {
         let (message, fix) =
             (format!("on {name}, {needed}, but {cause}"), edit_command(&self.dir.config_file()));
         // The built-in trainer classifies texts.
-        let finding = if has_texts && card.columns.values().any(|column| column.category.is_some())
+        let mut columns = card.columns.values();
+        let finding = if has_texts
+            && columns.any(|column| column.category.is_some() || column.codes.is_some())
         {
             report.note(TRAINER, message).with_fix(fix)
         } else {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use tributary_catalogue::DatasetCard;
+use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_daemon::doctor::Report;
+use tributary_data::source::column_key;
 use tributary_job::Operation;
 use tributary_job::spec::PrivacyMode;
 use tributary_ledger::Entry;
@@ -18,7 +19,7 @@ use crate::commands::status::DatasetState;
 use crate::consent::Consent;
 use crate::policy::Policy;
 use crate::state::audit::Event;
-use crate::state::storage::Storage;
+use crate::state::storage::{DatasetRow, Storage};
 
 impl NodeDiagnostics<'_> {
     pub(super) async fn check_datasets(
@@ -45,7 +46,7 @@ impl NodeDiagnostics<'_> {
             }
             self.check_card(report, name, cards.get(name));
             if let Some(card) = &card {
-                self.compare_with_codebook(report, name, card);
+                self.compare_with_codebook(report, row, card);
             }
             let Some(policy) = self.policy else { continue };
             if !policy.datasets.contains(name) {
@@ -122,9 +123,11 @@ impl NodeDiagnostics<'_> {
     }
 
     /// Notes a card that differs from the last codebook that the node has received for its dataset.
-    fn compare_with_codebook(&self, report: &mut Report, name: &str, card: &DatasetCard) {
+    fn compare_with_codebook(&self, report: &mut Report, row: &DatasetRow, card: &DatasetCard) {
+        let name = row.name.as_str();
         let Some(shared) = codebook::received(self.dir, name) else { return };
-        let different = card.codebook().differing_columns(&shared).join(", ");
+        let read_header = || row.records().ok()?.columns().ok()?;
+        let different = find_differences(&card.codebook(), &shared, read_header).join(", ");
         if !different.is_empty() {
             let message = format!(
                 "the card of {name} omits these columns of the federation's codebook, or describes them differently: \
@@ -222,4 +225,37 @@ async fn removed_stewards(storage: &Storage) -> anyhow::Result<BTreeSet<String>>
         }
     };
     Ok(lines.iter().filter_map(removed).collect())
+}
+
+/// Returns the codebook's columns that the card describes differently, or omits although the table may have them. An agency
+/// need not have every column, such as the targets that only others label.
+fn find_differences<'a>(
+    card: &Codebook,
+    shared: &'a Codebook,
+    read_header: impl FnOnce() -> Option<Vec<String>>,
+) -> Vec<&'a str> {
+    let mut different = card.differing_columns(shared);
+    let is_omitted = |name: &str| card.column(name).is_none();
+    if different.iter().any(|name| is_omitted(name))
+        && let Some(header) = read_header()
+    {
+        let is_in_table = |name: &str| header.iter().any(|own| column_key(own) == column_key(name));
+        different.retain(|name| !is_omitted(name) || is_in_table(name));
+    }
+    different
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_column_that_the_table_lacks_is_no_difference_from_the_codebook() {
+        let shared = "columns = { age.about = 'Years', added = {}, vaccine = {} }";
+        let [card, shared] =
+            ["columns.age = {}", shared].map(|text| Codebook::from_toml(text).unwrap());
+        let header = || Some(vec!["age".to_owned(), "ADDED".to_owned()]);
+        assert_eq!(find_differences(&card, &shared, header), ["added", "age"]);
+        assert_eq!(find_differences(&card, &shared, || None), ["added", "age", "vaccine"]);
+    }
 }

@@ -91,6 +91,7 @@ impl NodeDiagnostics<'_> {
 fn check_of(problem: &Problem) -> &'static str {
     match problem.code.as_str() {
         MISSING_COLUMN | "unfit_values" if problem.subject.is_some() => "values",
+        "other_codes" | "ambiguous_dots" => "values",
         UNREADABLE_SOURCE | MISSING_COLUMN | CHANGED_FORMAT => "table",
         "no_rows"
         | "unreadable_rows"
