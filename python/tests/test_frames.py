@@ -116,6 +116,41 @@ class Tables(unittest.TestCase):
             self.assertEqual(_frames.Column("x", values).texts(), ["1.2340", "-12.3450", "0.125", "1234.567", "1.2340e-05"])
         self.assertEqual(_frames.Column("x", ["1.234"]).texts(), ["1.234"])
 
+    def test_every_collection_of_codes_is_written_whole(self):
+        for cell, text in [
+            (numpy.array(["I10", "E11.9"]), "['I10', 'E11.9']"),
+            (numpy.array([], dtype=str), "[]"),
+            (numpy.array([123456789]), "[123456789]"),
+            ([numpy.str_("a"), pandas.NA, "b\xa0\\"], "['a', None, \"b\xa0\\\\\"]"),
+            (("a",), "('a',)"),
+            ((numpy.int64(1), 25), "(1, 25)"),
+            ((1, 2, 3), "[1, 2, 3]"),
+            ((), "()"),
+            ({"b", "c", "a"}, "{'a', 'b', 'c'}"),
+            (frozenset(), "{}"),
+        ]:
+            self.assertEqual(_frames.cell_text(cell), text)
+        self.assertNotIn("...", _frames.cell_text(numpy.arange(2000).astype(str)))
+
+    def test_lists_of_codes_are_inputs_and_targets(self):
+        codes = [[["I10", "E11.9"], ["E11.9"], ["J45", "I10"], []][age % 4] for age in self.columns["age"]]
+        labels = [[[123456789, 7], [7], [], [123456788]][age % 4] for age in self.columns["age"]]
+        lists = {"codes": codes, "back": labels}
+        joined = pandas.DataFrame({"codes": [";".join(cell) for cell in codes], "back": [";".join(map(str, cell)) or "none" for cell in labels]})
+        sets = pandas.DataFrame({name: list(map(frozenset, cells)) for name, cells in lists.items()})
+        for table in [pyarrow.table(lists), polars.DataFrame(lists), pyarrow.table(lists).to_pandas(), sets, joined, joined.astype("category")]:
+            with self.subTest(type(table)):
+                data = fit(table).description["data"]
+                self.assertEqual([feature["kind"] for feature in data["features"]], ["words"])
+                self.assertEqual(data["label"]["targets"][0]["codes"], ["123456788", "123456789", "7"])
+
+    def test_flags_need_their_format(self):
+        table = {"age": self.columns["age"], "back": [[age % 2, int(age > 50), int(age % 3 == 0)] for age in self.columns["age"]]}
+        with self.assertRaisesRegex(tributary.SimulationError, "list_format={'back': 'flags'}"):
+            fit(table)
+        model = fit(table, list_format={"back": "flags"})
+        self.assertEqual(model.description["data"]["label"]["targets"][0]["codes"], ["1", "2", "3"])
+
     def test_categories_keep_their_order_and_texts_stay_texts(self):
         levels = ["severe", "None", "NA", "mild"]
         pain = [[*levels, None][age % 5] for age in self.columns["age"]]

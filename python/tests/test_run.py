@@ -64,6 +64,10 @@ class Messages(unittest.TestCase):
         self.assertEqual(_messages.spell(event), "[settings={'a.b': N}]")
         self.assertEqual(_messages.as_argument("--set a.b=N"), "settings={'a.b': N}")
 
+    def test_the_options_about_lists_are_spelled_as_arguments(self) -> None:
+        self.assertEqual(_messages.as_argument("--list-format a=b=flags"), "list_format={'a=b': 'flags'}")
+        self.assertEqual(_messages.as_argument("--empty-means-none y"), "empty_means_none='y'")
+
     def test_a_warning_has_its_code(self) -> None:
         with self.assertWarns(tributary.TributaryWarning) as caught:
             _messages.warn(Output(events=[{"event": "warning", "code": "no_noise", "text": "a"}]).warnings)

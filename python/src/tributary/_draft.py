@@ -24,11 +24,11 @@ ROLES = ("target", "duration", "site", "person", "exposure")
 FILE_PARTS = ("sheet", "member", "layout", "lines_above", "positions", "pattern", "picture")
 FORMATS = ("delimiter", "decimal", "encoding", "skip_rows", *FILE_PARTS, "date", "first_year")
 #: The arguments that list columns.
-CHOICES = ("keep", "ignore", "category", "number", "text", "multilabel")
+CHOICES = ("keep", "ignore", "category", "number", "text", "multilabel", "empty_means_none")
 #: The other arguments of a draft.
 OTHERS = (
     *("table", "test", "model", "codes", "family", "hours", "kind", "positive", "event", "keep_all", "missing", "timezone"),
-    *("class_weight", "seed", "random_state", "settings"),
+    *("class_weight", "seed", "random_state", "settings", "list_format"),
 )
 #: The arguments that the callers use themselves.
 CALLERS_OWN = ("epsilon", "strategy", "callbacks", "out", "progress")
@@ -53,6 +53,8 @@ class Draft:
             raise TypeError("seed and random_state are the same setting: give one of them")
         if has_module and any(each is not None for each in (self._choices["text"], own["codes"], self._choices["multilabel"])):
             raise TypeError("text, codes and multilabel are for the built-in models: leave out either them or model")
+        if has_module and (own["list_format"] or self._choices["empty_means_none"]):
+            raise TypeError("list_format and empty_means_none are for the built-in models: leave out either them or model")
         self._program = Program.take(own["model"], None, rest) if has_module else None
         self._bounds = rest.pop("bounds", None) if has_module else None
         self._encoder = rest.pop("base", None) if self._choices["text"] is not None else None
@@ -98,9 +100,11 @@ class Draft:
             **({"agencies": self._agencies} if self._agencies else {}),
             **changes,
         }
+        list_format = given.format_options(own["list_format"])
         options = {
             **given.roles,
-            **given.column_options(self._choices, infers_kind=own["kind"] is None and self._roles["exposure"] is None),
+            **given.column_options(self._choices, infers_kind=own["kind"] is None and self._roles["exposure"] is None, lists=list_format),
+            "list_format": list_format,
             **{name: given.label_text(own[name]) for name in ("positive", "event")},
             **{name: own[name] for name in ("kind", "family", "keep_all", "timezone", "hours")},
             **formats,

@@ -20,6 +20,8 @@ CELLS_PER_CHUNK = 200_000
 SPECIAL = re.compile(r'[",;|\t\r\n]')
 #: The digits of a number whose point could separate thousands.
 GROUPED = re.compile(r"-?[1-9]\d{0,2}\.\d{3}(?!\d)")
+#: The types of a cell that holds a vector or a list of codes, apart from arrays.
+COLLECTIONS = (list, tuple, set, frozenset)
 ONE_DAY = datetime.timedelta(days=1)
 ACCEPTED = (
     "a table must be a file name, a frame of pandas or polars, an Arrow table, a dictionary of columns, a list of rows or a "
@@ -77,10 +79,10 @@ def is_missing(value: object) -> bool:
 
 
 def cell_text(value: object) -> str:
-    """A value's unquoted CSV text. A missing value is empty, a duration is a number of days, and a vector is a list."""
+    """A value's unquoted CSV text. A missing value is empty, a duration is a number of days, and a collection is a list."""
     if isinstance(value, str):
         return str(value)
-    if isinstance(value, list) or getattr(value, "ndim", 0) == 1 or (isinstance(value, tuple) and len(value) > 2):
+    if isinstance(value, COLLECTIONS) or getattr(value, "ndim", 0) == 1:
         return _list_text(value)
     if is_missing(value):
         return ""
@@ -278,13 +280,32 @@ def _array_or_list(to_numpy: Any, to_list: Any) -> Any:
 
 
 def _list_text(values: Any) -> str:
-    """All numbers of a vector, of which numpy would print only the first and last few. Other lists print as they are."""
+    """All numbers of a vector or codes of a list, of which numpy would print only the first and last few.
+
+    Other collections print as they are.
+    """
     # A tensor of PyTorch has a `dtype` without a `kind`.
-    is_array = getattr(getattr(values, "dtype", None), "kind", "O") in "iuf"
-    items = values if is_array or not hasattr(values, "tolist") else values.tolist()
-    if is_array or all(item is None or isinstance(item, numbers.Real) for item in items):
-        return f"[{', '.join(map(str, items))}]"
-    return str(values)
+    if getattr(getattr(values, "dtype", None), "kind", "O") in "iuf":
+        return f"[{', '.join(map(str, values))}]"
+    items = values.tolist() if hasattr(values, "tolist") else values
+    if not all(isinstance(item, (str, bytes, numbers.Real, Decimal)) or is_missing(item) for item in items):
+        return str(values)
+    texts = [_element_text(item) for item in items]
+    if isinstance(values, (set, frozenset)):
+        # The order of a set differs between runs.
+        return f"{{{', '.join(sorted(texts))}}}"
+    # In square brackets, a pair of numbers would be a vector instead of a class.
+    if isinstance(values, tuple) and (len(values) <= 2 or any(isinstance(item, str) for item in items)):
+        return f"({', '.join(texts)}{',' * (len(texts) == 1)})"
+    return f"[{', '.join(texts)}]"
+
+
+def _element_text(item: Any) -> str:
+    if not isinstance(item, (str, bytes)):
+        return str(item) if isinstance(item, numbers.Number) else "None"
+    text = cell_text(item)
+    # In a list, a backslash only protects the next character, whereas `repr` writes codes such as \xa0.
+    return repr(text) if text.isprintable() else '"' + re.sub(r'["\\]', r"\\\g<0>", text) + '"'
 
 
 def _unambiguous(number: str) -> str:

@@ -13,6 +13,7 @@ from typing import Any
 
 from ._cards import write_with_card
 from ._frames import (
+    COLLECTIONS,
     Column,
     cell_text,
     column_of,
@@ -68,20 +69,26 @@ class Given:
             return None
         return next((text for text, value in self.known_labels.items() if value == label), cell_text(label)).strip()
 
-    def column_options(self, choices: Mapping[str, Any], infers_kind: bool) -> dict[str, list[str]]:
+    def column_options(self, choices: Mapping[str, Any], infers_kind: bool, lists: Iterable[str] = ()) -> dict[str, list[str]]:
         """The lists of columns in ``choices``, with the columns that are categorical by type, and ``strings``.
 
-        A categorical target counts as classes if ``infers_kind`` is set.
+        A categorical target counts as classes if ``infers_kind`` is set, unless it may hold lists of codes or is among ``lists``.
         """
         options = {option: self._names(value) for option, value in choices.items()}
         decided = {name for option, names in options.items() if option != "keep" for name in names}
+        decided.update(lists)
         decided.update(name for role, name in self.roles.items() if role != "target" or not infers_kind)
         # Text features stay unlisted: they become categories anyway, and keep the target-leak and identifier checks.
         for column in self.columns:
-            if column.is_category and column.name not in decided and (column.name in self.targets or _has_digits(column)):
+            is_open = column.is_category and column.name not in decided and not _may_hold_lists(column)
+            if is_open and (column.name in self.targets or _has_digits(column)):
                 options["category"].append(column.name)
         texts = (column for column in self._modelled() if column.is_category or column.holds_strings())
         return {**options, "strings": [column.name.strip() for column in texts]}
+
+    def format_options(self, formats: Mapping[Any, str] | None) -> dict[str, str]:
+        """The argument ``list_format``, by the columns' exact names."""
+        return {self._name(column): text for column, text in check_list_format(formats).items()}
 
     def file(self, path: Path, encoding: str | None = None, skip_rows: str | None = None, pattern: str | None = None) -> Path:
         """The table's file: the one that the caller passed, or ``path`` after the table and its card have been written."""
@@ -144,6 +151,18 @@ class Given:
         exact = [column for column in self.columns if column.name == name]
         alike = [column for column in self.columns if column.name.casefold().split() == name.casefold().split()]
         return exact[0] if exact else alike[0] if len(alike) == 1 else None
+
+
+def check_list_format(formats: Any) -> Mapping[Any, str]:
+    """The argument ``list_format``, which is empty if it was not given."""
+    if formats is not None and not isinstance(formats, Mapping):
+        raise TypeError('list_format must be a dictionary of formats by column, such as {"symptoms": "flags"}')
+    return formats or {}
+
+
+def _may_hold_lists(column: Column) -> bool:
+    """Whether some value has a separator of codes or is a collection. The program then decides what the column holds."""
+    return any(isinstance(value, COLLECTIONS) or (isinstance(value, str) and re.search("[;|]", value)) for value in set(column.values))
 
 
 def _has_digits(column: Column) -> bool:

@@ -94,6 +94,9 @@ def _argument(option: Event) -> str:
     if name == "set":
         key, _, assigned = str(value).partition("=")
         return f"settings={{{key!r}: {assigned}}}"
+    if name == "list_format" and "=" in str(value):
+        column, _, text = str(value).rpartition("=")
+        return f"list_format={{{column!r}: {text!r}}}"
     literal = option.get("placeholder") or ("" if value is None else repr(value))
     if (name, value) == ("epsilon", "none"):
         literal = "None"

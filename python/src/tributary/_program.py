@@ -215,6 +215,8 @@ def _option(name: str, value: Any) -> list[str]:
     """``no_comparisons=True`` is ``--no-comparisons``; what is ``None`` or ``False`` is left out. A list repeats the option."""
     if name == "missing" and isinstance(value, Mapping):
         value = [_missing_in(column, texts) for column, texts in value.items()]
+    if name == "list_format" and isinstance(value, Mapping):
+        value = [f"{column}={text}" for column, text in value.items()]
     if isinstance(value, (list, tuple)):
         return [word for each in value for word in _option(name, each)]
     flag = "--" + name.replace("_", "-")

@@ -47,5 +47,9 @@ def _is_absent(value: Any) -> bool:
 
 
 def to_plain(value: Any) -> Any:
-    """A value of numpy or pandas as one that JSON has."""
+    """A set, or a value of numpy or pandas, as one that JSON has."""
+    if isinstance(value, (set, frozenset)):
+        return sorted(value, key=str)
+    if _is_absent(value):
+        return None
     return value.tolist() if hasattr(value, "tolist") else str(value)

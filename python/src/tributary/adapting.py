@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from ._given import check_list_format
 from ._messages import warn
 from ._models import tables
 from ._models.files import CARD_JSON, MODEL_FILE, ModelFiles, read_description
@@ -18,6 +19,7 @@ from ._progress import Display, display
 from ._scenario import AnyPath, temporary_folder
 from ._texts import texts_file
 from .fitting import adapt_network
+from .tuning import column_names
 
 if TYPE_CHECKING:
     from ._models.labels import Labels
@@ -65,6 +67,10 @@ def adapt(
     validation: Any = None,
     test: Any = None,
     target: str | Sequence[str] | None = None,
+    multilabel: str | Sequence[str] = (),
+    category: str | Sequence[str] = (),
+    list_format: Mapping[str, str] | None = None,
+    empty_means_none: str | Sequence[str] = (),
     strength: float | None = None,
     learning_rate: float | None = None,
     passes: float | None = None,
@@ -91,6 +97,10 @@ def adapt(
             for early stopping; by default a tenth of ``data``.
         test: The records on which the models are scored. The default for a language model is a tenth of ``data``.
         target: One or several further columns for a classifier to learn. In ``"COLUMN=VALUE"``, that value means yes.
+        multilabel: The further targets whose cells list any number of codes, if that is not detected.
+        category: The further targets whose values are classes, even if they look like numbers or lists.
+        list_format: How a target lists its codes, as in ``fit``.
+        empty_means_none: The targets that list codes, and whose missing cells mean that no code applies.
         strength: The weight of the shared model, from 0 to 1. The default is the best on the validation records.
         learning_rate: A language model's initial learning rate. The default is derived from the model.
         passes: The maximum number of a language model's passes over the training texts.
@@ -103,6 +113,9 @@ def adapt(
     Raises:
         SimulationError: If the model cannot be adapted, or the records lack its columns or are too few.
     """
+    named = {"multilabel": multilabel, "category": category, "empty_means_none": empty_means_none}
+    more.update({name: column_names(columns) for name, columns in named.items() if columns})
+    more.update({"list_format": list_format} if check_list_format(list_format) else {})
     if head is not None:
         if validation is not None or passes is not None:
             raise TypeError("validation and passes apply to language models: give a head's number of rounds instead")

@@ -80,6 +80,8 @@ def fit(
     text: Names = None,
     codes: Any = None,
     multilabel: Names = None,
+    list_format: Optional[Mapping[Any, str]] = None,
+    empty_means_none: Names = None,
     model: Optional[nn.Module] = None,
     duration: Any = None,
     site: Any = None,
@@ -141,8 +143,10 @@ def fit(
     summary of ``tributary run``.
 
     Args:
-        table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Categorical
-            columns and strings such as ``"None"`` or ``"007"`` stay categories, and time differences become days. A file is CSV, JSON lines or
+        table: A file, a frame of pandas or polars, an Arrow table, a dictionary of columns or an array. Time
+            differences become days. Categorical columns stay categories, and so do strings that are all words, such as ``"None"``, or
+            all numerals, such as ``"007"``. Beside numerals or dates, the strings ``"None"`` and ``"NA"`` are missing values unless the
+            column is categorical. A file is CSV, JSON lines or
             fixed-width text (optionally compressed with gzip or zip), Parquet, Excel or, with pyreadstat installed, one
             of SAS, Stata or SPSS. Data that are already partitioned are a list or dictionary with one frame, dataset or pair
             ``(inputs, targets)`` for each agency, or a ``FederatedDataset`` or partitioner of Flower Datasets.
@@ -155,7 +159,11 @@ def fit(
             With the further argument ``base``, the name or folder of a text encoder, the model also reads the texts' embedding.
         codes: A public list of the target's codes: a file or a frame with the columns ``code`` and ``title``, and ``target`` if
             there are several, or a dictionary of titles by code. Every listed code is learned, however rare.
-        multilabel: The targets whose cells list any number of codes, as in ``"0801;0850"`` or ``["a", "b"]``.
+        multilabel: The targets whose cells list any number of codes, as in ``"0801;0850"`` or ``["a", "b"]``. A cell may
+            also be a tuple, a set or an array of texts or integers. An empty one means that no code applies.
+        list_format: How a target lists its codes, if ``fit`` asks, as in ``{"symptoms": "flags"}``. The formats are ``"flags"``
+            (a yes-or-no flag for each code), ``"spaces"``, another separator such as ``"/"``, and ``"codes"`` (the usual spellings).
+        empty_means_none: The targets that list codes, and whose missing cells mean that no code applies.
         model: Your own ``torch.nn.Module``, which stays unchanged; the result's ``module`` is a trained copy. The table may
             then hold arrays: a dictionary of them, a PyTorch ``Dataset``, or a ``.npy``, ``.npz`` or Parquet file. ``target``
             may be several columns or, for a self-supervised network, none. The further arguments are ``loss``, ``metrics``,

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from . import _scenario, _settings, _training
+from ._given import check_list_format
 from ._models import scores
 from ._models.files import MODEL_FILE, ModelFiles
 from ._models.verbs import ModelVerbs
@@ -68,6 +69,8 @@ def tune(
     text: str | Sequence[str] = (),
     codes: Any = None,
     multilabel: str | Sequence[str] = (),
+    list_format: Mapping[str, str] | None = None,
+    empty_means_none: str | Sequence[str] = (),
     prompt: str | None = None,
     keep: str | Sequence[str] = (),
     ignore: str | Sequence[str] = (),
@@ -104,6 +107,8 @@ def tune(
         text: The column that an encoder reads, or several. The classifier then also reads the other columns, as in ``fit``.
         codes: For a classifier, a public list of codes with their titles, as in ``fit``.
         multilabel: For a classifier, the targets whose cells list any number of codes.
+        list_format: How such a target lists its codes, as in ``fit``.
+        empty_means_none: Those of these targets whose missing cells mean that no code applies.
         prompt: The template that precedes each answer, with columns in braces, such as ``"Summarize: {report}"``.
         keep: Columns to add to the prompt, or the column that an encoder reads.
         ignore: Columns to leave out of the detected prompt.
@@ -143,6 +148,7 @@ def tune(
         "context": context, "keep": column_names(keep), "ignore": column_names(ignore), "picture": picture,
         "positive": None if positive is None else label_text(positive), "pattern": pattern, "hours": hours,
         "text": column_names(text), "codes": _training.codes_file(codes, folder / GIVEN), "multilabel": column_names(multilabel),
+        "list_format": check_list_format(list_format), "empty_means_none": column_names(empty_means_none),
     }
     rows = None if isinstance(texts, (str, os.PathLike)) else list(to_rows(texts))
     table, output = texts_file(texts if rows is None else rows, folder / GIVEN, pattern), Output()

@@ -404,7 +404,8 @@ class Federation(ABC):
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its privacy cost instead.
             options: ``algorithm``, ``local_epochs``, ``batch_size``, ``local_learning_rate``, ``proximal_mu`` and ``privacy_unit``, as in
-                ``tributary.fit``; and those of ``tributary job new``, such as ``text``, ``codes``, ``multilabel``, ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
+                ``tributary.fit``; and those of ``tributary job new``, such as ``text``, ``codes``, ``multilabel``, ``list_format``,
+                ``family``, ``ignore``, ``positive``, ``duration``, ``hours`` and
                 ``person``; and the settings that ``tributary.fit`` takes by name, such as ``rounds`` and ``depth``.
                 ``name`` names the job and its model.
                 With ``base`` and no ``model``, the call is that of ``tune``.
