@@ -359,11 +359,12 @@ async fn check_inherited_terms(
     lineage::terms::check(view.store(), earlier, study.as_ref(), &own).await
 }
 
-/// Returns a warning if the job's noise is too large for the records that its agencies declare in `entries`. Returns
-/// `None` if an agency has not declared any yet.
+/// Returns a warning if the job's noise is too large for the records that its agencies declare in `entries`, or larger
+/// than its epsilon suggests. Returns `None` if an agency has not declared any yet.
 pub fn learning_warning(spec: &JobSpec, entries: &[catalogue::Entry]) -> Option<Diagnostic> {
     let declared = declared_records(spec, entries)?;
-    let warning = Plan::expected(spec, &declared, false).ok()?.learning_warning(spec)?;
+    let plan = Plan::expected(spec, &declared, false).ok()?;
+    let warning = plan.epsilon_warning(spec).or_else(|| plan.learning_warning(spec))?;
     Some(warning!("noise_too_large", "{warning}"))
 }
 

@@ -1,9 +1,10 @@
 //! Calibrates a job's noise to a target epsilon.
 
-use super::{Accountant, JobPrivacy, Part, ReleaseSeries};
+use super::{Accountant, Adversary, JobPrivacy, Part, ReleaseSeries};
 use crate::account;
-use crate::accountant::functions::ln_1p;
+use crate::accountant::functions::{exp, ln_1p};
 use crate::accountant::{GaussianLimit, RdpCurve, SampledNoise, calibrate, epsilon};
+use crate::assumptions::CRYPTO_ADVANTAGE;
 use crate::error::{DpError, check_range};
 use crate::mechanism::{Release, ReleaseParameters};
 
@@ -12,6 +13,13 @@ const STEPS_PER_UNIT: f64 = 1000.0;
 /// The search range for the noise multiplier, in thousandths.
 const MIN_NOISE_STEPS: u64 = 10;
 const MAX_NOISE_STEPS: u64 = 1_000_000_000;
+
+/// A target is large if one job's cryptographic deduction takes this share of delta. An account needs room for 100 such
+/// deductions in half of its delta.
+const LARGE_TARGET_DELTA_SHARE: f64 = 1.0 / 256.0;
+
+/// A larger power of e is irrelevant beside any delta, and may overflow.
+const MAX_EXPONENT: f64 = 100.0;
 
 /// Relative tolerance for the effect of summation order on a sum of prices (the releases' privacy costs in `mu^2` of
 /// Gaussian differential privacy). This tolerance exceeds the budget ledgers' own tolerance.
@@ -31,6 +39,9 @@ impl JobPrivacy {
     /// exception is a job that cannot fit such an account with any amount of noise, which falls back to Renyi
     /// calibration.
     ///
+    /// A [large](Self::is_large_target) target gets up to twice the necessary noise. Released manifests depend on that, and
+    /// [`Self::calibrate_with_least_noise`] avoids it.
+    ///
     /// # Errors
     /// If a parameter is outside its domain, if the target cannot be met, or if the noise would overflow the vector's
     /// integer elements (lanes).
@@ -40,6 +51,51 @@ impl JobPrivacy {
         delta: f64,
         others: Vec<ReleaseSeries>,
         main: (&str, &ReleaseParameters, u32, Part),
+    ) -> Result<Self, DpError> {
+        Self::search_noise(accountant, (target_epsilon, delta), others, main, false)
+    }
+
+    /// Like [`Self::calibrate`], but a [large](Self::is_large_target) target gets the least noise at which the job has a
+    /// guarantee within that target.
+    ///
+    /// # Errors
+    /// As [`Self::calibrate`].
+    pub fn calibrate_with_least_noise(
+        accountant: Accountant,
+        target_epsilon: f64,
+        delta: f64,
+        others: Vec<ReleaseSeries>,
+        main: (&str, &ReleaseParameters, u32, Part),
+    ) -> Result<Self, DpError> {
+        let minimises = Self::is_large_target(target_epsilon, delta);
+        Self::search_noise(accountant, (target_epsilon, delta), others, main, minimises)
+    }
+
+    /// Whether a target is near or above the largest epsilon that an account can have, which is about 25 at a delta of 1e-6.
+    /// Renyi calibration is loose there, and the target may also exceed [`Self::max_epsilon`].
+    #[must_use]
+    pub fn is_large_target(target_epsilon: f64, delta: f64) -> bool {
+        exp(target_epsilon.min(MAX_EXPONENT)) * CRYPTO_ADVANTAGE > delta * LARGE_TARGET_DELTA_SHARE
+    }
+
+    /// Returns the epsilon above which no guarantee can be stated, because the deductions that grow with `e^epsilon` would take
+    /// more than half of delta. It is about 30 at a delta of 1e-6 if the job relies on masking.
+    ///
+    /// # Errors
+    /// As [`Self::epsilon`].
+    pub fn max_epsilon(&self) -> Result<f64, DpError> {
+        let terms = self.guarantee(Adversary::Colluders)?.delta_terms;
+        let distance = (terms.sampler + terms.cryptography) / (1.0 + exp(terms.at_epsilon));
+        let available = self.delta / 2.0 - terms.rounding - terms.masking;
+        Ok((available / distance - 1.0).ln())
+    }
+
+    fn search_noise(
+        accountant: Accountant,
+        (target_epsilon, delta): (f64, f64),
+        others: Vec<ReleaseSeries>,
+        main: (&str, &ReleaseParameters, u32, Part),
+        minimises: bool,
     ) -> Result<Self, DpError> {
         check_range("target_epsilon", target_epsilon, 1e-6, 1e6, "between 1e-6 and 1e6")?;
         let (kind, parameters, count, part) = main;
@@ -66,20 +122,30 @@ impl JobPrivacy {
             let main = ReleaseSeries { kind: kind.to_owned(), release, count, part };
             Ok(Self { others: others.clone(), main, delta, accountant })
         };
-        // The search above assumed continuous noise and the whole of delta. Discrete noise and the deductions from
-        // delta both raise epsilon a little. Raise the noise multiplier until the real job meets the target.
-        let (mut steps, mut stride) = (steps, 1.0);
-        loop {
+        let job_within_target = |steps: f64| -> Result<Option<Self>, DpError> {
             let candidate = job(steps / STEPS_PER_UNIT)?;
             let fits = account.as_ref().map_or(Ok(true), |limit| candidate.fits(limit))?;
             match candidate.epsilon() {
-                Ok(e) if fits && e.epsilon <= target_epsilon => return Ok(candidate),
-                Ok(_) | Err(DpError::DeltaExhausted { .. }) => {}
-                Err(other) => return Err(other),
+                Ok(e) if fits && e.epsilon <= target_epsilon => Ok(Some(candidate)),
+                Ok(_) | Err(DpError::DeltaExhausted { .. }) => Ok(None),
+                Err(other) => Err(other),
+            }
+        };
+        // The search above assumed continuous noise and the whole of delta. Discrete noise and the deductions from
+        // delta both raise epsilon a little. Raise the noise multiplier until the real job meets the target.
+        let (mut steps, mut stride) = (steps, 1.0);
+        let found = loop {
+            if let Some(candidate) = job_within_target(steps)? {
+                break candidate;
             }
             steps += stride;
             stride *= 2.0;
+        };
+        if !minimises {
+            return Ok(found);
         }
+        // Noise that is too small for the mechanism or the accountant does not meet the target either.
+        Ok(lower_noise(steps, |steps| job_within_target(steps).ok().flatten()).unwrap_or(found))
     }
 
     /// Whether an account that has spent nothing has room for all releases.
@@ -88,6 +154,23 @@ impl JobPrivacy {
         let max_cost = Part::max_total_cost(&prices.collect::<Result<Vec<_>, _>>()?, |a, b| a + b);
         Ok(max_cost * (1.0 + SLACK) <= limit.mu_squared)
     }
+}
+
+/// Returns the job with the least noise below `enough` steps that meets the target, if there is one. The noise first falls by
+/// an eighth at a time, because the accountant is slow far below the result. A bisection follows.
+fn lower_noise(
+    mut enough: f64,
+    job_within_target: impl Fn(f64) -> Option<JobPrivacy>,
+) -> Option<JobPrivacy> {
+    let (mut too_low, mut found) = (MIN_NOISE_STEPS as f64, None);
+    while enough - too_low > 1.0 {
+        let steps = ((too_low + enough) / 2.0).max(0.875 * enough).floor();
+        match job_within_target(steps) {
+            Some(candidate) => (found, enough) = (Some(candidate), steps),
+            None => too_low = steps,
+        }
+    }
+    found
 }
 
 /// Returns the data partition of a series of releases, and the series' total privacy cost in `mu^2`.

@@ -323,3 +323,39 @@ fn job_cost_is_the_maximum_over_disjoint_parts() {
     // The releases on the held-out units would by themselves exceed the target epsilon.
     assert!(matches!(noise(90, Part::HeldOut), Err(DpError::Unreachable { .. })));
 }
+
+#[test]
+fn a_large_target_is_used_up_to_the_maximum_epsilon() {
+    let template = example(5, 4, 1).main.release.parameters;
+    for (sampling_rate, rounds) in [(1.0, 100), (0.1, 10)] {
+        let parameters = ReleaseParameters { sampling_rate, dimension: 100, ..template.clone() };
+        let main = ("training", &parameters, rounds, Part::All);
+        let released = |target| {
+            JobPrivacy::calibrate(Accountant::Losses, target, 1e-6, Vec::new(), main).unwrap()
+        };
+        let least = |target| {
+            JobPrivacy::calibrate_with_least_noise(
+                Accountant::Losses,
+                target,
+                1e-6,
+                Vec::new(),
+                main,
+            )
+            .unwrap()
+        };
+        assert_eq!(least(8.0), released(8.0));
+        let (mut previous_noise, mut lowest_released) = (f64::INFINITY, f64::INFINITY);
+        for target in [26.0, 28.0, 32.0, 64.0, 1000.0] {
+            let job = least(target);
+            let (epsilon, most) = (job.epsilon().unwrap().epsilon, job.max_epsilon().unwrap());
+            let noise = job.main.release.parameters.noise_multiplier;
+            assert!((29.8..29.9).contains(&most), "{most}");
+            let limit = target.min(most);
+            assert!((0.97 * limit..=limit).contains(&epsilon), "{target}: {epsilon}");
+            assert!(noise <= previous_noise, "{target}: {noise}");
+            previous_noise = noise;
+            lowest_released = lowest_released.min(released(target).epsilon().unwrap().epsilon);
+        }
+        assert!(lowest_released < 25.0, "{lowest_released}");
+    }
+}

@@ -60,6 +60,9 @@ pub struct PlanReport {
     /// Why real nodes may refuse the job.
     #[serde(skip)]
     memory_warning: Option<String>,
+    /// Why the job uses less than its target epsilon.
+    #[serde(skip)]
+    epsilon_warning: Option<String>,
     /// Estimated memory, time and noise for fine-tuning a pretrained language model.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tuning: Option<TuningPlan>,
@@ -214,6 +217,7 @@ impl PlanReport {
                 .iter()
                 .max()
                 .and_then(|largest| plan.memory_warning(spec, *largest, None)),
+            epsilon_warning: plan.epsilon_warning(spec),
             tuning: TuningPlan::new(spec, &plan, declared, tables),
             gate: plan.gate.iter().flat_map(Gate::min_records).map(gate_report).collect(),
             split: plan.describe_split(spec, declared, false),
@@ -313,6 +317,7 @@ impl PlanReport {
             .paragraphs(self.split.clone())
             .paragraph(format!("epsilon of the whole job at delta {:e}", self.delta))
             .table(Table { numeric_columns: 0..2, ..table.rows(self.epsilon.iter().map(row)) })
+            .warn(self.epsilon_warning.clone())
     }
 }
 

@@ -272,6 +272,23 @@ impl Plan {
         Ok(self.privacy.as_ref().map(JobPrivacy::epsilon).transpose()?)
     }
 
+    /// Returns a warning if the job's target epsilon is above the largest for which a guarantee can be stated.
+    #[must_use]
+    pub fn epsilon_warning(&self, spec: &JobSpec) -> Option<String> {
+        let (privacy, target) = self.privacy.as_ref().zip(spec.privacy.epsilon)?;
+        if !JobPrivacy::is_large_target(target, privacy.delta) {
+            return None;
+        }
+        let most = privacy.max_epsilon().ok().filter(|most| *most < target)?;
+        Some(format!(
+            "the job uses epsilon {:.1} instead of {target}. At delta {:e}, no guarantee above epsilon {most:.1} can be stated, \
+             because the allowance for imperfect cryptography and noise sampling would use up delta. Lower epsilon, or train \
+             without noise",
+            privacy.epsilon().ok()?.epsilon,
+            privacy.delta
+        ))
+    }
+
     /// Returns the hash of a round's public protocol and privacy parameters. The secure aggregation masks depend on it,
     /// as well as on the model and cohort.
     ///

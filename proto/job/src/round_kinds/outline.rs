@@ -174,7 +174,12 @@ impl PlanInputs<'_> {
         let others =
             self.plans(false)?.iter().filter_map(|other| self.release_series(other)).collect();
         let main = (kind.name(), parameters, attempts, self.part(kind));
-        let job = JobPrivacy::calibrate(accountant, target, privacy.delta, others, main)?;
+        let calibrate = if privacy.least_noise {
+            JobPrivacy::calibrate_with_least_noise
+        } else {
+            JobPrivacy::calibrate
+        };
+        let job = calibrate(accountant, target, privacy.delta, others, main)?;
         Ok(job.main.release.parameters.noise_multiplier)
     }
 

@@ -145,6 +145,10 @@ pub struct PrivacySpec {
     /// more noise. `tributary privacy --nodes N --dim D` compares it with the default wide encoding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compact: Option<Compact>,
+    /// Whether a large `epsilon` (above 25 at a delta of 1e-6) gets the least noise that meets it. Otherwise the job gets up to
+    /// twice as much. It is the default for such an epsilon in a job that omits any setting, and needs manifest version 18.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub least_noise: bool,
 }
 
 /// Adaptive clipping (Andrew et al. 2021, "Differentially private learning with adaptive clipping"): each training

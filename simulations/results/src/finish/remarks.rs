@@ -24,6 +24,7 @@ pub(super) fn remarks(
         *last += &format!(". {advice}");
     }
     remarks.extend(replayed.job.delta_warning());
+    remarks.extend(replayed.job.plan().epsilon_warning(spec));
     remarks.extend(replayed.remarks.iter().cloned());
     remarks.extend(still_learning(spec, summary, defaults));
     remarks

@@ -154,8 +154,13 @@ impl PrivacyInputs {
                         // The noise multiplier 1.0 is a placeholder, which the calibration replaces.
                         let release_parameters = federation.parameters(1.0, q);
                         let main = (KIND, &release_parameters, t, Part::All);
-                        let job =
-                            JobPrivacy::calibrate(accountant, target, delta, Vec::new(), main)?;
+                        let job = JobPrivacy::calibrate_with_least_noise(
+                            accountant,
+                            target,
+                            delta,
+                            Vec::new(),
+                            main,
+                        )?;
                         job.main.release.parameters.noise_multiplier
                     }
                     None => calibrate(target, delta, &zero_curve, t, q, &zero_curve)?,

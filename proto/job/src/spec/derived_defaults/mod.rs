@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod edition_tests;
+pub(super) mod eighteen;
 mod exact_mean;
 pub(super) mod fifteen;
 mod fourteen;
@@ -78,6 +79,7 @@ impl WrittenJob {
             fifteen::fill(&mut job, self, declared);
             sixteen::fill(&mut job, self);
             seventeen::fill(&mut job, self);
+            job.privacy.least_noise |= eighteen::defaults_to_least_noise(self);
         }
         recipe::weight_agencies(&mut job, self, declared);
         fill_required(&mut job, self, declared);

@@ -253,6 +253,7 @@ impl PrivacySpec {
             statistics_noise_multiplier: default_statistics_noise(),
             adaptive_clip: None,
             compact: None,
+            least_noise: false,
         }
     }
 }

@@ -102,7 +102,9 @@ pub(super) static GENERATIONS: [Generation; 7] = [
     Generation {
         version: Version::EIGHTEEN,
         features: eighteen::ALL,
-        fall_back: |_, job| eighteen::cut_words_to_stems(job),
+        fall_back: |before, job| {
+            [eighteen::cut_words_to_stems(job), eighteen::omit_least_noise(before)].concat()
+        },
         is_warning: true,
         cause: "is older than release 0.9.0",
         is_assumed: true,

@@ -2,6 +2,7 @@
 //! them.
 
 use super::feature::Feature;
+use crate::spec::derived_defaults::eighteen::defaults_to_least_noise;
 use crate::spec::{FeatureSpec, Terms, WrittenJob};
 
 /// Every feature that version 18 introduced. A strategy needs `training.exact_mean`, and so has no entry of its own.
@@ -24,7 +25,19 @@ pub(super) static ALL: &[Feature] = &[
         name: "lists of codes that are written as flags",
         outdated_message: "the installed version cannot read a target that is written as flags",
     },
+    Feature {
+        is_used_by: |spec| spec.privacy.least_noise,
+        field: "privacy.least_noise",
+        name: "the least noise for a large epsilon",
+        outdated_message: "the installed version cannot read privacy.least_noise",
+    },
 ];
+
+/// Returns what a job loses if older software searches for its noise.
+pub(super) fn omit_least_noise(before: &WrittenJob) -> Vec<String> {
+    let loss = "the job may get up to twice the noise that it needs, because its epsilon is so large: lower privacy.epsilon";
+    Vec::from_iter(defaults_to_least_noise(before).then(|| loss.to_owned()))
+}
 
 /// Makes a job read only the stems of its texts' words, as older software does, and returns what it loses.
 pub(super) fn cut_words_to_stems(job: &mut WrittenJob) -> Vec<String> {

@@ -116,6 +116,7 @@ impl WrittenJob {
 
     fn complete_noise(&self, job: &mut JobSpec, run: &JobSpec) {
         let stated = &self.stated;
+        job.privacy.least_noise |= run.privacy.least_noise;
         job.privacy.statistics_noise_multiplier =
             stated.statistics_noise.unwrap_or(run.privacy.statistics_noise_multiplier);
         if let Some((own, chosen)) = job.evaluation.as_mut().zip(run.evaluation) {
