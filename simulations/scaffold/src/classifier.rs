@@ -49,6 +49,7 @@ pub(super) fn draft(source: &Source<'_>, ask: Ask<'_>) -> Result<DraftContents, 
     (proposal.hints.kind, proposal.hints.is_card_from_records) = (kind, is_card_from_records);
     proposal.hints.decisions.extend(decisions);
     for name in options.targets() {
+        proposal.hints.left_out.retain(|left_out| left_out.column != *name);
         proposal.hints.proposed.remove(name);
         proposal.hints.proposed.extend(of_label.hints.proposed.remove_entry(name));
         proposal.codebook.columns.extend(of_label.codebook.columns.remove_entry(name));

@@ -178,13 +178,10 @@ fn draft(
     job: &JobOptions,
     ask: Ask<'_>,
 ) -> Result<DraftContents, SimulationError> {
-    let targets = job.targets().flat_map(|target| target.split(',').chain([target.as_str()]));
     let is_tuning = options.base.is_some() && !is_classifier(job);
-    let lists = targets.chain(job.text.iter().map(String::as_str));
-    let numbers = NumberColumns::every().with_lists(lists.filter(|_| !is_tuning));
     let options = with_picture_size(options, job);
     let mut answered = job.clone();
-    let contents = with_source(&options, job, &numbers, |mut source| {
+    let contents = with_source(&options, job, &NumberColumns::every(), |mut source| {
         if options.network.is_none() && !is_tuning {
             answered.lists = source.survey_lists(ask)?;
             if answered.lists != job.lists {

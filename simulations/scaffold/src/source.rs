@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use tributary_catalogue::{Codebook, ColumnCard, PICTURE, pixel_feature};
 use tributary_data::DataError;
-use tributary_data::source::{PERSON, column_key, list_of_field, table_name};
+use tributary_data::source::{PERSON, column_key, table_name};
 use tributary_decisions::ListAnswers;
 use tributary_drafting::columns::Columns as CardColumns;
 use tributary_drafting::{
@@ -84,16 +84,6 @@ impl<'a> Source<'a> {
         let repeated = repeated.into_iter().flatten();
         let person = job.person_column(&spellings, card.person.as_deref());
         let unreadable = unreadable_columns(file, table.names());
-        let is_list = |name: &&String| {
-            let mut lists = unreadable.iter().filter_map(|leaf| list_of_field(leaf));
-            lists.any(|list| column_key(list) == column_key(name))
-        };
-        if let Some(name) = job.targets().find(is_list) {
-            return Err(SimulationError::Data(format!(
-                "column {name:?} holds Parquet's lists of texts, which cannot be read: join each list into one text with \
-                 \";\", and write \"none\" for an empty list"
-            )));
-        }
         let (_, unoffered) =
             job.separate_unoffered(&spellings).map_err(SimulationError::Settings)?;
         let named = single.chain(repeated).filter(|name| !unoffered.contains(name));

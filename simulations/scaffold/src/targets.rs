@@ -1,7 +1,7 @@
 //! Reads what a draft needs to know about its targets beforehand: the public list of codes, which columns hold lists, and
 //! which sites have labels for each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
@@ -32,6 +32,8 @@ pub(super) struct TargetSurvey {
     pub decisions: Vec<Decision>,
     /// The single codes of the other columns that may hold lists.
     candidates: Vec<CodeCounts>,
+    /// The counted columns whose lists are those of the file format, and so cannot be categories.
+    typed_lists: BTreeSet<String>,
     /// For each site and target, the numbers of labels and of empty cells. Without a site column, there is one site.
     sites: BTreeMap<String, Vec<(u64, u64)>>,
 }
@@ -117,6 +119,7 @@ impl TargetSurvey {
         let mut table = TextTable::open_columns(file, &names)?;
         let (hasher, mut rows) = (RandomState::new(), 0);
         let mut sites = BTreeMap::<String, Vec<(u64, u64)>>::new();
+        let mut typed_lists = BTreeSet::new();
         while let Some(row) = table.next()? {
             rows += 1;
             let person = person.map_or(rows, |at| hasher.hash_one(read_text(row, at)));
@@ -124,6 +127,9 @@ impl TargetSurvey {
             let tallies = sites.entry(site).or_insert_with(|| vec![(0, 0); targets.len()]);
             for (at, counts) in counts.iter_mut().enumerate() {
                 let (was_empty, has_label) = (counts.empty_cells(), counts.add(row, at, person));
+                if row.has_list(at) && !typed_lists.contains(&counts.column) {
+                    typed_lists.insert(counts.column.clone());
+                }
                 if let Some((labels, empty)) = tallies.get_mut(at) {
                     *labels += u64::from(has_label);
                     *empty += counts.empty_cells() - was_empty;
@@ -131,7 +137,7 @@ impl TargetSurvey {
             }
         }
         let candidates = counts.split_off(targets.len());
-        Ok(Self { counts, candidates, sites, ..Self::default() })
+        Ok(Self { counts, candidates, typed_lists, sites, ..Self::default() })
     }
 
     /// Finds the targets that hold lists, and returns the options' answers about them with those that the user gives now.
@@ -189,8 +195,9 @@ impl TargetSurvey {
     pub fn find_inputs(&mut self, options: &JobOptions) {
         for counts in &self.candidates {
             let is_named = options.is_text(&counts.column);
-            let suits_trees =
-                !options.needs_mlp() && counts.combinations() <= MAX_COMBINATIONS_OF_CATEGORY;
+            let suits_trees = !options.needs_mlp()
+                && !self.typed_lists.contains(&counts.column)
+                && counts.combinations() <= MAX_COMBINATIONS_OF_CATEGORY;
             // An encoder reads only the columns of `--text`.
             let is_read = is_named || (!suits_trees && options.tuning.base.is_none());
             let card = counts.describe_input(is_named).filter(|_| is_read);

@@ -18,7 +18,7 @@ pub(super) fn clear_codes(codes: &MissingCodes, row: &mut Row, at: usize) {
     if let Some((shape, mut elements)) = read(row, at, false)
         && codes.clear_elements(&mut elements)
     {
-        row.set_array(at, &shape, &elements);
+        row.set_cleared_array(at, &shape, &elements);
     }
 }
 

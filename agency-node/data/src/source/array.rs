@@ -110,6 +110,20 @@ impl Row {
         Some(text.into())
     }
 
+    /// Replaces the array in the cell `at` by the same array with some `elements` missing. The other elements keep all their
+    /// digits as codes.
+    pub(crate) fn set_cleared_array(&mut self, at: usize, shape: &[u32], elements: &[f32]) {
+        let exact = may_be_rounded_codes(shape, elements).then(|| {
+            let text = String::from_utf8_lossy(self.codes_text(at, &mut Vec::new())).into_owned();
+            let items = text.split(|next: char| "[,]".contains(next) || next.is_whitespace());
+            let items = items.filter(|item| !item.is_empty()).zip(elements);
+            let kept = items.map(|(item, element)| if element.is_nan() { "null" } else { item });
+            format!("[{}]", Vec::from_iter(kept).join(","))
+        });
+        self.set_array(at, shape, elements);
+        exact.into_iter().for_each(|json| self.keep_exact_list(at, json.as_bytes()));
+    }
+
     /// Returns an array of bytes as a text such as `[base64 1x2x2 AP8A/w==]`, which [`Row::read_array`] reads much faster
     /// than a list. Returns `None` for any other cell.
     pub fn packed_text(&self, at: usize) -> Option<Vec<u8>> {
@@ -119,6 +133,13 @@ impl Row {
         let encoded = BASE64_STANDARD.encode(exact_bytes(elements)?);
         Some(format!("{PACKED}{} {encoded}]", sizes.join("x")).into_bytes())
     }
+}
+
+/// Whether an array is flat, and has a number so large that different whole numbers give the same 32-bit float.
+pub(super) fn may_be_rounded_codes(shape: &[u32], elements: &[f32]) -> bool {
+    const MAX_EXACT_INTEGER: f32 = 16_777_216.0;
+    let is_large = |element: &f32| element.is_finite() && element.abs() >= MAX_EXACT_INTEGER;
+    shape.len() == 1 && elements.iter().any(is_large)
 }
 
 /// The start of [`Row::packed_text`].
@@ -286,6 +307,13 @@ mod tests {
         assert_eq!(row(&text).read_array(0, &mut back), Ok(vec![1, 2, 2]));
         assert_eq!(back, [0.0, 255.0, 0.0, 7.0]);
         assert!(row(&text.replace("1x", "3x")).read_array(0, &mut back).is_err());
+    }
+
+    #[test]
+    fn clearing_an_element_rounds_no_other_code() {
+        let mut source = row("[123456789, -99, 5]");
+        source.set_cleared_array(0, &[3], &[1.234_567_9e8, f32::NAN, 5.0]);
+        assert_eq!(source.codes_text(0, &mut Vec::new()), b"[123456789,null,5]");
     }
 
     #[test]

@@ -82,7 +82,11 @@ enum StoredCell {
     Array {
         shape: (usize, usize),
         elements: (usize, usize),
+        /// The range of `bytes` with the list as JSON, if its numbers may be codes that a 32-bit float would round.
+        exact: Option<(usize, usize)>,
     },
+    /// A list without elements in a typed format. It lists no codes, and is missing for every other purpose.
+    EmptyList,
 }
 
 impl Row {
@@ -152,6 +156,9 @@ impl Row {
             self.set_list(at, json);
         } else if let Some((shape, elements)) = from.array(position) {
             self.set_array(at, shape, elements);
+            from.exact_list(position).into_iter().for_each(|json| self.keep_exact_list(at, json));
+        } else if from.is_empty_list(position) {
+            self.set_empty_list(at);
         }
     }
 
@@ -161,12 +168,34 @@ impl Row {
         self.shapes.extend_from_slice(shape);
         self.elements.extend_from_slice(elements);
         let (shape, elements) = ((starts.0, self.shapes.len()), (starts.1, self.elements.len()));
-        self.set(at, StoredCell::Array { shape, elements });
+        self.set(at, StoredCell::Array { shape, elements, exact: None });
+    }
+
+    /// Adds the unrounded numbers, as JSON, to a cell that [`Row::set_array`] has set.
+    pub(super) fn keep_exact_list(&mut self, at: usize, json: &[u8]) {
+        if let Some(StoredCell::Array { exact, .. }) = self.cells.get_mut(at) {
+            *exact = Some((self.bytes.len(), self.bytes.len() + json.len()));
+            self.bytes.extend_from_slice(json);
+        }
+    }
+
+    fn exact_list(&self, at: usize) -> Option<&[u8]> {
+        let StoredCell::Array { exact, .. } = self.cells.get(at)? else { return None };
+        exact.and_then(|(start, end)| self.bytes.get(start..end))
+    }
+
+    /// Sets a cell to a list without elements.
+    pub(super) fn set_empty_list(&mut self, at: usize) {
+        self.set(at, StoredCell::EmptyList);
+    }
+
+    fn is_empty_list(&self, at: usize) -> bool {
+        matches!(self.cells.get(at), Some(StoredCell::EmptyList))
     }
 
     /// Returns the shape and elements of a cell that [`Row::set_array`] has set.
     pub(super) fn array(&self, at: usize) -> Option<(&[u32], &[f32])> {
-        let StoredCell::Array { shape, elements } = self.cells.get(at)? else { return None };
+        let StoredCell::Array { shape, elements, .. } = self.cells.get(at)? else { return None };
         self.shapes.get(shape.0..shape.1).zip(self.elements.get(elements.0..elements.1))
     }
 
@@ -182,7 +211,7 @@ impl Row {
         self.set(at, StoredCell::List(start, self.bytes.len()));
     }
 
-    /// Returns the JSON text of a cell that holds an array of JSON lines.
+    /// Returns the JSON text of a cell that holds an array of JSON lines, or a Parquet list of texts or structs.
     pub fn list(&self, at: usize) -> Option<&[u8]> {
         match self.cells.get(at) {
             Some(StoredCell::List(start, end)) => self.bytes.get(*start..*end),
@@ -192,8 +221,11 @@ impl Row {
 
     /// Returns the text of a cell that may list codes: a list or an array as JSON, and otherwise the cell's own text.
     pub fn codes_text<'a>(&'a self, at: usize, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-        if let Some(list) = self.list(at) {
+        if let Some(list) = self.list(at).or_else(|| self.exact_list(at)) {
             return list;
+        }
+        if self.is_empty_list(at) {
+            return b"[]";
         }
         let Some(array) = self.list_text(at) else { return self.cell(at).text(scratch) };
         *scratch = array.into_owned();
@@ -324,9 +356,13 @@ impl Row {
     /// Returns a cell. An out-of-range position reads as missing.
     pub fn cell(&self, at: usize) -> Cell<'_> {
         match self.cells.get(at) {
-            None | Some(StoredCell::Missing | StoredCell::List(..) | StoredCell::Array { .. }) => {
-                Cell::Missing
-            }
+            None
+            | Some(
+                StoredCell::Missing
+                | StoredCell::List(..)
+                | StoredCell::Array { .. }
+                | StoredCell::EmptyList,
+            ) => Cell::Missing,
             Some(StoredCell::Text { trimmed: (start, end), .. }) => {
                 Cell::Text(self.bytes.get(*start..*end).unwrap_or_default())
             }

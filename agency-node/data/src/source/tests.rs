@@ -294,7 +294,7 @@ fn misnamed_json_and_folders_get_a_format_hint() {
 fn unsupported_parquet_column_types_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.parquet");
-    let schema = "message t { optional group l (LIST) { repeated group list { optional binary element; } } \
+    let schema = "message t { optional group l (LIST) { repeated group list { optional int96 element; } } \
                   required fixed_len_byte_array(3) raw; }";
     let schema = Arc::new(parse_message_type(schema).unwrap());
     let file = File::create(&path).unwrap();

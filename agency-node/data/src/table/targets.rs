@@ -8,13 +8,9 @@ use tributary_value::matching::ValueIndex;
 
 use crate::error::DataError;
 use crate::source::names::{Names, push_column};
-use crate::source::{Cell, Row, Table, column_key, list_of_field};
+use crate::source::{Cell, Row, Table};
 use crate::table::cells::TypedRow;
 use crate::table::classes::{Classes, index_titles};
-
-/// What a target's column is if it holds Parquet's lists of texts, with the remedy.
-const TEXT_LISTS: &str = "a Parquet list of texts, which cannot be read: join each list into one text with \";\", and write \"none\" \
-    for an empty list";
 
 /// The columns of a label with several targets. There are none for any other label.
 pub(crate) struct TargetColumns {
@@ -187,21 +183,6 @@ impl Table for OptionalColumnsTable<'_> {
         // A format without fixed columns gives missing cells by itself.
         let has_optional = self.spec.optional_columns().next().is_some();
         let header = has_optional.then(|| self.table.names()).flatten();
-        // Such a list has another name in the header, and would pass for an absent target.
-        let mut lists = header.iter().flatten().filter_map(|name| list_of_field(name));
-        let is_read = |list: &&str| {
-            let is_list = |column: &&String| column_key(column) == column_key(list);
-            columns
-                .iter()
-                .filter(is_list)
-                .any(|column| is_optional(column) && !self.spec.is_unoffered(column))
-        };
-        if let Some(list) = lists.find(is_read) {
-            return Err(DataError::ColumnType {
-                column: list.to_owned(),
-                found: TEXT_LISTS.to_owned(),
-            });
-        }
         let header = header.as_ref().map(|names| Names::new(names.iter().map(String::as_bytes)));
         let is_absent = |column: &str| {
             let lacks = |header: &Names<'_>| {
@@ -291,8 +272,6 @@ mod tests {
         assert_eq!(labels(&data), [[None, Some(1), None, None]]);
         let error = Dataset::read_csv("a,b,c\nyes,y,01\n".as_bytes(), &spec()).unwrap_err();
         assert!(error.to_string().contains("text"), "{error}");
-        let error = Dataset::read_csv("text,c.list.element\nu,\n".as_bytes(), &spec()).unwrap_err();
-        assert!(error.to_string().contains("join each list"), "{error}");
     }
 
     #[test]

@@ -298,7 +298,7 @@ impl<'a> LabelledTable<'a> {
             let column = invalid.and_then(|at| self.columns.get(at)).cloned();
             observed.invalid_date = column.map(|column| InvalidDate { line: row.line(), column });
         }
-        let is_missing = |at| row.cell(at) == Cell::Missing && row.list(at).is_none();
+        let is_missing = |at| row.codes_text(at, &mut Vec::new()).is_empty();
         let is_empty = self.wide_features.is_empty() && (0..width).all(is_missing);
         if is_empty {
             observed.empty.get_or_insert((0, row.line())).0 += 1;

@@ -69,6 +69,8 @@ pub struct Profile {
     pub(crate) element_range: (f32, f32),
     /// Number of those cells that are arrays of the file format. They count as blanks, whereas texts count as cells.
     pub(crate) vector_arrays: u64,
+    /// Number of cells that are lists of texts in the file format. They count as blanks too.
+    pub(crate) text_lists: u64,
     /// Whether one of the tables has nothing but dates in the column.
     pub(crate) has_date_only_table: bool,
     /// Whether any number is written like an identifier rather than a quantity, such as `007`.
@@ -126,6 +128,7 @@ impl Profile {
             shapes: BTreeMap::new(),
             element_range: (f32::INFINITY, f32::NEG_INFINITY),
             vector_arrays: 0,
+            text_lists: 0,
             has_date_only_table: false,
             has_numeric_codes: false,
             has_coded_numbers: false,
@@ -141,6 +144,7 @@ impl Profile {
         self.message_lists += other.message_lists;
         self.lengths.merge(&other.lengths);
         self.vector_arrays += other.vector_arrays;
+        self.text_lists += other.text_lists;
         for (shape, cells) in other.shapes {
             *self.shapes.entry(shape).or_default() += cells;
         }
@@ -189,6 +193,11 @@ impl Profile {
         let (min, max): (f64, f64) = (widen(self.element_range.0)?, widen(self.element_range.1)?);
         let max = if max > min { max } else { min + min.abs().max(1.0) };
         self.is_usual(cells.sum()).then(|| ArrayCard { shape: shape.clone(), min, max })
+    }
+
+    /// Whether most values are lists of texts in the file format, which a job can read only as lists of codes.
+    pub(crate) fn holds_text_lists(&self) -> bool {
+        self.text_lists > self.cells + self.message_lists + self.vector_arrays
     }
 
     /// Whether this many cells are at least three quarters of the column's values.

@@ -98,7 +98,10 @@ impl Profiler {
                     self.profile.message_lists += 1;
                     self.profile.lengths.add(json, 1);
                 }
-                _ => self.profile.blanks += 1,
+                list => {
+                    self.profile.text_lists += u64::from(matches!(list, Some([b'[', b'"', ..])));
+                    self.profile.blanks += 1;
+                }
             }
             return;
         }

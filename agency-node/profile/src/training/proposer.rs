@@ -303,6 +303,9 @@ impl<'a> Proposer<'a> {
             if column.profile.vector_arrays > column.profile.cells {
                 return Err(Reason::UnequalLists);
             }
+            if column.profile.holds_text_lists() {
+                return Err(Reason::Nested);
+            }
             let is_text = self.known_levels(column).is_some();
             return choice::propose(column, reading, is_text, context, &mut self.plan).map(Some);
         };

@@ -78,6 +78,10 @@ impl TextSample {
                 continue;
             }
             let profile = counts.profiler.finish();
+            if profile.holds_text_lists() {
+                proposal.hints.left_out.push(LeftOut::new(&name, Reason::Nested));
+                continue;
+            }
             let proposed = profile.propose(&name).card;
             (column.messages, column.vector) = (proposed.messages, proposed.vector);
             column.array = proposed.array;

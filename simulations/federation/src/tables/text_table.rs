@@ -3,7 +3,6 @@
 //! It reads every format that nodes support, through the same readers, and writes CSV. It is independent of jobs and of
 //! how rows are used.
 
-use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
 
 use serde_json::{Map, Value};
@@ -92,7 +91,7 @@ impl<'a> TextTable<'a> {
         Ok(Self { file, table, names, derived, nested_fields: Vec::new(), row: Row::default() })
     }
 
-    /// Returns the fields of JSON lines that are no columns, because they hold only objects or lists of texts.
+    /// Returns the fields of JSON lines that are no columns, because they hold only objects.
     pub fn nested_fields(&self) -> &[String] {
         &self.nested_fields
     }
@@ -185,10 +184,7 @@ impl JsonFields {
             names.extend(fields.names.into_iter().filter(|name| known.insert(name.clone())));
             nested.extend(fields.nested);
         }
-        let nested = nested.into_iter().filter(|name| !known.contains(name));
-        let (lists, nested): (Vec<String>, _) =
-            nested.partition(|name| file.list_fields.contains(&column_key(name)));
-        names.extend(lists);
+        let nested = nested.into_iter().filter(|name| !known.contains(name)).collect();
         Ok(Self { names, nested })
     }
 }
@@ -200,14 +196,8 @@ fn json_lines_columns(file: &TableFile) -> Result<JsonFields, SimulationError> {
     let (mut names, mut known, mut nested) = (Vec::new(), HashSet::new(), BTreeSet::new());
     while let Some(line) = lines.next_record().map_err(SimulationError::io(file.path()))? {
         let Ok(object) = serde_json::from_slice::<Map<String, Value>>(line) else { continue };
-        // Fields with nested values do not become columns, except for a list of objects, which may be a conversation's
-        // messages, and a list of numbers or of lists, which may be an array.
-        let is_cell = |cell: &Value| match cell {
-            Value::Array(items) => items.first().is_some_and(|item| !item.is_string()),
-            other => !other.is_object(),
-        };
         for (name, cell) in object {
-            if !is_cell(&cell) {
+            if cell.is_object() {
                 nested.insert(name);
             } else if known.insert(name.clone()) {
                 names.push(name);
@@ -231,9 +221,7 @@ pub(crate) fn cell(row: &Row, at: usize) -> Vec<u8> {
         (Some(Number::Missing), _) => Vec::new(),
         (Some(Number::Finite(number)), _) => Cell::Real(number).text(&mut scratch).to_owned(),
         (_, Cell::Text(_)) => row.untrimmed_text(at).to_owned(),
-        (_, other) => {
-            row.list_text(at).map_or_else(|| other.text(&mut scratch).to_owned(), Cow::into_owned)
-        }
+        _ => row.codes_text(at, &mut scratch).to_owned(),
     }
 }
 

@@ -149,6 +149,20 @@ fn lists_in_json_lines_are_a_target() {
 }
 
 #[test]
+fn an_unnamed_list_in_json_lines_is_an_input_unless_it_holds_no_codes() {
+    let line = |row: usize| {
+        let codes = [&["I10", "E11.9"][..], &["E11.9"], &["J45", "I10"], &[]][row % 4];
+        let notes = [format!("first note {row}"), format!("second note {row}")];
+        let y = ["no", "yes"][row / 4 % 2];
+        format!("{}\n", serde_json::json!({ "codes": codes, "notes": notes, "y": y }))
+    };
+    let drafted = run_new_on_json(&(0..400).map(line).collect::<String>(), "").unwrap();
+    assert!(drafted.feature("codes").is_some() && drafted.job.data.has_words());
+    assert!(drafted.job_text.contains("notes: holds nested lists"), "{}", drafted.job_text);
+    assert_eq!(drafted.rows_used(), 400);
+}
+
+#[test]
 fn a_target_that_the_table_lacks_is_kept_with_a_warning() {
     let list = "target,code,title\nweather,01,rain\nweather,02,snow\n";
     let drafted =

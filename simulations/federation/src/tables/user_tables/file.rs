@@ -24,19 +24,17 @@ pub struct NumberColumns {
     keys: Option<BTreeSet<String>>,
     /// The size in which the job reads a folder's pictures as arrays.
     pub(super) picture: Option<ImageShape>,
-    /// The job's targets that may hold lists of codes.
-    pub(super) lists: Vec<String>,
 }
 
 impl NumberColumns {
     /// Selects every column.
     pub fn every() -> Self {
-        Self { keys: None, picture: None, lists: Vec::new() }
+        Self { keys: None, picture: None }
     }
 
     /// Selects no column.
     pub fn none() -> Self {
-        Self { keys: Some(BTreeSet::new()), picture: None, lists: Vec::new() }
+        Self { keys: Some(BTreeSet::new()), picture: None }
     }
 
     /// Selects the columns that a job reads as numbers or dates.
@@ -58,18 +56,7 @@ impl NumberColumns {
             .iter()
             .find(|feature| feature.name() == PICTURE)
             .and_then(ImageShape::of_feature);
-        Self {
-            keys: Some(all.map(|column| column_key(&column)).collect()),
-            picture,
-            lists: Vec::new(),
-        }
-        .with_lists(spec.optional_columns())
-    }
-
-    /// Names the targets that may hold lists of codes. In JSON lines, other lists of texts are no columns.
-    #[must_use]
-    pub fn with_lists<'a>(self, targets: impl Iterator<Item = &'a str>) -> Self {
-        Self { lists: targets.map(column_key).collect(), ..self }
+        Self { keys: Some(all.map(|column| column_key(&column)).collect()), picture }
     }
 
     /// Returns whether every column is selected, because there is no job yet.
@@ -111,8 +98,6 @@ pub struct TableFile {
     is_plain: bool,
     /// Whether pictures have one column for each pixel, as jobs up to release 0.6.0 read them.
     pub(super) has_pixel_columns: bool,
-    /// The keys of the nested fields that are columns, because they may hold lists of codes.
-    pub(crate) list_fields: Vec<String>,
     /// How the file writes the numbers and dates whose formats were detected.
     pub(crate) notation: Notation,
     /// The columns of dates that remain texts until a setting gives their format.
@@ -137,7 +122,6 @@ impl TableFile {
             card: None,
             is_plain: false,
             has_pixel_columns: false,
-            list_fields: Vec::new(),
             notation: Notation::default(),
             unread_dates: Vec::new(),
         }

@@ -380,8 +380,7 @@ impl TableFormat {
         path: &Path,
         numbers: &NumberColumns,
     ) -> Result<TableFile, SimulationError> {
-        let mut file = self.detect_formats(path, numbers)?;
-        file.list_fields.clone_from(&numbers.lists);
+        let file = self.detect_formats(path, numbers)?;
         if self.period_filter.is_none() && !file.mapping.has_versions() {
             return Ok(file);
         }

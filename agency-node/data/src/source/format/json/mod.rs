@@ -3,8 +3,8 @@
 //!
 //! If a line lacks a column's key, that cell is missing. A key that occurs in no line causes no error either, because
 //! such an error would reveal whether any record has that key. Nested keys are addressed with a dot (`visit.date`). An
-//! array reads as a missing cell. The array's JSON text is available through `Row::list`, which only jobs that train on
-//! conversations use.
+//! array reads as a missing cell. The array's JSON text is available through `Row::list`, for conversations, arrays and
+//! lists of codes.
 
 mod array;
 mod texts;

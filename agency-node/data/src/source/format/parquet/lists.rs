@@ -1,23 +1,31 @@
-//! Reads Parquet's lists of numbers or booleans, nested or not, as arrays.
+//! Reads Parquet's lists of numbers or booleans, nested or not, as arrays, and its flat lists of texts as JSON.
 //!
-//! As with an array of JSON lines, the cell is missing, and [`Row::read_array`] has the elements. The module `objects`
-//! reads lists of structs. Lists of other types are not supported.
+//! As with an array of JSON lines, the cell is missing. [`Row::read_array`] has the elements, and [`Row::codes_text`] the codes.
+//! The module `objects` reads lists of structs. Lists of other types are not supported.
 
 use ::parquet::basic::{Repetition, Type};
 use ::parquet::schema::types::{ColumnDescriptor, SchemaDescriptor};
+use serde_json::json;
 use tributary_job::spec::{MAX_ARRAY_DIMENSIONS, count_elements};
 
 use super::Column;
 use super::tensors::TensorType;
 use super::values::{Kind, Values};
 use crate::source::Zone;
-use crate::source::array::transpose;
-use crate::source::row::{Number, Row};
+use crate::source::array::{may_be_rounded_codes, transpose};
+use crate::source::row::{Cell, Number, Row};
 
 /// Returns the list `a` for a name such as `a.list.element.b`, under which releases up to 0.6.0 stored a field of that list.
 pub fn list_of_field(name: &str) -> Option<&str> {
     let levels = [".list.", ".bag.", ".array."];
     name.get(..levels.into_iter().filter_map(|level| name.find(level)).min()?)
+}
+
+/// Returns today's name of a column that was stored with a dataset. Releases up to 0.8.0 called a list of texts `a.list.element`.
+pub(super) fn current_name(stored: &str) -> &str {
+    let levels = [".list.element", ".list.item", ".bag.array_element"];
+    let list = levels.into_iter().find_map(|level| stored.strip_suffix(level));
+    list.filter(|list| list_of_field(stored) == Some(*list)).unwrap_or(stored)
 }
 
 /// The state of a list column, which is decoded one row at a time.
@@ -44,7 +52,7 @@ impl ListReader {
     }
 }
 
-/// Returns the name of a leaf column. That of a list of numbers omits the levels that Parquet adds, such as
+/// Returns the name of a leaf column. That of a list of numbers or texts omits the levels that Parquet adds, such as
 /// `.list.element`, and all fields in a list of structs have the name of that list.
 pub(super) fn column_name(column: &ColumnDescriptor) -> String {
     let path = list_path(column).or_else(|| object_list_path(column));
@@ -71,9 +79,10 @@ pub(super) fn object_list_path(column: &ColumnDescriptor) -> Option<&[String]> {
     (!is_level(field)).then(|| &path[..start])
 }
 
-/// Returns the path of a list of numbers, or `None` for any other column.
+/// Returns the path of a list of numbers or a flat list of texts, or `None` for any other column.
 pub(super) fn list_path(column: &ColumnDescriptor) -> Option<&[String]> {
-    let is_number = match column.physical_type() {
+    let is_supported = match column.physical_type() {
+        Type::BYTE_ARRAY => column.max_rep_level() == 1,
         Type::BOOLEAN | Type::FLOAT | Type::DOUBLE | Type::INT32 | Type::INT64 => true,
         // Floats of 16 bits.
         Type::FIXED_LEN_BYTE_ARRAY => column.type_length() == 2,
@@ -92,17 +101,24 @@ pub(super) fn list_path(column: &ColumnDescriptor) -> Option<&[String]> {
             _ => return None,
         };
     }
-    (is_number && (1..=MAX_ARRAY_DIMENSIONS).contains(&depth) && !path.is_empty()).then_some(path)
+    (is_supported && (1..=MAX_ARRAY_DIMENSIONS).contains(&depth) && !path.is_empty())
+        .then_some(path)
 }
 
 impl Column {
-    /// Writes the decoded row's list to a cell. A null or empty list leaves the cell missing.
+    /// Writes the decoded row's list to a cell. A null list leaves the cell missing.
     pub(super) fn put_list(&mut self, (row, cell): (&mut Row, usize), zone: &Zone) {
         let Some(list) = &mut self.list else { return };
         let (levels, elements) = (&self.definition_levels, &mut list.elements);
         let is_complete = levels.iter().all(|level| *level >= list.element_level);
         if !is_complete && levels.len() == 1 {
+            if list.depth == 1 && levels.first() == Some(&(list.element_level - 1)) {
+                row.set_empty_list(cell);
+            }
             return;
+        }
+        if matches!(self.values, Values::Bytes(_)) {
+            return row.set_list(cell, self.list_to_json(zone).as_bytes());
         }
         let shape = shape_of(&list.repetition_levels, list.depth).filter(|_| is_complete);
         let shape = shape.and_then(|shape| match &list.tensor {
@@ -131,6 +147,32 @@ impl Column {
             }
             _ => row.set_array(cell, &shape, elements),
         }
+        if may_be_rounded_codes(&shape, elements) {
+            row.keep_exact_list(cell, self.list_to_json(zone).as_bytes());
+        }
+    }
+
+    /// Returns the decoded row's flat list as JSON, with every digit of its numbers. A text that is not UTF-8 becomes a nested
+    /// list, which is no code.
+    fn list_to_json(&self, zone: &Zone) -> String {
+        let (mut element, mut next_value, mut items) = (Row::default(), 0, Vec::new());
+        let are_texts = matches!(self.values, Values::Bytes(_));
+        for level in &self.definition_levels {
+            element.start(0, 1);
+            if *level == self.max_definition_level {
+                self.values.put(next_value, self.kind, (&mut element, 0), zone);
+                next_value += 1;
+            }
+            let mut scratch = Vec::new();
+            let text = String::from_utf8_lossy(element.cell(0).text(&mut scratch));
+            items.push(match (are_texts, element.cell(0)) {
+                (true, _) if !element.is_utf8() => json!([text]).to_string(),
+                (true, _) if *level == self.max_definition_level => json!(text).to_string(),
+                (_, Cell::Missing) => "null".to_owned(),
+                _ => text.into_owned(),
+            });
+        }
+        format!("[{}]", items.join(","))
     }
 }
 
@@ -182,12 +224,12 @@ mod tests {
     use std::fs::File;
     use std::sync::Arc;
 
-    use ::parquet::data_type::{FloatType, Int32Type};
+    use ::parquet::data_type::{ByteArray, ByteArrayType, FloatType, Int32Type, Int64Type};
     use ::parquet::file::writer::SerializedFileWriter;
     use ::parquet::schema::parser::parse_message_type;
 
     use super::*;
-    use crate::source::{Batch, Cell, ParquetTable, Table as _};
+    use crate::source::{Batch, ParquetFolder, ParquetTable, ReadOptions, Table};
 
     #[test]
     fn each_row_gets_its_own_list_whatever_the_others_lack() {
@@ -230,6 +272,66 @@ mod tests {
         let mut batch = Batch::default();
         assert!(open().next_batch(&mut batch).unwrap());
         assert_eq!(batch.columns[0].codes, [crate::source::dictionary::MISSING; 5]);
+    }
+
+    /// Writes five rows with a list of texts `t` and a list of integers `n`.
+    fn write_codes(path: &std::path::Path) {
+        let schema = "message t { optional group t (LIST) { repeated group list { optional binary element (UTF8); } } \
+                      optional group n (LIST) { repeated group list { optional int64 element; } } }";
+        let schema = Arc::new(parse_message_type(schema).unwrap());
+        let mut file =
+            SerializedFileWriter::new(File::create(path).unwrap(), schema, Default::default())
+                .unwrap();
+        let mut group = file.next_row_group().unwrap();
+        let (defined, repeated) = ([3, 3, 0, 1, 2, 3, 3], [0, 1, 0, 0, 0, 1, 0]);
+        let texts =
+            [&b"I10"[..], b"a \"b\"", b"007", b"\xff"].map(|text| ByteArray::from(text.to_vec()));
+        let mut column = group.next_column().unwrap().unwrap();
+        column
+            .typed::<ByteArrayType>()
+            .write_batch(&texts, Some(&defined), Some(&repeated))
+            .unwrap();
+        column.close().unwrap();
+        let mut column = group.next_column().unwrap().unwrap();
+        let numbers = [123_456_789, 2, 16_777_217, 4];
+        column.typed::<Int64Type>().write_batch(&numbers, Some(&defined), Some(&repeated)).unwrap();
+        column.close().unwrap();
+        group.close().unwrap();
+        file.close().unwrap();
+    }
+
+    #[test]
+    fn lists_of_codes_stay_intact_in_a_file_and_in_a_folder_with_older_names() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("t.parquet");
+        write_codes(&path);
+        let stored = ReadOptions {
+            is_registered: true,
+            folder_columns: Some(vec!["t.list.element".to_owned(), "n".to_owned()]),
+            ..ReadOptions::from_path(folder.path())
+        };
+        let tables: [Box<dyn Table>; 2] = [
+            Box::new(ParquetTable::new(File::open(&path).unwrap()).unwrap()),
+            Box::new(ParquetFolder::new(folder.path(), &stored).unwrap()),
+        ];
+        for mut table in tables {
+            assert_eq!(table.names().unwrap(), ["t", "n"]);
+            table.select(&["t".to_owned(), "n".to_owned()]).unwrap();
+            let (mut row, mut vectors) = (Row::default(), Vec::new());
+            for expected in [
+                [r#"["I10","a \"b\""]"#, "[123456789,2]"],
+                ["", ""],
+                ["[]", "[]"],
+                [r#"[null,"007"]"#, "[null,16777217]"],
+                ["[[\"\u{fffd}\"]]", "[4]"],
+            ] {
+                assert!(table.next(&mut row).unwrap());
+                let codes = |at| String::from_utf8(row.codes_text(at, &mut Vec::new()).to_vec());
+                assert_eq!([0, 1].map(|at| codes(at).unwrap()), expected);
+                vectors.push(row.read_vector(1, &mut Vec::new()).ok());
+            }
+            assert_eq!(vectors, [Some(2), None, None, None, Some(1)]);
+        }
     }
 
     #[test]

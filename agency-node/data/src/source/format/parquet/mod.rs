@@ -1,7 +1,7 @@
 //! The Apache Parquet reader. It reads one row group at a time, and holds a few thousand rows of the selected columns
 //! in memory.
 //!
-//! Only scalar columns and lists of numbers or structs can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
+//! Only scalar columns and lists of numbers, texts or structs can be read. A field of a struct is named `struct.field`. Unselected columns are not read from
 //! disk.
 
 mod card;

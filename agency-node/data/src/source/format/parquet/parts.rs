@@ -12,6 +12,7 @@ use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use super::lists::current_name;
 use super::schema::MergedSchema;
 use super::{ParquetTable, open_part, with_part_path};
 use crate::error::DataError;
@@ -151,7 +152,9 @@ impl ParquetFolder {
         list_parts(folder, &[], &mut found)?;
         let merged_schema = (!options.is_registered).then(|| found.check(folder)).transpose()?;
         let columns = match (&options.folder_columns, &merged_schema) {
-            (Some(columns), _) => columns.clone(),
+            (Some(columns), _) => {
+                distinct(columns.iter().map(|name| current_name(name).to_owned()))
+            }
             (None, Some(merged_schema)) => {
                 let partition_columns = found.parts.iter().take(1).flat_map(Part::names);
                 distinct(merged_schema.columns.iter().cloned().chain(partition_columns))

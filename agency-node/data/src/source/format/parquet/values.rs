@@ -100,7 +100,7 @@ pub(super) enum ColumnClass {
     AllNull,
     /// A supported type, with its [`ColumnType`] if it holds dates or numbers.
     Cells(Option<ColumnType>),
-    /// Raw bytes, or lists of anything but numbers and structs, which cannot be cells.
+    /// Raw bytes, or lists of anything but numbers, texts and structs, which cannot be cells.
     Unsupported,
 }
 
