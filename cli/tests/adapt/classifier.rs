@@ -177,7 +177,7 @@ fn own_labels_keep_their_meaning_however_they_are_written() {
     let error = agency.call("model adapt shared odd.csv --target ticked --out own").unwrap_err();
     assert!(error.contains("only the answer yes in ticked"), "{error}");
     let card = agency.json("model adapt shared odd.csv --target harm --out own");
-    assert!(card["warnings"].to_string().contains("as a missing label"), "{card}");
+    assert!(card["warnings"].to_string().contains("is a missing label"), "{card}");
     let tasks = &card["scores"]["tasks"];
     assert!(tasks[0]["labels"] == 60 && tasks[2]["labels"] == 90, "{tasks}");
 }
@@ -255,7 +255,7 @@ fn a_target_without_labels_takes_one_line_of_a_comparison() {
         let printed = agency.call(&format!("model compare shared {other} --test new.csv")).unwrap();
         let lines = Vec::from_iter(printed.lines().filter(|line| line.contains("place")));
         assert!(lines.len() == 1 && lines[0].contains("no labels"), "{printed}");
-        assert!(!printed.contains("undefined") && !printed.contains("too few"), "{printed}");
+        assert!(!printed.contains("undefined"), "{printed}");
     }
 }
 

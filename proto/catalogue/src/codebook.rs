@@ -10,8 +10,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tributary_value::matching::fold;
 
+use super::checks::MAX_NAME_CHARS;
 use super::checks::check_required_line;
-use super::column::MAX_NAME_CHARS;
 use super::{Calendar, CardError, ColumnCard, MAX_COLUMNS};
 use tributary_job::period::DateSource;
 use tributary_settings::validation::ErrorCollector;

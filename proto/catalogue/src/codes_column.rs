@@ -7,8 +7,7 @@ use tributary_job::spec::{MAX_CODES, Terms};
 use tributary_settings::validation::ErrorCollector;
 use tributary_value::number::format_thousands;
 
-use crate::checks::check_required_line;
-use crate::column::{MAX_NAME_CHARS, check_list};
+use crate::checks::{MAX_NAME_CHARS, check_list, check_required_line};
 
 /// Maximum bytes of a compiled pattern. Matching takes time in proportion to this size and to the code's length.
 const MAX_PATTERN_BYTES: usize = 1 << 19;

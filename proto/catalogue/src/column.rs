@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_value::calendar::Moment;
 use tributary_value::number::format_thousands;
 
-use super::checks::{check_required_line, is_iso_date};
+use super::checks::{MAX_NAME_CHARS, check_list, check_required_line, is_iso_date};
 use super::codes_column::CodesCard;
 use super::wide_column::{ArrayCard, VectorCard, collect_picture_mistakes, pixel_feature};
 use tributary_job::spec::PICTURE;
@@ -20,9 +20,6 @@ pub const MAX_COLUMNS: usize = 500;
 
 /// Maximum number of values of a categorical column.
 pub const MAX_VALUES: usize = 1000;
-
-/// Maximum characters in a column name or category value.
-pub(crate) const MAX_NAME_CHARS: usize = 256;
 
 /// Maximum characters in a column description.
 const MAX_ABOUT_CHARS: usize = 500;
@@ -418,20 +415,4 @@ impl DateCard {
 /// Checks a list of cell values: its length, and that the values are distinct printable lines.
 fn check_values(field: &str, values: &[String], mistakes: &mut ErrorCollector) {
     check_list(field, values, MAX_VALUES, mistakes);
-}
-
-/// Like [`check_values`], for a list of at most `limit` values.
-pub(crate) fn check_list(
-    field: &str,
-    values: &[String],
-    limit: usize,
-    mistakes: &mut ErrorCollector,
-) {
-    let is_valid = (1..=limit).contains(&values.len());
-    mistakes.require(is_valid, field, &format!("must list between 1 and {limit} values"));
-    for value in values.iter().take(limit) {
-        check_required_line(mistakes, field, value, MAX_NAME_CHARS);
-    }
-    let distinct: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();
-    mistakes.require(distinct.len() == values.len(), field, "values must be distinct");
 }

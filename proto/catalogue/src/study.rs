@@ -14,8 +14,9 @@ use tributary_secagg::Digest;
 
 use super::CardError;
 use super::card::MAX_DESCRIPTION_CHARS;
+use super::checks::MAX_NAME_CHARS;
 use super::checks::{check_required_line, is_iso_date};
-use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
+use super::column::MAX_COLUMNS;
 use tributary_job::Operation;
 use tributary_job::extensions::Extensions;
 use tributary_job::spec::ModelSpec;

@@ -97,7 +97,7 @@ fn all_card_mistakes_are_reported_together() {
         "terms.modifiers: codes must be distinct",
         "columns.dep_delay.number: min must be less than max, both finite",
         "columns.origin.category.values: values must be distinct",
-        "columns.tail_number: set at most one of number, date, category, messages, array, vector, picture and hidden",
+        "columns.tail_number: set at most one of number, date, category, codes, messages, array, vector, picture and hidden",
     ];
     assert_eq!(mistakes(&text), expected);
 }

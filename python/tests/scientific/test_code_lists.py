@@ -171,8 +171,12 @@ class Spellings(unittest.TestCase):
             call(f"node peers pin --data-dir {agency} {roster}")
             self.start(f"node serve --data-dir {agency} --trainer reference")
         call("connect --invitation invitations/ada.invitation --identity ada")
-        while not all(agency in call(f"catalogue show {list(datasets)[-1]} --identity ada") for agency in AGENCIES):
+        for _ in range(600):
+            listed = call("catalogue search --identity ada")
+            if all(re.search(rf"{name} +{len(AGENCIES)} agencies", listed) for name in datasets):
+                return
             time.sleep(0.2)
+        self.fail(f"the catalogue lacks some datasets: {listed}")
 
     def test_real_agencies_train_the_same_model_from_every_spelling(self):
         others = [*list(SPELLINGS)[1:], "parquet", "postgres"]

@@ -39,7 +39,7 @@ fn results_have_the_index_and_the_label_types_of_their_table() {
 #[test]
 fn every_spelling_of_a_list_of_codes_gives_the_same_results() {
     // The test starts its daemons with this command, which it finds beside the simulator.
-    tributary_tests::binaries::path(tributary_tests::binaries::Program::Tributary);
+    binaries::path(Program::Tributary);
     run_python_tests(&["scientific/test_code_lists.py"]);
 }
 

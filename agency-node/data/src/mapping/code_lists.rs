@@ -142,12 +142,26 @@ mod tests {
             "{}",
             &["[0, 1, 1]", r#""{f,f,f}""#, "[1, 0]", r#""1;0;2""#],
         );
-        assert_eq!(flags, ["b+c", "", "?[1, 0]", "?1;0;2"]);
+        assert_eq!(flags, ["b+c", "", "?[1,0]", "?1;0;2"]);
         let spaced = read(
             "{ separator = ' ', empty_means_none = true }",
             "{}",
             &[r#""a b""#, r#""""#, r#""NA""#],
         );
         assert_eq!(spaced, ["a+b", "", "-"]);
+    }
+
+    #[test]
+    fn the_row_filter_sees_an_empty_cell_that_a_rule_reads_as_no_codes() {
+        let mapping =
+            "rows = 'not missing(dx)'\ncolumns.c = { from = 'dx', empty_means_none = true }";
+        let mapping = Mapping::parse(mapping).unwrap();
+        let lines = "{\"dx\": \"\"}\n{\"dx\": \"a\"}\n";
+        let mut table = MappedTable::new(Box::new(JsonLines::new(lines.as_bytes())), &mapping);
+        table.select(&["c".to_owned()]).unwrap();
+        let mut row = Row::default();
+        assert!(table.next(&mut row).unwrap());
+        assert_eq!(row.codes_text(0, &mut Vec::new()), br#"["a"]"#);
+        assert!(!table.next(&mut row).unwrap());
     }
 }

@@ -371,7 +371,11 @@ impl<'a> Columns<'a> {
         out.words.clear();
         out.lacks_text = self.words.iter().any(|(.., words)| !words.terms.are_codes());
         for (at, feature, words) in &self.words {
-            let (hashed, is_missing) = words.encode_cell(row.codes_text(*at, &mut scratch));
+            // An array of numbers may hold codes, but is no text.
+            let is_unread =
+                !words.terms.are_codes() && row.list(*at).is_none() && row.has_list(*at);
+            let cell = if is_unread { &[] } else { row.codes_text(*at, &mut scratch) };
+            let (hashed, is_missing) = words.encode_cell(cell);
             let changes =
                 [(hashed.is_cut, Change::Cut), (hashed.is_unreadable, Change::Unparsable)];
             for (_, change) in changes.into_iter().filter(|(applies, _)| *applies) {

@@ -72,15 +72,13 @@ impl CodeIndex {
         let Some(list) = ListedCodes::parse(cell, self.separator) else {
             return CodeLabel::Missing;
         };
-        if let Some(flags) = self.has_flags.then(|| list.flags()).flatten() {
+        if self.has_flags && (!list.unread.is_empty() || !list.codes(|_| true).is_empty()) {
+            let flags =
+                list.flags().filter(|flags| flags.len() == self.count && list.unread.is_empty());
+            let Some(flags) = flags else { return CodeLabel::Unreadable };
             let learned =
-                (0..).zip(&flags).filter(|(_, is_set)| **is_set).map(|(at, _)| at).collect();
-            let is_complete = flags.len() == self.count;
-            return if is_complete {
-                CodeLabel::Listed { learned, others: Vec::new() }
-            } else {
-                CodeLabel::Unreadable
-            };
+                (0..).zip(flags).filter(|(_, is_set)| *is_set).map(|(at, _)| at).collect();
+            return CodeLabel::Listed { learned, others: Vec::new() };
         }
         // A card turns a cell with one code into its title, which may contain a separator or brackets.
         if let Some(code) = self.find(cell).filter(|_| !cell.eq_ignore_ascii_case(b"none")) {
@@ -365,5 +363,15 @@ mod tests {
             [0, 1, 2, 3, 4].map(|row| outcome_of(row, &newer)),
             [RowOutcome::NO_LABEL, unusable(2), changed(Change::Unparsable, 2), unusable(1), c]
         );
+    }
+
+    #[test]
+    fn flags_are_a_label_only_if_there_is_one_for_each_code() {
+        let target = toml::from_str("column = 'c'\ncodes = ['1', '2']\nflags = true").unwrap();
+        let spec =
+            DataSpec { label: tributary_job::spec::LabelSpec::several(vec![target]), ..spec() };
+        let data =
+            Dataset::read_csv("text,c\nu,0;1\nu,none\nu,1;9\nu,1\n".as_bytes(), &spec).unwrap();
+        assert_eq!(labels(&data), [[Some(0), Some(1)], [Some(0); 2], [None; 2], [None; 2]]);
     }
 }

@@ -108,9 +108,11 @@ fn read_rows(
     });
     // A job may name a column that cannot be read. The node then refuses that job, and the dataset has no problem.
     let usable = used.records.clone().without_unusable(&conformance.files);
-    let of_targets =
-        conformance::compare_code_targets(&usable, &codebook, inputs.code_targets(name))
-            .unwrap_or_default();
+    let compare = |targets| conformance::compare_code_targets(&usable, &codebook, targets);
+    let targets = inputs.code_targets(name);
+    let of_targets = compare(targets).unwrap_or_else(|_| {
+        targets.chunks(1).flat_map(|one| compare(one).unwrap_or_default()).collect()
+    });
     for finding in conformance.findings(&codebook).into_iter().chain(variants).chain(of_targets) {
         let is_consequence = match finding.kind {
             FindingKind::IdentifierVariants => false,

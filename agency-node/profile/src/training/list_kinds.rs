@@ -93,18 +93,8 @@ impl CodeCounts {
                 / total.max(1) as f64
         };
         let has_digits = share(&|code| code.split_whitespace().all(has_digit)) >= NEARLY_ALL;
-        // A series of measurements repeats its values within a cell, or always has the same length.
-        let are_numbers = share(&|code| code.parse::<f64>().is_ok()) >= NEARLY_ALL;
-        let lists = Vec::from_iter(self.judged.iter().map(|(_, list)| list.codes(|_| false)));
-        let lengths: HashSet<usize> = lists.iter().map(Vec::len).collect();
-        let sets = lists
-            .iter()
-            .filter(|list| HashSet::<&String>::from_iter(*list).len() == list.len())
-            .count();
-        let has_one_length =
-            lengths.len() == 1 && !codes.iter().any(|code| self.occurs_alone(&code.text));
-        let is_series =
-            are_numbers && (has_one_length || (sets as f64) < NEARLY_ALL * lists.len() as f64);
+        let is_series = share(&|code| code.parse::<f64>().is_ok()) >= NEARLY_ALL
+            && (share(&is_numeric_code) < NEARLY_ALL || self.resembles_series());
         // Codes with digits between semicolons are a list, even if each keeps its position.
         let has_separators = self.judged.iter().any(|(_, list)| list.codes(|_| true).len() > 1);
         let is_list = self.has_lists(&CodeSet::default()) || (has_digits && has_separators);
@@ -163,6 +153,19 @@ impl CodeCounts {
             && !self.by_frequency().iter().any(|code| self.occurs_alone(&code.text));
         let are_bracketed = self.cells.labelled > 0 && self.cells.bracketed == self.cells.labelled;
         !are_intervals && (are_bracketed || 2 * lists.iter().filter(is_list).count() > lists.len())
+    }
+
+    /// Whether the cells resemble series of measurements, which repeat values or nearly always have the same length.
+    fn resembles_series(&self) -> bool {
+        let lists = Vec::from_iter(self.judged.iter().map(|(_, list)| list.codes(|_| false)));
+        let mut lengths = HashMap::<usize, usize>::new();
+        lists.iter().for_each(|list| *lengths.entry(list.len()).or_default() += 1);
+        let sets =
+            lists.iter().filter(|list| HashSet::<&String>::from_iter(*list).len() == list.len());
+        let most = NEARLY_ALL * lists.len() as f64;
+        let has_single_codes = self.by_frequency().iter().any(|code| self.occurs_alone(&code.text));
+        (sets.count() as f64) < most
+            || (!has_single_codes && lengths.into_values().any(|count| count as f64 >= most))
     }
 
     fn are_flags(&self) -> bool {
@@ -258,6 +261,13 @@ impl CodeCounts {
 
 fn has_digit(word: &str) -> bool {
     word.contains(|character: char| character.is_ascii_digit())
+}
+
+/// Whether a number is written as codes usually are, such as 4280 or 1.11. Small, negative and fractional numbers are measurements.
+fn is_numeric_code(text: &str) -> bool {
+    text.bytes().filter(u8::is_ascii_digit).count() >= 3
+        && !text.starts_with("0.")
+        && !text.contains('-')
 }
 
 /// Whether a text has a letter and a digit, as `R50` does.
@@ -359,7 +369,12 @@ mod tests {
         assert_eq!(dots(&["I10;E11.9", "E11.9;J20", "E119"], false), Some(false));
         assert_eq!(dots(&["1.11;11.1", "11.1"], false), Some(true));
         assert_eq!(dots(&["I10 E11.9", "J20"], true), Some(false));
-        assert_eq!(dots(&["[1, 2, 3]", "[2, 3, 1]"], false), None);
+        assert_eq!(dots(&["[4280, 250]", "[250]", "[250, 401, 4280]"], false), Some(false));
+        for series in
+            [["[120, 130]", "[130, 120]"], ["[1, 2, 3]", "[2]"], ["[0.25, -1.25]", "[0.25]"]]
+        {
+            assert_eq!(dots(&series, false), None, "{series:?}");
+        }
         for is_named in [false, true] {
             assert_eq!(
                 dots(&["fever, then a rash", "then a rash, fever", "fever"], is_named),

@@ -126,9 +126,11 @@ fn find_interval(value: f64, parts: &[(f64, f64)]) -> Option<[f64; 2]> {
     let [low, high] = [rank, means.len() - 1 - rank]
         .map(|rank| *means.select_nth_unstable_by(rank, f64::total_cmp).1);
     let clean = |limit: f64| if limit.abs() > ROUNDING_ERROR * largest { limit } else { 0.0 };
-    // The shift alone must not exclude zero, as it would if the models tied in every part.
-    let lowest = if clean(low) > 0.0 { f64::INFINITY } else { 0.0 };
-    let highest = if clean(high) < 0.0 { f64::NEG_INFINITY } else { 0.0 };
+    // If the models tie in most parts, the interval has hardly any width, and the shift alone must not exclude zero.
+    let has_spread =
+        2 * parts.iter().filter(|(difference, _)| *difference == 0.0).count() < parts.len();
+    let lowest = if has_spread || clean(low) > 0.0 { f64::INFINITY } else { 0.0 };
+    let highest = if has_spread || clean(high) < 0.0 { f64::NEG_INFINITY } else { 0.0 };
     Some([clean(low + shift).min(lowest), clean(high + shift).max(highest)])
 }
 

@@ -352,8 +352,8 @@ impl Change {
                  \"unknown\", declare it as missing in the dataset card."
             ),
             Self::Unlisted if role == ColumnRole::Target => format!(
-                "{column} has a value that is not listed and was treated as a missing label. A readable list that \
-                 has only such codes counts as \"no\" for every listed code. {}", listed.remedy()
+                "{column} has a value that is not listed and was treated as a missing label or, in a list of codes, \
+                 ignored. {}", listed.remedy()
             ),
             Self::Unlisted => format!(
                 "{column} has a value that is not listed and was treated as \"other\". {}", listed.remedy()

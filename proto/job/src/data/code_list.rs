@@ -196,8 +196,11 @@ fn split_elements(inside: &str, is_separator: &dyn Fn(char) -> bool) -> Option<L
     loop {
         rest = rest.trim_start_matches(|next: char| next.is_whitespace() || ends_element(next));
         // NumPy 2 writes the type of each element, as in `np.str_('R50')`.
-        let typed = rest.strip_prefix("np.").and_then(|call| call.split_once('('));
-        rest = typed.map_or(rest, |(_, argument)| argument);
+        let is_in_name = |next: char| next.is_ascii_alphanumeric() || next == '_';
+        let typed = rest
+            .strip_prefix("np.")
+            .and_then(|call| call.trim_start_matches(is_in_name).strip_prefix('('));
+        rest = typed.unwrap_or(rest);
         match rest.chars().next() {
             None => break,
             Some('[' | '{' | ':') => return None,

@@ -35,8 +35,8 @@ const FULL_WEIGHT_LETTERS: usize = 4;
 /// The weight of a number, and of a single character in a script without spaces.
 const HALF_WEIGHT: f32 = 0.5;
 
-/// The weight of a whole word beside its stem.
-const WHOLE_WORD_WEIGHT: f32 = 0.5;
+/// The weight of a whole word beside its stem. A smaller one fails to separate "physicist" from "physician".
+const WHOLE_WORD_WEIGHT: f32 = 1.0;
 
 /// The longest prefix of a code that is hashed. Prefixes are the levels of a hierarchy such as ICD's.
 const MAX_PREFIX_CHARACTERS: usize = 5;

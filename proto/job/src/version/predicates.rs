@@ -18,6 +18,12 @@ impl Version {
         self >= Self::EIGHTEEN
     }
 
+    /// Whether a job may have `privacy.least_noise`.
+    #[must_use]
+    pub fn finds_least_noise(self) -> bool {
+        self >= Self::EIGHTEEN
+    }
+
     /// Whether a job with several targets may [account for each of them](crate::JobSpec::accounts_for_targets).
     #[must_use]
     pub fn accounts_for_targets(self) -> bool {

@@ -46,7 +46,11 @@ fn texts_become_hashed_words_of_a_regression_in_the_order_of_the_options() {
     let words = drafted.job.data.features.iter().filter_map(|feature| {
         feature.words().map(|words| (feature.name(), words.buckets, words.max_words, words.norm))
     });
-    assert_eq!(Vec::from_iter(words), [("title", 8192, 256, 4.0), ("story", 2048, 256, 1.5)]);
+    // The column `parts` holds lists, which the draft finds by itself.
+    assert_eq!(
+        Vec::from_iter(words),
+        [("title", 8192, 256, 4.0), ("story", 2048, 256, 1.5), ("parts", 2048, 64, 1.5)]
+    );
     assert!(matches!(&drafted.job.model, ModelSpec::Mlp(model) if model.hidden.is_empty()));
     assert!(drafted.feature("age").is_some() && !drafted.printed.contains("The card gives"));
 
@@ -122,9 +126,7 @@ fn classes_with_a_separator_are_lists_only_if_their_parts_are_codes() {
         table("x,story,y", 300, move |row, _| format!("{},a b c {row},{}", row % 7, cells[row % 3]))
     };
     let lists = labels(["0801", "0850", "0801;0850"]);
-    let plain = run_new(&lists, "");
-    assert_eq!((plain.classes().len(), plain.option(Topic::Classes, "y")), (3, "--multilabel y"));
-    for arguments in ["--multilabel y", "--text story"] {
+    for arguments in ["", "--multilabel y", "--text story"] {
         assert_eq!(target(&run_new(&lists, arguments), "y").codes, ["0801", "0850"]);
     }
     assert_eq!(run_new(&lists, "--text story --category y").classes().len(), 3);
@@ -144,8 +146,6 @@ fn lists_in_json_lines_are_a_target() {
     let drafted = run_new_on_json(&rows, "--text story").unwrap();
     assert_eq!(target(&drafted, "y").codes, ["eye", "hand", "knee"]);
     assert_eq!(drafted.rows_used(), 90);
-    let error = run_new_on_json(&rows, "").map(|drafted| drafted.printed).unwrap_err();
-    assert!(error.contains("--multilabel"), "{error}");
 }
 
 #[test]

@@ -37,9 +37,10 @@ pub struct MappedTable<'a> {
     formats: Vec<(usize, &'a ColumnFormat)>,
     /// The position and codes of each source column that has missing-value codes of its own.
     missing: Vec<(usize, MissingCodes)>,
-    /// The columns whose empty cells are lists without codes, beside those of the mapping, and the positions of all such
-    /// columns in a source row.
-    empty_lists: (Vec<String>, Vec<usize>),
+    /// The columns whose empty cells are lists without codes, beside those of the mapping.
+    empty_list_names: Vec<String>,
+    /// The positions of all such columns in a mapped row.
+    empty_lists: Vec<usize>,
     /// The selected columns for which the card has a rule.
     card_columns: Vec<CardColumn<'a>>,
     /// The positions, in a source row, of the columns from which an identifier is derived.
@@ -101,7 +102,8 @@ impl<'a> MappedTable<'a> {
             filter_positions: Vec::new(),
             formats: Vec::new(),
             missing: Vec::new(),
-            empty_lists: Default::default(),
+            empty_list_names: Vec::new(),
+            empty_lists: Vec::new(),
             card_columns: Vec::new(),
             person_inputs: Vec::new(),
             identifier_column: mapping
@@ -128,7 +130,7 @@ impl<'a> MappedTable<'a> {
 
     /// Reads the empty cells of these columns as lists without codes, as the mapping's `empty_means_none` does.
     pub fn with_empty_lists(self, columns: &[String]) -> Self {
-        Self { empty_lists: (columns.to_vec(), Vec::new()), ..self }
+        Self { empty_list_names: columns.to_vec(), ..self }
     }
 
     /// Sets the job's person identifier column, or else its key.
@@ -202,12 +204,6 @@ impl<'a> MappedTable<'a> {
 
     /// Applies missing-value codes, column formats and the time zone before rules and the filter read the cells.
     fn prepare(&self, input: &mut Row, cells: CellLayout) {
-        // This comes first, because a marker of missing values leaves an empty cell.
-        for at in self.empty_lists.1.iter().flat_map(|column| cells.column_cells(*column)) {
-            if input.codes_text(at, &mut Vec::new()).is_empty() {
-                input.set_text(at, b"[]");
-            }
-        }
         self.mapping.missing.clear_matching_texts(input);
         self.clear_column_codes(input, cells, false);
         for (column, declared_format) in &self.formats {
@@ -259,9 +255,13 @@ impl<'a> MappedTable<'a> {
             let path = self.identifier.as_ref().and_then(|_| self.inner.file_path());
             let location = self.locator.locate(path, input.line());
             if !is_malformed(input) {
+                // This comes first, because a marker of missing values leaves an empty cell too.
+                let empty_lists = self.find_empty_lists(input);
                 self.prepare(input, CellLayout::Row);
                 if self.is_admitted(input, location) && self.apply_filter(input) == Some(true) {
                     self.write_row(input, row);
+                    // The filter and other rules have seen the empty cell, whichever columns a job selects.
+                    empty_lists.into_iter().for_each(|at| row.set_text(at, b"[]"));
                     return Ok(true);
                 }
             } else if self.identifier.is_none() {
@@ -273,6 +273,15 @@ impl<'a> MappedTable<'a> {
             self.filtered_rows += 1;
         }
         Ok(false)
+    }
+
+    /// Returns the positions, in a mapped row, of the lists without codes that a source row has as empty cells.
+    fn find_empty_lists(&self, input: &Row) -> Vec<usize> {
+        let is_empty = |position: &usize| input.codes_text(*position, &mut Vec::new()).is_empty();
+        let has_no_codes = |at: &usize| {
+            self.sources.get(*at).is_some_and(|source| source.positions.iter().all(is_empty))
+        };
+        self.empty_lists.iter().copied().filter(has_no_codes).collect()
     }
 
     /// Returns whether the row filter keeps a prepared source row, or `None` if a cell is missing or invalid.
@@ -347,10 +356,10 @@ impl Table for MappedTable<'_> {
         self.select_identifier(&mut needed)?;
         for column in columns {
             let source = self.source(column, &mut needed)?;
-            if self.empty_lists.0.contains(column)
+            if self.empty_list_names.contains(column)
                 || source.rule.is_some_and(|(_, rule)| rule.reads_empty_lists())
             {
-                self.empty_lists.1.extend(&source.positions);
+                self.empty_lists.push(self.sources.len());
             }
             self.sources.push(source);
         }
@@ -393,6 +402,7 @@ impl Table for MappedTable<'_> {
 
     fn next_batch(&mut self, batch: &mut Batch) -> Result<bool, DataError> {
         match &self.mapping.periods {
+            _ if !self.empty_lists.is_empty() => Ok(false),
             Some(filter) => self.next_batch_in_periods(filter, batch),
             None if self.identifier.is_some() => Ok(false),
             None => self.map_batch(batch),

@@ -37,6 +37,19 @@ impl Storage {
         Ok(sqlx::query_scalar("SELECT hash FROM job").fetch_all(&self.pool).await?)
     }
 
+    /// Returns the accepted jobs that have several targets or a list of codes, the newest first.
+    ///
+    /// # Errors
+    /// Fails on database errors.
+    pub async fn accepted_jobs_with_targets(&self) -> Result<Vec<ModelRow>, StorageError> {
+        let select = "SELECT hash, manifest, outcome FROM job WHERE instr(manifest, '\"targets\"') > 0 ORDER BY rowid DESC";
+        let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
+        Ok(rows
+            .into_iter()
+            .map(|(job, manifest, outcome)| ModelRow { job, manifest, outcome })
+            .collect())
+    }
+
     /// Returns the manifest and outcome of an accepted job (hex hash).
     ///
     /// # Errors

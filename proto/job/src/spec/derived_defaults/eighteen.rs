@@ -35,7 +35,7 @@ pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
 pub(in crate::spec) fn defaults_to_least_noise(written: &WrittenJob) -> bool {
     let privacy = written.to_incomplete().privacy;
     let is_large = |epsilon| JobPrivacy::is_large_target(epsilon, privacy.delta);
-    written.version_limit() >= Version::EIGHTEEN
+    written.version_limit().finds_least_noise()
         && written.has_omissions()
         && !written.only_evaluates()
         && !privacy.least_noise

@@ -103,7 +103,12 @@ pub(super) static GENERATIONS: [Generation; 7] = [
         version: Version::EIGHTEEN,
         features: eighteen::ALL,
         fall_back: |before, job| {
-            [eighteen::cut_words_to_stems(job), eighteen::omit_target_account(before), eighteen::omit_least_noise(before)].concat()
+            [
+                eighteen::cut_words_to_stems(job),
+                eighteen::omit_target_account(before),
+                eighteen::omit_least_noise(before),
+            ]
+            .concat()
         },
         is_warning: true,
         cause: "is older than release 0.9.0",

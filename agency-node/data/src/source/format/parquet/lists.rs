@@ -18,12 +18,21 @@ use crate::source::row::{Cell, Number, Row};
 /// Returns the list `a` for a name such as `a.list.element.b`, under which releases up to 0.6.0 stored a field of that list.
 pub fn list_of_field(name: &str) -> Option<&str> {
     let levels = [".list.", ".bag.", ".array."];
-    name.get(..levels.into_iter().filter_map(|level| name.find(level)).min()?)
+    let inner = levels.into_iter().filter_map(|level| name.find(level)).min();
+    inner.map_or_else(|| name.strip_suffix(".array"), |end| name.get(..end))
 }
 
 /// Returns today's name of a column that was stored with a dataset. Releases up to 0.8.0 called a list of texts `a.list.element`.
 pub(super) fn current_name(stored: &str) -> &str {
-    let levels = [".list.element", ".list.item", ".bag.array_element"];
+    let levels = [
+        ".list.element",
+        ".list.item",
+        ".list.array_element",
+        ".bag.element",
+        ".bag.item",
+        ".bag.array_element",
+        ".array",
+    ];
     let list = levels.into_iter().find_map(|level| stored.strip_suffix(level));
     list.filter(|list| list_of_field(stored) == Some(*list)).unwrap_or(stored)
 }
