@@ -165,7 +165,7 @@ class Spellings(unittest.TestCase):
             # Only a job without noise can be repeated.
             policy = Path(agency, "policy.toml")
             text = re.sub(r"(?m)^modes = .*", 'modes = ["none"]', policy.read_text(encoding="utf-8"))
-            policy.write_text(re.sub(r"(?m)^datasets = .*", f"datasets = {list(datasets)}", text), encoding="utf-8")
+            policy.write_text(re.sub(r"\b(datasets|jane) = \[.*?\]", rf"\1 = {list(datasets)}", text), encoding="utf-8")
         roster = call("node peers roster --data-dir north --quiet").strip()
         for agency in AGENCIES:
             call(f"node peers pin --data-dir {agency} {roster}")
