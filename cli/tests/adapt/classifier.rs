@@ -183,6 +183,24 @@ fn own_labels_keep_their_meaning_however_they_are_written() {
 }
 
 #[test]
+fn flags_are_matched_to_the_models_codes_only_by_a_mapping() {
+    let agency = Agency::new(CODES);
+    let row = |at: usize| ["street,\"[1, 0]\"\n", "house,\"[0, 1]\"\n"][at % 2];
+    let table = "text,place\n".to_owned() + &(0..60).map(row).collect::<String>();
+    fs::write(agency.0.path().join("flags.csv"), table).unwrap();
+    let adapt = "model adapt shared flags.csv --out own";
+    let error = agency.call(&format!("{adapt} --list-format place=flags")).unwrap_err();
+    assert!(error.contains("pass it with --mapping"), "{error}");
+    let mapping = "columns.place.flags = ['road', 'home']";
+    fs::write(agency.0.path().join("flags.toml"), mapping).unwrap();
+    agency.call(&format!("{adapt} --mapping flags.toml")).unwrap();
+    let predicted = agency.call("predict flags.csv --model own --out -").unwrap();
+    let cells = predicted.lines().nth(1).unwrap().split(',');
+    let street = Vec::from_iter(cells.map(|cell| cell.parse::<f64>().unwrap()));
+    assert!(predicted.starts_with("fire,place=home,place=road") && street[2] > street[1]);
+}
+
+#[test]
 fn a_cell_with_the_title_of_a_class_adds_no_class() {
     let agency =
         Agency::new(&WORDS.replace(r#""road"]"#, r#""road"], titles = ["house", "street"]"#));

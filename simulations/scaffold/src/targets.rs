@@ -17,9 +17,6 @@ use tributary_profile::training::{CodeCounts, TargetFacts, listed_values};
 /// Number of rows that show which columns may hold lists. Only those columns are read to the end.
 const PREVIEWED_ROWS: usize = 5000;
 
-/// A column with at most this many combinations of codes stays a category, if that lets the model be boosted trees.
-const MAX_COMBINATIONS_OF_CATEGORY: usize = 50;
-
 /// The findings about the targets of a table.
 #[derive(Debug, Default)]
 pub(super) struct TargetSurvey {
@@ -197,11 +194,20 @@ impl TargetSurvey {
             let is_named = options.is_text(&counts.column);
             let suits_trees = !options.needs_mlp()
                 && !self.typed_lists.contains(&counts.column)
-                && counts.combinations() <= MAX_COMBINATIONS_OF_CATEGORY;
+                && counts.has_few_combinations();
             // An encoder reads only the columns of `--text`.
             let is_read = is_named || (!suits_trees && options.tuning.base.is_none());
             let card = counts.describe_input(is_named).filter(|_| is_read);
             self.inputs.extend(card.map(|card| (counts.column.clone(), card)));
+        }
+        let costs_trees = !options.needs_mlp() && options.family.is_none();
+        if let Some((name, _)) = self.inputs.first().filter(|_| costs_trees) {
+            let text = format!(
+                "The model is a regression, because boosted trees cannot read the lists in column {name:?}. Trees may \
+                 predict better if the other columns matter more."
+            );
+            let decision = Decision::new(Topic::Kind, name, text).with_option("--family", "trees");
+            self.decisions.push(decision);
         }
     }
 }

@@ -195,7 +195,15 @@ fn complete_target(
         let reading = cells.codes.settle_target(facts, answers, ask)?;
         if reading.is_list {
             let format = answers.format(&name);
-            target.flags = format == Some(ListFormat::Flags);
+            let has_flags = format == Some(ListFormat::Flags);
+            if has_flags && !target.flags && !target.codes.is_empty() {
+                return Err(format!(
+                    "the flags in the target {name:?} do not show which of the model's codes each position stands for: \
+                     list the codes in the cells' order in a mapping, as in `columns.{name:?}.flags = [\"A\", \"B\"]`, and \
+                     pass it with --mapping instead of --list-format"
+                ));
+            }
+            target.flags = has_flags;
             target.separator = match format {
                 Some(ListFormat::Separator(separator)) => Some(separator.into()),
                 _ => None,

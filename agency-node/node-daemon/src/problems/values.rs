@@ -35,6 +35,8 @@ pub(super) fn to_problem(
         FindingKind::OtherCodes => {
             (OTHER_CODES, loss, (describe_target_remedy(name, finding), Fix::EditMapping))
         }
+        // The labels may really be unknown, and then no edit would close the problem.
+        FindingKind::EmptyLists => return None,
         _ if !finding.is_serious => return None,
         FindingKind::DamagedLists => {
             ("unfit_values", loss, (describe_target_remedy(name, finding), Fix::EditMapping))
@@ -55,6 +57,9 @@ pub(super) fn to_problem(
 /// Returns the remedy for a finding about a job's target in the dataset `name`.
 pub fn describe_target_remedy(name: &str, finding: &Finding) -> String {
     let edit = describe_mapping_edit(name);
+    if finding.kind == FindingKind::EmptyLists {
+        return format!("If so, set the column's `empty_means_none = true` in the mapping: {edit}");
+    }
     if finding.kind != FindingKind::OtherCodes {
         return format!("Correct the export, or {edit}");
     }

@@ -35,6 +35,7 @@ const MAX_CODE_BYTES: usize = 256;
 struct TargetCounts {
     rows: u64,
     unreadable: u64,
+    missing: u64,
     /// Number of readable cells that list any code.
     listing: u64,
     /// Number of cells that list one of the job's codes.
@@ -50,8 +51,8 @@ pub fn list_code_targets(data: &DataSpec) -> Vec<TargetSpec> {
     targets.iter().filter(|target| !target.codes.is_empty()).filter(is_read).cloned().collect()
 }
 
-/// Reads the columns of these targets, and returns a finding for each that has almost none of its target's codes, or has
-/// unreadable cells. It skips absent columns, and repeats nothing that [`super::compare`] finds with the same codebook.
+/// Reads the columns of these targets, and returns a finding for each that has almost none of its target's codes, has
+/// unreadable cells, or may use empty cells for "none". It skips absent columns, and repeats nothing that [`super::compare`] finds with the same codebook.
 ///
 /// # Errors
 /// If the table cannot be read.
@@ -62,7 +63,6 @@ pub fn compare_code_targets(
 ) -> Result<Vec<Finding>, DataError> {
     let card_of = |target: &TargetSpec| codebook.column(&target.column)?.1.codes.as_ref();
     let mut targets = Vec::from_iter(targets);
-    targets.retain(|target| !card_of(target).is_some_and(CodesCard::names_valid_codes));
     if targets.is_empty() {
         return Ok(Vec::new());
     }
@@ -90,7 +90,9 @@ pub fn compare_code_targets(
     let mut findings = Vec::new();
     for (target, (.., counts)) in targets.into_iter().zip(counters) {
         let damaged = counts.find_damaged_lists(target).filter(|_| card_of(target).is_none());
-        for finding in counts.find_other_codes(target).into_iter().chain(damaged) {
+        let has_valid_codes = card_of(target).is_some_and(CodesCard::names_valid_codes);
+        let other = counts.find_other_codes(target).filter(|_| !has_valid_codes);
+        for finding in [other, damaged, counts.find_empty_cells(target)].into_iter().flatten() {
             if !findings.contains(&finding) {
                 findings.push(finding);
             }
@@ -103,6 +105,7 @@ impl TargetCounts {
     fn add(&mut self, label: CodeLabel) {
         self.rows += 1;
         self.unreadable += u64::from(label == CodeLabel::Unreadable);
+        self.missing += u64::from(label == CodeLabel::Missing);
         let CodeLabel::Listed { learned, others } = label else { return };
         self.listing += u64::from(!learned.is_empty() || !others.is_empty());
         self.learned += u64::from(!learned.is_empty());
@@ -141,6 +144,22 @@ impl TargetCounts {
                 describe_part(self.learned, self.listing),
                 format_thousands(self.listing),
                 quote_texts(target.codes.iter().map(String::as_str))
+            ),
+        })
+    }
+
+    /// If every label lists a code, then the missing cells probably stand for the records without any.
+    fn find_empty_cells(&self, target: &TargetSpec) -> Option<Finding> {
+        let says_none = self.missing + self.unreadable + self.listing < self.rows;
+        (self.missing > 0 && self.listing > 0 && !says_none).then(|| Finding {
+            kind: FindingKind::EmptyLists,
+            column: Some(target.column.clone()),
+            is_serious: false,
+            text: format!(
+                "{}: {} of the cells count as missing labels, and no cell says \"none\". If they mean that no code \
+                 applies, all probabilities will be too high",
+                target.column,
+                describe_part(self.missing, self.rows)
             ),
         })
     }

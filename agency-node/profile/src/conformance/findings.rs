@@ -37,6 +37,8 @@ pub enum FindingKind {
     AmbiguousDots,
     /// Cells of a job's target that are no lists of codes.
     DamagedLists,
+    /// Missing cells of a job's target, which may mean that no code applies.
+    EmptyLists,
     /// A target that has almost none of a job's codes. Only this finding quotes the table: it names common codes.
     OtherCodes,
 }

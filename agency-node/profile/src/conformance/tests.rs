@@ -405,6 +405,9 @@ fn a_target_without_the_jobs_codes_is_reported_with_its_common_codes() {
 
     // Cells without codes say nothing about the coding system.
     assert_eq!(find("codes = {}", &[("R50.9", 2), ("R21", 28), ("none", 500)]), []);
+    let empty = find("codes.pattern = '.*'", &[("R50.9", 30), ("", 10)]);
+    assert!(matches!(&empty[..], [one] if one.text.starts_with("c: 10 (25")), "{empty:?}");
+    assert_eq!(find("codes = {}", &[("R50.9", 30), ("", 10), ("none", 1)]), []);
     let rare = find("codes = {}", &[("R50.9", 1), ("R21", 99)]);
     assert!(matches!(&rare[..], [one] if !one.is_serious), "{rare:?}");
 }

@@ -18,6 +18,12 @@ const OTHER_SEPARATORS: [char; 6] = [' ', '/', '+', '&', ':', '-'];
 /// A column that no option names is an input only if its average code occurs this often. The phrases of a text do not.
 const MIN_ROWS_PER_CODE: u64 = 3;
 
+/// A column with at most this many combinations of codes can be a category.
+const FEW_COMBINATIONS: usize = 50;
+
+/// So can a column whose average combination occurs this often among the judged cells.
+const MIN_CELLS_PER_COMBINATION: usize = 8;
+
 /// The share of a column's codes that must have a property for the column to have it.
 const NEARLY_ALL: f64 = 0.9;
 
@@ -73,7 +79,9 @@ impl CodeCounts {
             answers.formats.push((name.clone(), format));
             is_list = true;
         }
-        if self.format == Some(ListFormat::Flags) && !self.are_flags() {
+        // A model that has learned from flags also reads a table that lists its codes.
+        let lists_codes = facts.is_list && self.cells.flags == 0;
+        if self.format == Some(ListFormat::Flags) && !self.are_flags() && !lists_codes {
             return Err(format!(
                 "the cells of the target {name:?} do not all have the same number of yes-or-no flags: correct them, or remove --list-format"
             ));
@@ -103,7 +111,11 @@ impl CodeCounts {
         } else {
             let has_phrases =
                 !has_digits && self.cells.bracketed == 0 && self.has_lists_with_commas();
-            is_list && !is_series && !has_phrases && total >= MIN_ROWS_PER_CODE * codes.len() as u64
+            // In a cell of fields, such as the transfer `ICU|Home`, the order matters. A category keeps it.
+            let has_fields =
+                self.cells.bracketed == 0 && self.has_fixed_length() && self.has_few_combinations();
+            let do_codes_repeat = total >= MIN_ROWS_PER_CODE * codes.len() as u64;
+            is_list && do_codes_repeat && !(is_series || has_phrases || has_fields)
         };
         let single = codes.iter().flat_map(|code| code.text.split_whitespace());
         let dots_matter = CodesCard::differ_only_in_dots(single);
@@ -111,10 +123,11 @@ impl CodeCounts {
             .then(|| CodesCard { dots_matter, ..CodesCard::default() })
     }
 
-    /// Returns the number of different combinations of several codes among the first cells that have any.
+    /// Whether the cells repeat so often that a model can learn each combination of codes as a category.
     #[must_use]
-    pub fn combinations(&self) -> usize {
-        HashSet::<&String>::from_iter(self.judged.iter().map(|(cell, _)| cell)).len()
+    pub fn has_few_combinations(&self) -> bool {
+        let combinations = HashSet::<&String>::from_iter(self.judged.iter().map(|(cell, _)| cell));
+        combinations.len() <= FEW_COMBINATIONS.max(self.judged.len() / MIN_CELLS_PER_COMBINATION)
     }
 
     /// Returns the number of empty cells.
@@ -158,14 +171,20 @@ impl CodeCounts {
     /// Whether the cells resemble series of measurements, which repeat values or nearly always have the same length.
     fn resembles_series(&self) -> bool {
         let lists = Vec::from_iter(self.judged.iter().map(|(_, list)| list.codes(|_| false)));
-        let mut lengths = HashMap::<usize, usize>::new();
-        lists.iter().for_each(|list| *lengths.entry(list.len()).or_default() += 1);
         let sets =
             lists.iter().filter(|list| HashSet::<&String>::from_iter(*list).len() == list.len());
-        let most = NEARLY_ALL * lists.len() as f64;
+        (sets.count() as f64) < NEARLY_ALL * lists.len() as f64 || self.has_fixed_length()
+    }
+
+    /// Whether no code occurs alone, and nearly all cells have the same number of codes.
+    fn has_fixed_length(&self) -> bool {
+        let mut lengths = HashMap::<usize, usize>::new();
+        for (_, list) in &self.judged {
+            *lengths.entry(list.codes(|_| false).len()).or_default() += 1;
+        }
+        let most = NEARLY_ALL * self.judged.len() as f64;
         let has_single_codes = self.by_frequency().iter().any(|code| self.occurs_alone(&code.text));
-        (sets.count() as f64) < most
-            || (!has_single_codes && lengths.into_values().any(|count| count as f64 >= most))
+        !has_single_codes && lengths.into_values().any(|count| count as f64 >= most)
     }
 
     fn are_flags(&self) -> bool {
@@ -362,6 +381,14 @@ mod tests {
     }
 
     #[test]
+    fn combinations_are_few_if_they_repeat() {
+        let cells = Vec::from_iter((0..81).map(|at| format!("A{};B{}", at / 9, at % 9)));
+        let cells = Vec::from_iter(cells.iter().map(String::as_str));
+        assert!(!count(&cells).has_few_combinations());
+        assert!(count(&cells.repeat(2)).has_few_combinations());
+    }
+
+    #[test]
     fn inputs_are_codes_unless_they_are_texts_or_series() {
         let dots = |cells: &[&str], is_named| {
             count(cells).describe_input(is_named).map(|card| card.dots_matter)
@@ -369,6 +396,7 @@ mod tests {
         assert_eq!(dots(&["I10;E11.9", "E11.9;J20", "E119"], false), Some(false));
         assert_eq!(dots(&["1.11;11.1", "11.1"], false), Some(true));
         assert_eq!(dots(&["I10 E11.9", "J20"], true), Some(false));
+        assert_eq!(dots(&["ICU|Home", "Home|ICU", "ICU|Ward"], false), None);
         assert_eq!(dots(&["[4280, 250]", "[250]", "[250, 401, 4280]"], false), Some(false));
         for series in
             [["[120, 130]", "[130, 120]"], ["[1, 2, 3]", "[2]"], ["[0.25, -1.25]", "[0.25]"]]

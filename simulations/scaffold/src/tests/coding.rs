@@ -158,6 +158,7 @@ fn an_unnamed_list_in_json_lines_is_an_input_unless_it_holds_no_codes() {
     };
     let drafted = run_new_on_json(&(0..400).map(line).collect::<String>(), "").unwrap();
     assert!(drafted.feature("codes").is_some() && drafted.job.data.has_words());
+    assert!(drafted.printed.contains("[--family trees]"), "{}", drafted.printed);
     assert!(drafted.job_text.contains("notes: holds nested lists"), "{}", drafted.job_text);
     assert_eq!(drafted.rows_used(), 400);
 }
