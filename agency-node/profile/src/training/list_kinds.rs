@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use tributary_catalogue::CodesCard;
 use tributary_decisions::{Ask, Decision, ListAnswers, ListFormat, Question, Topic};
-use tributary_job::spec::{CodeSet, ListedCodes};
+use tributary_job::spec::{CodeSet, DEFAULT_SEPARATORS, ListedCodes};
 use tributary_value::matching::fold;
 
 use super::CodeCounts;
@@ -84,6 +84,13 @@ impl CodeCounts {
         if self.format == Some(ListFormat::Flags) && !self.are_flags() && !lists_codes {
             return Err(format!(
                 "the cells of the target {name:?} do not all have the same number of yes-or-no flags: correct them, or remove --list-format"
+            ));
+        }
+        if let Some(text) = self.find_mixed_separators(facts.listed) {
+            return Err(format!(
+                "the target {name:?} has several kinds of separators, so that {} would be one code: write all of its cells with the \
+                 same separator, and name it with --list-format",
+                quote_texts([text.as_str()].into_iter())
             ));
         }
         let warning = if is_list { self.settle_empty_cells(facts, answers, ask)? } else { None };
@@ -185,6 +192,17 @@ impl CodeCounts {
         let most = NEARLY_ALL * self.judged.len() as f64;
         let has_single_codes = self.by_frequency().iter().any(|code| self.occurs_alone(&code.text));
         !has_single_codes && lengths.into_values().any(|count| count as f64 >= most)
+    }
+
+    /// Returns a text that is one code for the named separator, but has other codes between the default ones.
+    fn find_mixed_separators(&self, listed: &CodeSet) -> Option<String> {
+        let Some(ListFormat::Separator(_)) = self.format else { return None };
+        let is_code = |part: &str| self.occurs_alone(part) || listed.find(part).is_some();
+        self.by_frequency().into_iter().map(|code| code.text).find(|text| {
+            text.contains(DEFAULT_SEPARATORS)
+                && listed.find(text).is_none()
+                && text.split(DEFAULT_SEPARATORS).map(str::trim).all(is_code)
+        })
     }
 
     fn are_flags(&self) -> bool {
@@ -301,7 +319,11 @@ mod tests {
     use super::*;
 
     fn count(cells: &[&str]) -> CodeCounts {
-        let (mut counts, mut row) = (CodeCounts::new("c", None), Row::default());
+        count_as(cells, None)
+    }
+
+    fn count_as(cells: &[&str], format: Option<ListFormat>) -> CodeCounts {
+        let (mut counts, mut row) = (CodeCounts::new("c", format), Row::default());
         for (person, cell) in (0..).zip(cells.iter().cycle().take(6 * cells.len())) {
             row.start(person, 1);
             row.set_text(0, cell.as_bytes());
@@ -378,6 +400,16 @@ mod tests {
         );
         assert!(settle(&cells, false, Some(0)).unwrap().1.is_empty_none("c"));
         assert!(settle(&["A;B", "A", "", "none"], false, None).unwrap().0.warning.is_none());
+    }
+
+    #[test]
+    fn a_second_separator_is_found_unless_it_belongs_to_a_code() {
+        let find = |cells: &[&str]| {
+            let counts = count_as(cells, Some(ListFormat::Separator(' ')));
+            counts.find_mixed_separators(&CodeSet::default())
+        };
+        assert_eq!(find(&["A", "B", "A B", "A;B"]).unwrap(), "A;B");
+        assert_eq!(find(&["A", "B", "A B", "A;x"]), None);
     }
 
     #[test]

@@ -42,12 +42,9 @@ impl ListedCodes {
         if text.is_empty() || is_missing(text.as_bytes()) {
             return None;
         }
-        // Another separator is usually named because codes contain the default ones. A space is not.
-        let uses_defaults = matches!(separator, None | Some(' '));
         let is_separator = |character: char| {
             LINE_BREAKS.contains(&character)
-                || separator == Some(character)
-                || (uses_defaults && DEFAULT_SEPARATORS.contains(&character))
+                || separator.map_or(DEFAULT_SEPARATORS.contains(&character), |own| own == character)
         };
         let mut list = match parse_collection(text, &is_separator) {
             Collection::Read(list) => Self { is_bracketed: true, ..list },
@@ -350,10 +347,7 @@ mod tests {
         assert_eq!(read(r#"{Crohn's,"pain, \"chest\""}"#).unwrap(), ["Crohn's", "pain, \"chest\""]);
         let list = ListedCodes::parse(b"pain, chest;a,b", None).unwrap();
         assert_eq!(list.codes(|text| text == "pain, chest"), ["pain, chest", "a", "b"]);
-        assert_eq!(
-            ListedCodes::parse(b"a,b c;d", Some(' ')).unwrap().codes(|_| false),
-            ["a,b", "c", "d"]
-        );
+        assert_eq!(ListedCodes::parse(b"a,b c", Some(' ')).unwrap().codes(|_| false), ["a,b", "c"]);
     }
 
     #[test]
