@@ -10,7 +10,7 @@ use crate::columns::{Columns, MergedColumn};
 
 /// The default number of buckets is halved beyond each of these numbers of outputs, because every round sums a weight for
 /// each pair of bucket and output.
-const OUTPUT_LIMITS: [usize; 3] = [64, 256, 1500];
+const OUTPUT_LIMITS: [usize; 3] = [64, 1000, 1500];
 
 /// The norm of the first text and of each further one. A category has the norm 1.
 const NORMS: (f64, f64) = (4.0, 1.5);

@@ -100,7 +100,7 @@ fn a_public_list_keeps_its_rare_codes_and_reports_the_unlisted_ones() {
 
 #[test]
 fn more_outputs_get_fewer_buckets() {
-    for (codes, buckets) in [(64, 8192), (65, 4096), (257, 2048), (1500, 2048), (1501, 1024)] {
+    for (codes, buckets) in [(64, 8192), (65, 4096), (1001, 2048), (1500, 2048), (1501, 1024)] {
         let list =
             (1..=codes).fold("code\n".to_owned(), |text, code| text + &format!("{code:02}\n"));
         let drafted = with_codes(&list, "--text story", run_new);

@@ -97,6 +97,10 @@ async fn a_target_in_another_coding_system_is_named_except_in_the_log() {
         };
         (problems, check::check_dataset(&load_row(&dir).await, &options))
     };
+    // A job that nobody has approved causes only the columns on the card to be read.
+    assert!(examine("780.6;782.1").await.0.is_empty());
+    let text = format!("{FIELDS}columns.y.codes = {{}}\n");
+    card::publish_text(&dir, &storage, &load_row(&dir).await, &text).await.unwrap();
     let (problems, verdict) = examine("780.6;782.1").await;
     let [problem] = &problems[..] else { panic!("{problems:?}") };
     assert!(problem.effect.fails_checks() && problem.message.contains("780.6"), "{problem}");
