@@ -5,16 +5,40 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use tributary_data::Assets;
+use tributary_data::records::{Records, SelectedRecords};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::description::ModelDescription;
 use tributary_model_files::reading::ReadingRules;
 use tributary_training::Trainer;
 
 use crate::error::InferenceError;
-use crate::source::Source;
+use crate::source::{Source, explain_error};
 
 /// A function that reads a table and keeps the result.
 pub type ReadSource<'a> = dyn FnMut(&dyn Source) -> Result<(), InferenceError> + 'a;
+
+/// The rows that a command reads from a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rows {
+    /// The rows for which `predict` answers. They include earlier versions, and without a mapping also empty rows, totals
+    /// and notes, so that the output is aligned with the table.
+    All,
+    /// The rows that training reads.
+    Records,
+}
+
+impl Rows {
+    /// Selects these rows of a table that is read through a mapping.
+    ///
+    /// # Errors
+    /// If the last versions cannot be determined.
+    pub fn select(self, records: &Records) -> Result<SelectedRecords, InferenceError> {
+        match self {
+            Self::All => Ok(records.all_rows_for_predict()),
+            Self::Records => records.last_versions().map_err(|error| explain_error(records, error)),
+        }
+    }
+}
 
 /// The program that applies a model.
 pub trait Host {
@@ -34,14 +58,14 @@ pub trait Host {
         assets: &Assets,
     ) -> Result<Box<dyn Trainer>, InferenceError>;
 
-    /// Passes the table at `path` to `read`. After an error, the host may call `read` again with another format. A host
+    /// Passes some rows of a table to `read`. After an error, the host may call `read` again with another format. A host
     /// that detects the format reads the table with the `rules` of the model's file, because they affect the detection.
     ///
     /// # Errors
     /// If the table cannot be opened, or `read` fails.
     fn read_table(
         &self,
-        path: &Path,
+        table: (&Path, Rows),
         model: (&ModelSpec, &DataSpec),
         rules: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
@@ -61,8 +85,7 @@ pub trait Host {
     }
 }
 
-/// Like [`Host::read_table`], for a function that returns what it has read. The rules in the model file's `metadata`
-/// apply to every column that the table's own card does not describe.
+/// Reads the records that training would read of the table at `path`. See [`read_rows`].
 pub(crate) fn read_table<T>(
     host: &dyn Host,
     path: &Path,
@@ -70,10 +93,22 @@ pub(crate) fn read_table<T>(
     metadata: &BTreeMap<String, String>,
     read: impl Fn(&dyn Source) -> Result<T, InferenceError>,
 ) -> Result<T, InferenceError> {
+    read_rows(host, (path, Rows::Records), model, metadata, read)
+}
+
+/// Like [`Host::read_table`], for a function that returns what it has read. The rules in the model file's `metadata`
+/// apply to every column that the table's own card does not describe.
+pub(crate) fn read_rows<T>(
+    host: &dyn Host,
+    (path, rows): (&Path, Rows),
+    model: (&ModelSpec, &DataSpec),
+    metadata: &BTreeMap<String, String>,
+    read: impl Fn(&dyn Source) -> Result<T, InferenceError>,
+) -> Result<T, InferenceError> {
     let mut found = None;
     let rules = ReadingRules::from_metadata(metadata);
     let rules = rules.map_err(|error| InferenceError::Settings(error.to_string()))?;
-    host.read_table(path, model, rules.as_ref(), &mut |source| {
+    host.read_table((path, rows), model, rules.as_ref(), &mut |source| {
         found = Some(match source.as_records().zip(rules.as_ref()) {
             Some((records, rules)) => {
                 let combined = source.card_rules().clone().with_fallback(&rules.card);

@@ -18,6 +18,6 @@ mod unfinished;
 
 pub use error::InferenceError;
 pub use held_out::HeldOut;
-pub use host::{Host, ReadSource};
-pub use source::{Source, records_with_detected_format};
+pub use host::{Host, ReadSource, Rows};
+pub use source::{Source, explain_error, records_with_detected_format};
 pub use unfinished::{exported_state_warning, unfinished_warning};

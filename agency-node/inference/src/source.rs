@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tributary_data::mapping::{CardRules, MappedTable};
-use tributary_data::records::{self, Records};
+use tributary_data::records::{self, Records, SelectedRecords};
 use tributary_data::source::Table;
 use tributary_data::source::survey::Expectation;
 use tributary_data::{Assets, DataError, Dataset, Skipped};
@@ -30,12 +30,12 @@ pub trait Source {
 
     /// Returns the records, if the table is read as a node reads it for a job. Such a reading leaves out rows, and no
     /// row can make it fail. Any other reading keeps every row, and stops at an invalid one.
-    fn as_records(&self) -> Option<&Records> {
+    fn as_records(&self) -> Option<&SelectedRecords> {
         None
     }
 }
 
-impl Source for Records {
+impl Source for SelectedRecords {
     fn card_rules(&self) -> &CardRules {
         self.mapping().card_rules()
     }
@@ -45,14 +45,19 @@ impl Source for Records {
     }
 
     fn explain(&self, error: DataError) -> InferenceError {
-        let (text, name) = (error.with_file(self.path()).to_string(), self.path().display());
-        let names_file = text.contains(&name.to_string());
-        InferenceError::Data(if names_file { text } else { format!("{name}: {text}") })
+        explain_error(self, error)
     }
 
-    fn as_records(&self) -> Option<&Records> {
+    fn as_records(&self) -> Option<&SelectedRecords> {
         Some(self)
     }
+}
+
+/// Returns an error that names the table of `records`.
+pub fn explain_error(records: &Records, error: DataError) -> InferenceError {
+    let (text, name) = (error.with_file(records.path()).to_string(), records.path().display());
+    let names_file = text.contains(&name.to_string());
+    InferenceError::Data(if names_file { text } else { format!("{name}: {text}") })
 }
 
 /// A source in which the empty cells of some columns are lists without codes.
@@ -71,7 +76,7 @@ impl Source for WithEmptyLists<'_> {
         self.0.card_rules()
     }
 
-    fn as_records(&self) -> Option<&Records> {
+    fn as_records(&self) -> Option<&SelectedRecords> {
         self.0.as_records()
     }
 }
@@ -116,9 +121,6 @@ pub(crate) fn read_dataset(
 pub(crate) fn identifying_columns(records: &Records, spec: &DataSpec) -> Vec<String> {
     let is_folder = records.has_file_per_record();
     let of_folder = FOLDER_COLUMNS.into_iter().filter(|_| is_folder).map(str::to_owned);
-    let exists = |column: &String| {
-        let table = records.open_mapped();
-        table.and_then(|mut table| table.select(std::slice::from_ref(column))).is_ok()
-    };
+    let exists = |column: &String| records.check_columns(std::slice::from_ref(column)).is_ok();
     spec.person_column.iter().cloned().chain(of_folder).filter(exists).collect()
 }

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use tributary_job::query::QuerySpec;
 use tributary_job::spec::DataSpec;
 
-use super::Records;
+use super::SelectedRecords;
 use super::changes::{numeric_job_columns, numeric_query_columns};
 use crate::DataError;
 use crate::mapping::MappedTable;
@@ -18,20 +18,20 @@ use crate::source::{Row, Table, column_key};
 /// The results of inspecting a table.
 #[derive(Debug)]
 pub struct Inspection {
-    /// The row count of [`Records::check`], if that check passes.
+    /// The row count of [`Records::check`](super::Records::check), if that check passes.
     pub rows: Option<u64>,
-    /// The result of [`Records::report`] or [`Records::report_for_query`].
+    /// The result of [`SelectedRecords::report`] or [`SelectedRecords::report_for_query`].
     pub report: Report,
     /// One message for each numeric or date column whose cells no longer match the format recorded in the dataset's
     /// mapping.
     pub changed_columns: Vec<String>,
 }
 
-impl Records {
+impl SelectedRecords {
     /// Inspects the table for a tabular job.
     ///
     /// # Errors
-    /// As [`Records::report`].
+    /// As [`SelectedRecords::report`].
     pub fn inspect(&self, spec: &DataSpec) -> Result<Inspection, DataError> {
         self.mapping.check(spec)?;
         self.inspect_by(self.open()?, &numeric_job_columns(spec), |table| {
@@ -49,7 +49,7 @@ impl Records {
     /// Inspects the table for a query.
     ///
     /// # Errors
-    /// As [`Records::report_for_query`].
+    /// As [`SelectedRecords::report_for_query`].
     pub fn inspect_for_query(&self, spec: &QuerySpec) -> Result<Inspection, DataError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
         person.map_or(Ok(()), |column| self.mapping.check_person(column))?;
@@ -164,7 +164,7 @@ mod tests {
     use tributary_job::spec::{FeatureSpec, LabelSpec, Transform};
 
     use super::*;
-    use crate::records::Source;
+    use crate::records::{Records, Source};
     use crate::source::{CsvDialect, CsvTable};
 
     fn spec() -> DataSpec {
@@ -172,9 +172,9 @@ mod tests {
         DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![amount])
     }
 
-    fn records(path: PathBuf, table: &str, mapping: &str) -> Records {
+    fn records(path: PathBuf, table: &str, mapping: &str) -> SelectedRecords {
         std::fs::write(&path, table).unwrap();
-        Records::new(path, Source::File, Some(mapping)).unwrap()
+        Records::new(path, Source::File, Some(mapping)).unwrap().last_versions().unwrap()
     }
 
     /// The file on disk has only a header, and the rows are supplied as a separate in-memory table. A second pass would

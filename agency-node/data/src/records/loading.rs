@@ -1,41 +1,17 @@
-//! Selects the records of a job, and loads them as a [`Dataset`]. This module knows no budget and no trainer.
+//! Loads selected records as a [`Dataset`]. This module knows no budget and no trainer.
 
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tributary_job::spec::DataSpec;
 
-use super::Records;
+use super::SelectedRecords;
 use crate::dataset::StoreFactory;
-use crate::periods::PeriodFilter;
 use crate::source::{Row, Table};
 use crate::table::bad_rows::ReadMode;
 use crate::{Assets, DataError, Dataset, Skipped};
 
-/// The secret from which a node derives its split.
-#[derive(Clone)]
-pub(super) struct NodeSecret(std::sync::Arc<[u8]>);
-
-impl std::fmt::Debug for NodeSecret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("<redacted>")
-    }
-}
-
-impl Records {
-    /// Returns the records of a job at a node: the last versions in its `periods`, if the dataset has any, split with the
-    /// node's `secret`. Call it again whenever the table may have changed.
-    ///
-    /// # Errors
-    /// As [`Mapping::select_units`](crate::mapping::Mapping::select_units).
-    pub fn for_job(
-        &self,
-        periods: Option<&PeriodFilter>,
-        secret: &[u8],
-    ) -> Result<Self, DataError> {
-        Ok(Self { split_secret: Some(NodeSecret(secret.into())), ..self.select_units(periods)? })
-    }
-
+impl SelectedRecords {
     /// Loads the records for a job. Invalid records are counted in `Skipped` instead of causing an error.
     ///
     /// # Errors
@@ -44,10 +20,10 @@ impl Records {
         self.load_into(spec, assets, None, &AtomicBool::new(false))
     }
 
-    /// Like [`Records::load`], but keeps tokens, pixels and arrays in `stores`, if given.
+    /// Like [`Self::load`], but keeps tokens, pixels and arrays in `stores`, if given.
     ///
     /// # Errors
-    /// As [`Records::load`], or if a store fails or `is_cancelled` is set.
+    /// As [`Self::load`], or if a store fails or `is_cancelled` is set.
     pub fn load_into(
         &self,
         spec: &DataSpec,
@@ -73,11 +49,11 @@ impl Records {
             .map_err(|e| e.with_file(&self.path))
     }
 
-    /// Like [`Records::load`], for a tabular job. Also passes each record's cells in the extra `columns` to
+    /// Like [`Self::load`], for a tabular job. Also passes each record's cells in the extra `columns` to
     /// `on_record`, for local use by the table's owner.
     ///
     /// # Errors
-    /// As [`Records::load`], or if one of `columns` is missing.
+    /// As [`Self::load`], or if one of `columns` is missing.
     pub fn load_with_extra_columns(
         &self,
         spec: &DataSpec,
@@ -88,13 +64,6 @@ impl Records {
         Dataset::read_table_with_extra_columns(&mut table, spec, columns, on_record)
             .map(|(data, skipped)| (self.split(data), skipped))
             .map_err(|e| e.with_file(&self.path))
-    }
-
-    fn split(&self, mut data: Dataset) -> Dataset {
-        if let Some(secret) = &self.split_secret {
-            data = data.with_split_secret(&secret.0);
-        }
-        data
     }
 }
 

@@ -13,7 +13,9 @@ mod loading;
 mod non_records;
 mod pictures;
 mod pushdown;
+mod reading;
 mod registration;
+mod selected;
 mod units;
 
 use std::collections::BTreeSet;
@@ -21,22 +23,17 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rand_core::{CryptoRng, RngCore};
 use tributary_catalogue::Codebook;
-use tributary_job::query::{Grid, QuerySpec};
-use tributary_job::spec::DataSpec;
 
 pub use self::changes::{Extent, FormatChanges};
 pub use self::columns::ColumnContent;
 pub use self::inspection::Inspection;
-use self::loading::NodeSecret;
 pub use self::non_records::examine_rows;
 pub use self::registration::{Registration, RegistrationError, detect_formats};
+pub use self::selected::SelectedRecords;
 use crate::mapping::identities::FirstMonths;
 use crate::mapping::{CardRules, MappedTable, Mapping, SqlSettings};
 use crate::query::pushdown::Database;
-use crate::query::{QuerySums, check_hidden, compute_sums};
-use crate::report::Report;
 use crate::source::survey::{Expectation, Findings, select_all, survey_expecting};
 use crate::source::{
     self, ColumnTypes, CsvDialect, Format, Inventory, Names, ReadOptions, Row, Table,
@@ -86,7 +83,8 @@ pub trait Origin: fmt::Debug + Send + Sync {
     }
 }
 
-/// A dataset's records.
+/// A dataset's table with its mapping. Its rows include earlier versions and deleted records, so only
+/// [`SelectedRecords`] can be loaded, summed or reported on.
 #[derive(Debug, Clone)]
 pub struct Records {
     path: PathBuf,
@@ -94,8 +92,6 @@ pub struct Records {
     mapping: Mapping,
     /// See [`ReadOptions::omitted_files`]. It is empty for jobs.
     omitted_files: BTreeSet<u64>,
-    /// The key of the held-out split, or `None` for that of simulations.
-    split_secret: Option<NodeSecret>,
     /// What a node remembers of the dataset's persons or records.
     first_months: Option<Arc<dyn FirstMonths>>,
 }
@@ -117,14 +113,7 @@ impl Records {
         {
             *origin = configured;
         }
-        Ok(Self {
-            path,
-            source,
-            mapping,
-            omitted_files: BTreeSet::new(),
-            split_secret: None,
-            first_months: None,
-        })
+        Ok(Self { path, source, mapping, omitted_files: BTreeSet::new(), first_months: None })
     }
 
     /// Applies a dataset card to every read, in place of any earlier card.
@@ -139,12 +128,12 @@ impl Records {
         Self { mapping: self.mapping.with_card_rules(rules), ..self }
     }
 
-    /// Opens the table as jobs see it, with the mapping and the card applied.
+    /// Checks that jobs find these columns, with the mapping applied. It reads no row.
     ///
     /// # Errors
-    /// If it cannot be opened.
-    pub fn open_mapped(&self) -> Result<MappedTable<'_>, DataError> {
-        Ok(MappedTable::new(self.open()?, &self.mapping))
+    /// If the table cannot be opened, or a column is missing or cannot be read.
+    pub fn check_columns(&self, columns: &[String]) -> Result<(), DataError> {
+        MappedTable::new(self.open()?, &self.mapping).select(columns)
     }
 
     /// Returns a snapshot for repeated reading, so that a database runs its query only once. Files are not copied.
@@ -159,68 +148,6 @@ impl Records {
             records.source = Source::External(fetched);
         }
         Ok(records)
-    }
-
-    /// Computes the table's contribution to a query's sums, in units of the fixed-point grid's spacing. `hidden`
-    /// columns are treated as non-existent.
-    ///
-    /// # Errors
-    /// [`DataError`], which must stay local. No error depends on a cell.
-    pub fn compute_sums<R: RngCore + CryptoRng>(
-        &self,
-        spec: &QuerySpec,
-        hidden: &[String],
-        grid: Grid,
-        rng: &mut R,
-    ) -> Result<QuerySums, DataError> {
-        let mut table = self.open_for_query(spec)?;
-        check_hidden(spec, hidden)?;
-        compute_sums(&mut table, spec, grid, rng).map_err(|e| e.with_file(&self.path))
-    }
-
-    /// Builds the data quality report for a query.
-    ///
-    /// # Errors
-    /// If the table cannot be read or lacks a column, or the mapping is unsuitable for the query.
-    pub fn report_for_query(&self, spec: &QuerySpec) -> Result<Report, DataError> {
-        Report::from_query(&mut self.open_for_query(spec)?, spec)
-            .map_err(|e| e.with_file(&self.path))
-    }
-
-    /// Reads the rows of a statistical analysis, with the counts of rows, skipped rows and invalid numbers for the
-    /// agency's own log.
-    ///
-    /// # Errors
-    /// If the table cannot be read, or the analysis reads a column that is missing or `hidden`.
-    pub fn read_analysis(
-        &self,
-        spec: &QuerySpec,
-        hidden: &[String],
-        rng: &mut dyn CryptoRng,
-    ) -> Result<(tributary_job::analyses::Table, QuerySums), DataError> {
-        check_hidden(spec, hidden)?;
-        crate::query::read_analysis_table(&mut self.open_for_query(spec)?, spec, rng)
-            .map_err(|e| e.with_file(&self.path))
-    }
-
-    fn open_for_query(&self, spec: &QuerySpec) -> Result<MappedTable<'_>, DataError> {
-        let person = spec.person.as_ref().map(|person| person.column.as_str());
-        if let Some(column) = person {
-            self.mapping.check_no_versions()?;
-            self.mapping.check_person(column)?;
-        }
-        Ok(MappedTable::new(self.open()?, &self.mapping).with_person_column(person))
-    }
-
-    /// Builds the data quality report for a tabular job.
-    ///
-    /// # Errors
-    /// If the table cannot be read or lacks a column, or the mapping is unsuitable for the job.
-    pub fn report(&self, spec: &DataSpec) -> Result<Report, DataError> {
-        let mut table = self.open_for_job(spec)?.recording_unlisted_codes();
-        let report = Report::from_table(&mut table, spec).map_err(|e| e.with_file(&self.path))?;
-        let first_problem = report.first_problem.map(|e| e.with_file(&self.path));
-        Ok(Report { first_problem, ..report })
     }
 
     /// Checks that the table is well formed and has every column that the mapping reads. Returns the number of rows.
@@ -273,17 +200,6 @@ impl Records {
             select_all(table.as_mut(), names).map_err(with_file)?;
         }
         check(MappedTable::new(self.open()?, &self.mapping)).map_err(with_file)
-    }
-
-    /// Opens the table as the job with this `[data]` section sees it.
-    ///
-    /// # Errors
-    /// If it cannot be opened, or the mapping is unsuitable for the job.
-    pub fn open_for_job(&self, spec: &DataSpec) -> Result<MappedTable<'_>, DataError> {
-        self.mapping.check(spec)?;
-        self.check_pixel_count(spec)?;
-        let table = MappedTable::new(self.open()?, &self.mapping);
-        Ok(table.with_person_column(spec.person_column.as_deref().or(spec.key_column.as_deref())))
     }
 
     /// Detects a file's structure, column formats and row count. For a folder of texts or images, finds the unusable

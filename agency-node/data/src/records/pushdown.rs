@@ -4,17 +4,17 @@ use rand_core::{CryptoRng, RngCore};
 use tributary_job::account::{Fate, Omission};
 use tributary_job::query::{Grid, QuerySpec};
 
-use super::{Records, Source};
+use super::{SelectedRecords, Source};
 use crate::DataError;
 use crate::query::check_hidden;
 use crate::query::pushdown::{QueryOutcome, compute_sums_in_database};
 
-impl Records {
-    /// Like [`Records::compute_sums`], but pushes as much work as possible down to a database. If the database aborts
+impl SelectedRecords {
+    /// Like [`SelectedRecords::compute_sums`], but pushes as much work as possible down to a database. If the database aborts
     /// the request, the node reads all rows and computes the sums itself, so the query is still answered.
     ///
     /// # Errors
-    /// As [`Records::compute_sums`].
+    /// As [`SelectedRecords::compute_sums`].
     pub fn compute_sums_at_source<R: RngCore + CryptoRng>(
         &self,
         spec: &QuerySpec,

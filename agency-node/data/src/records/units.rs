@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Records;
 use crate::DataError;
-use crate::mapping::identities::{FirstMonths, Identifier, UnitCounts, UnitSource};
+use crate::mapping::identities::{FirstMonths, Identifier, UnitSource};
 use crate::mapping::periods::{Month, PeriodCounts, PeriodFilter};
 
 impl Records {
@@ -26,20 +26,6 @@ impl Records {
         let records = if self.mapping.has_versions() { self.snapshot()? } else { self.clone() };
         let mapping = records.read_units(|source| records.mapping.select_units(filter, source))?;
         Ok(Self { mapping, ..records })
-    }
-
-    /// Returns the rows that a job in a filter's periods gets, and counts what becomes of all rows.
-    ///
-    /// # Errors
-    /// If the table cannot be read, or lacks a column of the rules.
-    pub fn count_units(
-        &self,
-        filter: Option<&PeriodFilter>,
-    ) -> Result<(Self, UnitCounts), DataError> {
-        let records = self.snapshot()?;
-        let (mapping, counts) =
-            records.read_units(|source| records.mapping.count_units(filter, source))?;
-        Ok((Self { mapping, ..records }, counts))
     }
 
     /// Counts the rows in and outside a filter's periods.
@@ -97,7 +83,7 @@ impl Records {
         Ok(before.unwrap_or_default().into_iter().filter(is_moved).count())
     }
 
-    fn read_units<T>(
+    pub(super) fn read_units<T>(
         &self,
         read: impl FnOnce(UnitSource<'_>) -> Result<T, DataError>,
     ) -> Result<T, DataError> {
@@ -116,7 +102,7 @@ mod tests {
 
     use super::*;
     use crate::mapping::periods::{DateRule, DateSource};
-    use crate::records::Source;
+    use crate::records::{SelectedRecords, Source};
     use crate::source::{Batch, Row, Table as _};
 
     fn filter(person: Option<&str>, periods: &str) -> PeriodFilter {
@@ -136,7 +122,7 @@ mod tests {
     }
 
     /// Joins the cells of the column `text` that a reader with this identifier gets.
-    fn read(records: &Records, identifier: Option<&str>) -> String {
+    fn read(records: &SelectedRecords, identifier: Option<&str>) -> String {
         let mut table = records.open_mapped().unwrap().with_person_column(identifier);
         table.select(&["text".to_owned()]).unwrap();
         let (mut row, mut texts) = (Row::default(), Vec::new());
@@ -148,7 +134,7 @@ mod tests {
     }
 
     fn read_in(records: &Records, filter: &PeriodFilter) -> String {
-        read(&records.select_units(Some(filter)).unwrap(), None)
+        read(&records.for_job(Some(filter), &[]).unwrap(), None)
     }
 
     #[test]
@@ -176,7 +162,7 @@ mod tests {
         let text =
             format!("text,entered\n{}", "a,2025-01-01\nb,2026-01-01\nc,\nd,2026,x\n".repeat(5000));
         let records =
-            table(dir.path(), &text, "").select_units(Some(&filter(None, "2026"))).unwrap();
+            table(dir.path(), &text, "").for_job(Some(&filter(None, "2026")), &[]).unwrap();
         let (mut table, mut batch, mut rows) =
             (records.open_mapped().unwrap(), Batch::default(), 0);
         table.select(&["text".to_owned()]).unwrap();
@@ -196,7 +182,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let records =
             table(dir.path(), "text,entered\na,1.7.2026\n", "written.entered.date = 'M.D.YYYY'");
-        let january = records.select_units(Some(&filter(None, "2026-01"))).unwrap();
+        let january = records.for_job(Some(&filter(None, "2026-01")), &[]).unwrap();
         assert_eq!(read(&january, Some("entered")), "a");
     }
 

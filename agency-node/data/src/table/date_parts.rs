@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
     use crate::Assets;
-    use crate::records::{Records, Source};
+    use crate::records::{Records, SelectedRecords, Source};
 
     fn spec() -> DataSpec {
         let day = |text| Moment::parse(text).unwrap();
@@ -85,14 +85,14 @@ mod tests {
         DataSpec { dates: vec!["seen".into()], ..spec }
     }
 
-    fn records(folder: &tempfile::TempDir, table: &str, mapping: Option<&str>) -> Records {
+    fn records(folder: &tempfile::TempDir, table: &str, mapping: Option<&str>) -> SelectedRecords {
         let path = folder.path().join("t.csv");
         std::fs::write(&path, table).unwrap();
-        Records::new(path, Source::File, mapping).unwrap()
+        Records::new(path, Source::File, mapping).unwrap().last_versions().unwrap()
     }
 
     /// Returns each row's scaled time and the indices of its month, weekday and hour; `None` for a missing value.
-    fn cells(records: &Records) -> Vec<[Option<f32>; 4]> {
+    fn cells(records: &SelectedRecords) -> Vec<[Option<f32>; 4]> {
         let (data, _) = records.load(&spec(), &Assets::none()).unwrap();
         let columns = data.columns();
         let row =

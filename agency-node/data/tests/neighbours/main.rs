@@ -109,6 +109,7 @@ impl Vectors {
     /// row.
     fn read(path: &Path, mapping: &str) -> Result<Self, String> {
         let records = Records::new(path.to_owned(), Source::File, Some(mapping))?;
+        let records = records.last_versions().map_err(|e| e.to_string())?;
         let rng = &mut ChaCha20Rng::from_seed([1; 32]);
         let query_result = records.compute_sums(&query(), &[], Grid::finest(1 << 60), rng);
         let query_sums = query_result.map_err(|e| e.to_string())?.sums;

@@ -36,7 +36,7 @@ pub use self::request::Request;
 use self::rows::{Reader, id_columns};
 use crate::classifier::{SharedModel, Table, label_warnings, read_model};
 use crate::error::InferenceError;
-use crate::host::{Host, card_warning, read_table};
+use crate::host::{Host, Rows, card_warning, read_rows};
 use crate::learning::input_spec;
 use crate::source::Source;
 
@@ -60,10 +60,12 @@ pub fn run(
         return Err(InferenceError::file(path, problem));
     }
     if request.labels {
-        let written = read_table(host, table, (&model.model, labelled), metadata, |source| {
-            let written = Destination::begin(out, true).map_err(InferenceError::io(out))?;
-            true_labels::write((table, source), labelled, (out, written.file())).map(|()| written)
-        })?;
+        let written =
+            read_rows(host, (table, Rows::All), (&model.model, labelled), metadata, |source| {
+                let written = Destination::begin(out, true).map_err(InferenceError::io(out))?;
+                true_labels::write((table, source), labelled, (out, written.file()))
+                    .map(|()| written)
+            })?;
         return written.finish().map(|()| Report::default()).map_err(InferenceError::io(out));
     }
     let coder = Coder::new(&labelled.label, &request.codes)?;
@@ -73,7 +75,7 @@ pub fn run(
         SharedModel { host, path, model: &model, file: &file, assets: &assets, empty_lists: &[] };
     let _tokenizers = TokenizerCache::enable();
     let (written, account, mut warnings) =
-        read_table(host, table, (&model.model, &spec), metadata, |source| {
+        read_rows(host, (table, Rows::All), (&model.model, &spec), metadata, |source| {
             let outputs =
                 Outputs { shared, adapted: adapted.as_ref(), spec: &spec, request, trainer: None };
             let (written, account, mut warnings) = write_rows((table, source), outputs, &coder)?;

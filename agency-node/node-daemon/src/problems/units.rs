@@ -6,19 +6,18 @@ use time::OffsetDateTime;
 use tributary_data::DataError;
 use tributary_data::mapping::identities::{Identifier, Meaning, UnitCounts};
 use tributary_data::periods::{Month, PeriodFilter};
-use tributary_data::source::Table as _;
 use tributary_value::number::format_thousands;
 
 use super::problem::{Effect, Problem};
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
-use crate::datasets::records::Records;
+use crate::datasets::records::{Records, SelectedRecords};
 use crate::datasets::{codebooks, periods};
 use crate::state::storage::{DatasetRow, FirstMonthList};
 
 /// The result of [`examine`].
 pub struct Examined {
     /// Reads the rows that jobs on all open periods get.
-    pub records: Records,
+    pub records: SelectedRecords,
     /// Their number.
     pub rows: u64,
     /// The counts of its privacy units.
@@ -86,7 +85,7 @@ fn find_proposed_key(data_dir: &Path, row: &DatasetRow, records: &Records) -> Op
         && records.mapping().key_rule().is_none();
     let key = codebooks::received(data_dir, &row.name)?.key.filter(|_| is_open)?;
     records.mapping().check_person(&key).ok()?;
-    records.open_mapped().ok()?.select(std::slice::from_ref(&key)).ok().map(|()| key)
+    records.check_columns(std::slice::from_ref(&key)).ok().map(|()| key)
 }
 
 impl Examined {

@@ -66,7 +66,7 @@ pub fn compare_code_targets(
     if targets.is_empty() {
         return Ok(Vec::new());
     }
-    let records = records.clone().with_codebook(codebook);
+    let records = records.clone().with_codebook(codebook).last_versions()?;
     let mut table = records.open_mapped()?;
     let header = table.names();
     targets.retain(|target| has_name(header.as_deref(), &target.column));

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use tributary_catalogue::{Codebook, ColumnCard, Purpose};
 use tributary_data::records::Records;
-use tributary_data::source::Table as _;
 use tributary_job::spec::text_length::{LONGER_SHARE, TextKind};
 use tributary_value::number::format_thousands;
 
@@ -30,8 +29,7 @@ pub(super) fn assume_missing(
     });
     let names: Vec<String> = open.map(|(name, _)| name.clone()).collect();
     // A column with only a description may have a type that no job can read.
-    if names.is_empty() || records.open_mapped().and_then(|mut table| table.select(&names)).is_err()
-    {
+    if names.is_empty() || records.check_columns(&names).is_err() {
         return Vec::new();
     }
     for (_, card) in columns.iter_mut().filter(|(name, _)| names.contains(name)) {

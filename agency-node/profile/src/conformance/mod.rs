@@ -58,13 +58,14 @@ pub struct Conformance {
     pub picture_depth: Option<String>,
 }
 
-/// Reads the whole table once, with its mapping and the codebook's rules, and counts the cells that do not fit.
+/// Reads the last versions of all records, with its mapping and the codebook's rules, and counts the cells that do not fit.
 ///
 /// # Errors
 /// If the table cannot be read.
 pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, DataError> {
     let files = records.inventory()?;
-    let records = records.clone().with_codebook(codebook).without_unusable(&files);
+    let records =
+        records.clone().with_codebook(codebook).without_unusable(&files).last_versions()?;
     let source = records.open()?;
     let with_file_name = |mut names: Vec<String>| {
         names.extend(

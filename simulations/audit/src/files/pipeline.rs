@@ -52,7 +52,8 @@ fn vector(
 ) -> Result<Vec<i64>, SimulationError> {
     let mapping = Some(call.mapping).filter(|mapping| !mapping.is_empty());
     let records = Records::new(call.file.to_owned(), Source::default(), mapping);
-    let (records, key) = (records.map_err(SimulationError::Data)?, call.seed.key());
+    let (records, key) =
+        (records.map_err(SimulationError::Data)?.last_versions()?, call.seed.key());
     let lanes = match work {
         ReleaseInputs::Query(query) => {
             let grid = call.task.release().grid();

@@ -253,7 +253,7 @@ fn add_round_tasks(
     let spec = job.spec();
     let mapping = Some(mapping).filter(|mapping| !mapping.is_empty());
     let records = Records::new(file.to_owned(), Source::default(), mapping);
-    let records = records.map_err(SimulationError::Data)?;
+    let records = records.map_err(SimulationError::Data)?.last_versions()?;
     let (data, _) = records.load(&spec.data, &Assets::none())?;
     let mut trainer = BuiltInTrainer::new(&spec.model, spec.data.input_width(), 1);
     let mut state = job.initial_state();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tributary_data::Assets;
 use tributary_federation::trainers::{self, TrainerKind};
-use tributary_inference::{Host, InferenceError, ReadSource};
+use tributary_inference::{Host, InferenceError, ReadSource, Rows};
 use tributary_job::family::Origin;
 use tributary_job::family::pretrained::BaseFiles;
 use tributary_job::spec::{DataSpec, ModelSpec};
@@ -15,7 +15,7 @@ use tributary_scenario_loader::pretrained::base_folder;
 use tributary_training::Trainer;
 
 use super::errors::to_inference_error;
-use super::tables::{Rows, TableOptions};
+use super::tables::TableOptions;
 
 /// A machine on which the user names the model's file and the tables.
 pub(super) struct Workstation<'a> {
@@ -25,7 +25,6 @@ pub(super) struct Workstation<'a> {
     pub assets: Option<&'a Path>,
     pub trainer: TrainerKind,
     pub tables: &'a TableOptions,
-    pub rows: Rows,
 }
 
 impl Workstation<'_> {
@@ -63,12 +62,12 @@ impl Host for Workstation<'_> {
 
     fn read_table(
         &self,
-        path: &Path,
+        table: (&Path, Rows),
         model: (&ModelSpec, &DataSpec),
         rules: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
-        self.tables.read((path, self.rows), (self.model_folder(), rules), model, read)
+        self.tables.read(table, (self.model_folder(), rules), model, read)
     }
 
     fn record_assets(&self, folder: &Path, assets: &Assets) -> Result<(), InferenceError> {

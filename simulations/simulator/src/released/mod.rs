@@ -28,7 +28,6 @@ use tributary_results::finish::MODEL;
 
 use self::errors::to_simulation_error;
 use self::host::Workstation;
-use self::tables::Rows;
 pub use self::tables::TableOptions;
 
 /// The options of `tributary predict`.
@@ -129,7 +128,7 @@ pub fn predict(
         )));
     }
     let model = &model_file(model);
-    let host = Workstation { model, assets: assets.as_deref(), trainer, tables, rows: Rows::All };
+    let host = Workstation { model, assets: assets.as_deref(), trainer, tables };
     let mut report = prediction::run(&host, model, table, request).map_err(to_simulation_error)?;
     report.warnings.extend(tables.card_warning(table, model));
     Ok(report)
@@ -142,7 +141,7 @@ pub fn generate(
 ) -> Result<GeneratedTexts, SimulationError> {
     let (model, assets) = (&model_file(&options.model), options.assets.as_deref());
     let tables = &TableOptions { mapping: None, card: None, format: TableFormat::default() };
-    let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
+    let host = Workstation { model, assets, trainer, tables };
     generate::run(&host, model, &options.request).map_err(to_simulation_error)
 }
 
@@ -155,7 +154,7 @@ pub fn adapt(
     let AdaptOptions { model, table, request, assets, tables } = options;
     tables.check()?;
     let (model, assets) = (&model_file(model), assets.as_deref());
-    let host = Workstation { model, assets, trainer, tables, rows: Rows::Records };
+    let host = Workstation { model, assets, trainer, tables };
     let held_out = Err("a model file does not say which records its job has trained on");
     trainers::with_all_cores(|| adapt::run(&host, model, (table, held_out), request, on_status))
         .map_err(to_simulation_error)
@@ -174,13 +173,7 @@ pub fn compare(
     let named: Vec<&PathBuf> = [model].into_iter().chain(models).collect();
     let (files, assets) =
         (Vec::from_iter(named.iter().map(|path| model_file(path))), assets.as_deref());
-    let hosts = files.iter().map(|model| Workstation {
-        model,
-        assets,
-        trainer,
-        tables,
-        rows: Rows::Records,
-    });
+    let hosts = files.iter().map(|model| Workstation { model, assets, trainer, tables });
     let hosts: Vec<Workstation<'_>> = hosts.collect();
     let compared = trainers::with_all_cores(|| match (&hosts[..], &own[..]) {
         ([host], [table]) => {

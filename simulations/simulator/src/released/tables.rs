@@ -15,7 +15,9 @@ use tributary_federation::error::{SimulationError, read_text};
 use tributary_federation::tables::user_tables::{
     NumberColumns, TableFile, TableFormat, read_in_any_format, rules_of, with_options,
 };
-use tributary_inference::{InferenceError, ReadSource, Source, records_with_detected_format};
+use tributary_inference::{
+    InferenceError, ReadSource, Rows, Source, explain_error, records_with_detected_format,
+};
 use tributary_job::spec::{DataSpec, ModelSpec};
 use tributary_model_files::export::read_metadata;
 use tributary_model_files::reading::ReadingRules;
@@ -36,15 +38,6 @@ pub struct TableOptions {
     /// Format settings that cannot be detected from the table.
     #[command(flatten)]
     pub format: TableFormat,
-}
-
-/// The rows that a command reads from a table without a mapping.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rows {
-    /// Also empty rows, totals and notes, so that the output is aligned with the table.
-    All,
-    /// The rows that training reads.
-    Records,
 }
 
 impl TableOptions {
@@ -91,7 +84,8 @@ impl TableOptions {
                 isolates_rows: rows == Rows::All,
                 ..Expectation::default()
             };
-            return read(&mapped_records(path, mapping, card.as_ref(), rules, (spec, &expected))?);
+            let records = mapped_records(path, mapping, card.as_ref(), rules, (spec, &expected))?;
+            return read(&rows.select(&records)?);
         }
         let of_run = card.iter().fold(of_run.with_picture_of(model), TableFormat::with_columns_of);
         let numbers = NumberColumns::from_spec(spec);
@@ -159,7 +153,8 @@ fn mapped_records(
         let stated = Records::new(path.to_owned(), kind, Some(&mapping))
             .map_err(InferenceError::Settings)?;
         let found = Description::new(path, stated.mapping().part().pattern.as_ref());
-        kind = records::Source::Format(found.map_err(|error| stated.explain(error))?.format);
+        kind =
+            records::Source::Format(found.map_err(|error| explain_error(&stated, error))?.format);
     }
     let own = if let Some(card) = card {
         CardRules::new(card)

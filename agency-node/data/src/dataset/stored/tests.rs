@@ -105,7 +105,8 @@ fn a_store_changes_neither_the_inputs_nor_the_split() {
     let row = |at| format!("{},{at},0,\"[{},300]\",{}\n", at % 7, at * 3, at % 2);
     std::fs::write(&file, format!("who,x0,x1,a,y\n{}", String::from_iter((0..90).map(row))))
         .unwrap();
-    let records = Records::new(file.path().into(), Source::File, None).unwrap();
+    let records =
+        Records::new(file.path().into(), Source::File, None).unwrap().last_versions().unwrap();
     for persons in ["", "person_column = 'who'\nmax_records_per_person = 3\nrow_account = true"] {
         let spec = format!(
             "{persons}\nlabel = {{ column = 'y', positive = '1' }}\nfeatures = [\

@@ -291,7 +291,7 @@ fn read_with_prompt(
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.jsonl");
     std::fs::write(&path, lines).unwrap();
-    let records = Records::new(path, Source::File, None).unwrap();
+    let records = Records::new(path, Source::File, None).unwrap().last_versions().unwrap();
     let (data, skipped) = records.load(&spec, &Assets::none()).unwrap();
     let (all, mut out): (Vec<u32>, _) = ((0..data.len() as u32).collect(), Vec::new());
     data.features(&all, &Normalisation::identity(0), &mut out);

@@ -120,6 +120,11 @@ impl Mapping {
         self.key_rule.as_ref()
     }
 
+    /// Removes the column that orders the versions.
+    pub(crate) fn without_order(self) -> Self {
+        Self { key_rule: self.key_rule.map(|rule| KeyRule { order: None, ..rule }), ..self }
+    }
+
     /// Whether only the last row with each key counts.
     pub fn has_versions(&self) -> bool {
         self.key_rule().is_some_and(|rule| rule.repeats == Repeats::Versions)

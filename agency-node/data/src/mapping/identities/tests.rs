@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use super::*;
 use crate::periods::{Budget, DateRule, DateSource};
-use crate::records::{Origin, Records, Source};
+use crate::records::{Origin, Records, SelectedRecords, Source};
 use crate::source::Row;
 
 const VERSIONS: &str = "key = { column = 'id', repeats = 'versions', order = 'changed' }\n";
@@ -72,7 +72,7 @@ fn filter(person: Option<&str>, periods: &str) -> PeriodFilter {
 }
 
 /// Joins the cells of the column `text` that a reader gets, in the order of the alphabet.
-fn texts(records: &Records) -> String {
+fn texts(records: &SelectedRecords) -> String {
     let (mut table, mut row, mut texts) =
         (records.open_mapped().unwrap(), Row::default(), Vec::new());
     table.select(&["text".to_owned()]).unwrap();

@@ -289,7 +289,8 @@ fn a_later_export_never_changes_the_stored_format() {
     let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![feature]);
     for (others, contradicted) in [("", None), ("2.5\t0\n3.5\t0\n", Some("x".to_owned()))] {
         export.write(format!("x\ty\n8.500\t1\n{others}"));
-        let (snapshot, mut row) = (records.snapshot().unwrap(), Row::default());
+        let (snapshot, mut row) =
+            (records.snapshot().unwrap().last_versions().unwrap(), Row::default());
         let mut table = snapshot.open_mapped().unwrap();
         table.select(&["x".to_owned()]).unwrap();
         assert!(table.next(&mut row).unwrap());

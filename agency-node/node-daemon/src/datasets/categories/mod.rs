@@ -7,7 +7,7 @@ pub mod effects;
 
 use std::collections::HashMap;
 
-use tributary_data::records::Records;
+use tributary_data::records::SelectedRecords;
 use tributary_data::source::{Number, Row};
 use tributary_data::{DataError, Dataset};
 use tributary_job::spec::{DataSpec, GroupSpec, printable};
@@ -29,7 +29,7 @@ const MAX_CELL_CHARS: usize = 60;
 /// # Errors
 /// Fails if the table cannot be read, or lacks a column.
 pub fn load(
-    table: &Records,
+    table: &SelectedRecords,
     spec: &DataSpec,
     names: &[String],
 ) -> Result<(Dataset, Vec<ColumnCategories>, Vec<u64>), DataError> {

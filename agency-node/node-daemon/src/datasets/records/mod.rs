@@ -7,7 +7,7 @@ pub mod postgres;
 
 use std::path::Path;
 
-pub use tributary_data::records::{ColumnContent, Records, column_positions};
+pub use tributary_data::records::{ColumnContent, Records, SelectedRecords, column_positions};
 
 pub use self::kind::Kind;
 use crate::state::storage::{DatasetRow, Source};

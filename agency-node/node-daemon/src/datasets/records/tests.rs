@@ -34,9 +34,9 @@ fn a_registered_table_is_read_through_its_mapping() {
     };
     let records = row.records().unwrap();
     assert_eq!(records.description(), "jsonl, 2 mapped columns");
-    let (data, skipped) = records.load(&spec(), &Assets::none()).unwrap();
+    let (data, skipped) = records.last_versions().unwrap().load(&spec(), &Assets::none()).unwrap();
     assert_eq!((data.len(), skipped.malformed, skipped.unknown_labels), (2, 1, 1));
-    let report = records.report(&spec()).unwrap();
+    let report = records.last_versions().unwrap().report(&spec()).unwrap();
     assert_eq!((report.rows, report.used), (4, 2));
     assert!(records.check().unwrap_err().to_string().contains("line 4"));
     // The file cannot be read as CSV.
@@ -90,7 +90,7 @@ fn an_image_that_cannot_be_read_is_named_with_its_cause() {
     );
     let pixels = FeatureSpec::Block { prefix: "p".into(), count: 1, min: 0.0, max: 255.0 };
     let spec = DataSpec::new(LabelSpec::binary("label", "a", "b"), vec![pixels]);
-    let report = records.report(&spec).unwrap();
+    let report = records.last_versions().unwrap().report(&spec).unwrap();
     assert_eq!((report.rows, report.skipped.malformed, report.used), (3, 1, 2));
     let problem = report.first_problem.unwrap().to_string();
     assert_eq!(problem, "\"b/3.png\": is neither PNG nor JPEG");

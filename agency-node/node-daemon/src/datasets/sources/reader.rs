@@ -15,7 +15,7 @@ use tributary_job::analyses::Table;
 use tributary_job::query::{Grid, QuerySpec};
 
 use super::{Sources, is_database};
-use crate::datasets::records::Records;
+use crate::datasets::records::{Records, SelectedRecords};
 use crate::datasets::version::VersionTracker;
 use crate::datasets::watch::SourceWatch;
 use crate::engine::{DatasetProblem, LoadFlags, Preparation, Recency};
@@ -127,7 +127,7 @@ impl Reader {
         &self,
         records: &Records,
         periods: Option<&PeriodFilter>,
-        read: impl FnOnce(Records) -> Result<T, DataError>,
+        read: impl FnOnce(SelectedRecords) -> Result<T, DataError>,
     ) -> Result<T, DatasetProblem> {
         let turn = self.is_database.then(|| super::database_turn(records.path()));
         let _turn = turn.as_ref().map(|turn| turn.read().unwrap_or_else(PoisonError::into_inner));

@@ -4,7 +4,6 @@ use anyhow::ensure;
 use tributary_catalogue::{Codebook, DatasetCard};
 use tributary_data::mapping::identities::Identifier;
 use tributary_data::periods::PeriodFilter;
-use tributary_data::source::Table as _;
 
 use crate::datasets::records::Records;
 use crate::state::storage::{DatasetRow, FirstMonthList, Storage};
@@ -63,9 +62,7 @@ pub(super) fn check_identifiers(
     };
     let (name, column) = (&before.name, &identifier.column);
     // If the export has renamed the column, the old mapping no longer finds it.
-    let is_renamed = || {
-        old.open_mapped().and_then(|mut table| table.select(std::slice::from_ref(column))).is_err()
-    };
+    let is_renamed = || old.check_columns(std::slice::from_ref(column)).is_err();
     let is_same = new
         .mapping()
         .identifier(Some(filter))

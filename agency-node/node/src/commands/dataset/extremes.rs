@@ -3,11 +3,14 @@
 
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 
-use crate::datasets::records::Records;
+use crate::datasets::records::SelectedRecords;
 
 /// Returns a warning for each bound of a numeric feature or label that equals the column's minimum or maximum. Reads
 /// the table once.
-pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Result<Vec<String>> {
+pub(super) fn bound_warnings(
+    data: &DataSpec,
+    records: &SelectedRecords,
+) -> anyhow::Result<Vec<String>> {
     let features = data.features.iter().filter_map(|feature| match feature {
         // A part of a date is not a column of the table.
         FeatureSpec::Numeric { column, .. } if data.date_part(column).is_some() => None,
@@ -70,7 +73,7 @@ mod tests {
             let (path, source) = (table.to_str().unwrap().into(), Source::default());
             let row =
                 DatasetRow { name: "d".into(), path, declared_records: 9, content: None, source };
-            bound_warnings(&data, &row.records().unwrap()).unwrap()
+            bound_warnings(&data, &row.records().unwrap().last_versions().unwrap()).unwrap()
         };
         // The job's bounds for `x` are 0 and 10.
         let found = warnings("x,y\n0,0\n10,1\n");

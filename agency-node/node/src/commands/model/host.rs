@@ -6,8 +6,8 @@ use std::sync::Once;
 use tributary_arguments::DeviceOption;
 use tributary_data::Assets;
 use tributary_data::periods::PeriodFilter;
-use tributary_data::records::Records;
-use tributary_inference::{Host, InferenceError, ReadSource};
+use tributary_data::records::SelectedRecords;
+use tributary_inference::{Host, InferenceError, ReadSource, Rows};
 use tributary_job::Job;
 use tributary_job::period::{self, Period};
 use tributary_job::spec::{DataSpec, ModelSpec};
@@ -59,7 +59,7 @@ impl<'a> NodeHost<'a> {
         let (periods, path) = (period::list(&filter.periods), &dataset.path);
         note!(
             "model_use",
-            "only the job's periods are read ({periods}); name {path} as DATA to read all records"
+            "only the job's periods are read ({periods}); name {path} as DATA to read all periods"
         )
         .emit();
         Self { filter: Some(filter), ..self }
@@ -72,7 +72,7 @@ impl<'a> NodeHost<'a> {
         Self { filter: open.map(|open| PeriodFilter { periods: periods.to_vec(), ..open }), ..self }
     }
 
-    /// Returns the periods of the dataset that are read, or none if all rows are.
+    /// Returns the periods of the dataset that are read, or none if all are.
     pub(super) fn periods(&self) -> &[Period] {
         self.filter.as_ref().map_or(&[], |filter| &filter.periods)
     }
@@ -80,17 +80,17 @@ impl<'a> NodeHost<'a> {
     fn records(
         &self,
         dataset: &DatasetRow,
-        path: &Path,
+        (path, rows): (&Path, Rows),
         spec: &DataSpec,
-    ) -> Result<Records, InferenceError> {
-        if path == Path::new(&dataset.path) {
-            let records = match &self.filter {
-                Some(filter) => self.context.records_in(&dataset.name, Some(filter)),
-                None => self.context.records(&dataset.name),
-            };
+    ) -> Result<SelectedRecords, InferenceError> {
+        if path != Path::new(&dataset.path) {
+            return rows.select(&other_table::open(dataset, path, spec)?);
+        }
+        if let Some(filter) = &self.filter {
+            let records = self.context.records_in(&dataset.name, Some(filter));
             return records.map_err(InferenceError::Data);
         }
-        other_table::open(dataset, path, spec)
+        rows.select(&self.context.records(&dataset.name).map_err(InferenceError::Data)?)
     }
 }
 
@@ -122,12 +122,12 @@ impl Host for NodeHost<'_> {
 
     fn read_table(
         &self,
-        path: &Path,
+        table: (&Path, Rows),
         (_, spec): (&ModelSpec, &DataSpec),
         _: Option<&ReadingRules>,
         read: &mut ReadSource<'_>,
     ) -> Result<(), InferenceError> {
         let no_dataset = || InferenceError::Settings("this command reads no dataset".to_owned());
-        read(&self.records(self.dataset.ok_or_else(no_dataset)?, path, spec)?)
+        read(&self.records(self.dataset.ok_or_else(no_dataset)?, table, spec)?)
     }
 }

@@ -6,7 +6,7 @@
 use std::io::IsTerminal as _;
 
 use tributary_data::language::preview::{Preview, preview};
-use tributary_data::records::Records;
+use tributary_data::records::SelectedRecords;
 use tributary_data::{Assets, DataError};
 use tributary_job::plan::{Needs, TableSize, describe_mib, describe_seconds};
 use tributary_job::spec::{DataSpec, TokenizerSpec};
@@ -85,7 +85,7 @@ impl TextReader {
     }
 
     /// Tokenizes the whole dataset, which takes as long as at the start of the job.
-    pub(crate) fn read(&self, records: &Records) -> Result<TextFacts, String> {
+    pub(crate) fn read(&self, records: &SelectedRecords) -> Result<TextFacts, String> {
         let Self { spec, assets, declared, job } = self;
         let read = || -> Result<TextFacts, DataError> {
             let records = records.snapshot()?;
@@ -206,8 +206,10 @@ mod tests {
         let (_root, dir, hash) = node_with_pending_text_job().await;
         let mut context = context(&dir).await;
         let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
-        let facts =
-            TextReader::new(&context, &job).unwrap().read(&context.records("d").unwrap()).unwrap();
+        let facts = TextReader::new(&context, &job)
+            .unwrap()
+            .read(&context.records_of(&job).unwrap())
+            .unwrap();
         let [shown, hidden] = [true, false].map(|shows| facts.record_section(shows).to_string());
         assert!(shown.contains("⟦A <b>gull") && shown.contains("tokens fit"), "{shown}");
         assert!(!hidden.contains("gull") && hidden.contains("tokens fit"), "{hidden}");

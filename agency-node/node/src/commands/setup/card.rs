@@ -153,7 +153,7 @@ fn prompt_for_card(
          To let researchers use the time of day, as in durations, add `time` to the dates: 2020-01-01..2024-12-31 time"
     );
     let mut described = codebook::with_person(Codebook::default(), person, &records)?;
-    let records = records.with_codebook(&stated);
+    let records = records.with_codebook(&stated).last_versions()?;
     let proposals =
         records.open_mapped().and_then(|mut table| propose_codebook(&mut table, &stated, &columns));
     // The types are only hints, so a column that cannot be read does not stop the prompts.

@@ -28,7 +28,7 @@ use crate::consent::lapse::Lapse;
 use crate::consent::studies::read_card;
 use crate::consent::{Consent, Decision, JobCase, RequestRow, Requester, Verdict, judge_job};
 use crate::data_dir::DataDir;
-use crate::datasets::records::Records;
+use crate::datasets::records::{Records, SelectedRecords};
 use crate::datasets::version::VersionTracker;
 use crate::engine::{Now, job_cost};
 use crate::policy::{Policy, resources};
@@ -170,7 +170,7 @@ impl CommandContext {
     }
 
     /// Returns the records of the periods that a job reads, with its split.
-    pub fn records_of(&self, job: &Job) -> Result<Records, String> {
+    pub fn records_of(&self, job: &Job) -> Result<SelectedRecords, String> {
         let filter = self.ledger.period_filter(job).map_err(|error| error.to_string())?;
         self.records_in(&job.spec().dataset, filter.as_ref())
     }
@@ -180,7 +180,7 @@ impl CommandContext {
         &self,
         dataset: &str,
         filter: Option<&PeriodFilter>,
-    ) -> Result<Records, String> {
+    ) -> Result<SelectedRecords, String> {
         self.records(dataset)?.for_job(filter, &self.salt).map_err(|error| error.to_string())
     }
 

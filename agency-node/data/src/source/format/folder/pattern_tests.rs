@@ -30,6 +30,7 @@ fn register(root: &Path, format: Format, pattern: &str) -> Result<Records, Strin
 
 /// Returns a column's cells, with `!` after those of defective rows.
 fn cells(records: &Records, column: &str) -> String {
+    let records = records.last_versions().unwrap();
     let (mut table, mut row, mut cells) =
         (records.open_mapped().unwrap(), Row::default(), Vec::new());
     table.select(&[column.to_owned()]).unwrap();
@@ -140,7 +141,7 @@ fn every_entry_is_used_excluded_or_unusable_and_counts_for_its_own_unit() {
     let load = |person: &str| {
         let text = "row_account = true\ntext = { column = 'text', context = 8, tokenizer = { kind = 'bytes' } }";
         let spec: DataSpec = toml::from_str(&format!("{person}\n{text}")).unwrap();
-        (records.load(&spec, &Assets::none()).unwrap().0, spec)
+        (records.last_versions().unwrap().load(&spec, &Assets::none()).unwrap().0, spec)
     };
     for (person, expected) in [("", [2.0, 5.0]), ("person_column = 'person'", [2.0, 1.0])] {
         let (data, spec) = load(person);
@@ -249,7 +250,7 @@ fn links_and_stray_files_add_no_person_to_the_noisy_account() {
         let spec: DataSpec =
             toml::from_str(&format!("person_column = 'person'\nrow_account = true\n{text}"))
                 .unwrap();
-        let (data, _) = records.load(&spec, &Assets::none()).unwrap();
+        let (data, _) = records.last_versions().unwrap().load(&spec, &Assets::none()).unwrap();
         assert_eq!(data.units_without_records(), 0, "{pattern}");
         assert_eq!(records.inventory().unwrap().unusable.len(), 3);
     }

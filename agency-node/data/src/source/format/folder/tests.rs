@@ -7,7 +7,7 @@ use tributary_job::Normalisation;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec};
 
 use super::*;
-use crate::records::{Records, Source};
+use crate::records::{Records, SelectedRecords, Source};
 use crate::source::Cell;
 use crate::{Assets, Dataset};
 
@@ -235,16 +235,19 @@ fn pictures_are_shown_upright_and_on_white() {
 }
 
 /// Returns the records of a folder with one black, fully transparent picture, which are read as 2 by 1 pixels.
-fn transparent_records(dir: &Path, detected: &str) -> Records {
+fn transparent_records(dir: &Path, detected: &str) -> SelectedRecords {
     write(dir, "a/clear.png", &png((1, 1), ColorType::GrayscaleAlpha, BitDepth::Eight, &[0, 0]));
     let mapping = format!("[file]\npicture = {{ width = 2, height = 1 }}\n{detected}");
-    Records::new(dir.to_owned(), Source::Format(Format::Images), Some(&mapping)).unwrap()
+    Records::new(dir.to_owned(), Source::Format(Format::Images), Some(&mapping))
+        .unwrap()
+        .last_versions()
+        .unwrap()
 }
 
 #[test]
 fn only_a_new_registration_reads_pictures_as_shown_and_an_older_one_names_the_files() {
     let dir = tempfile::tempdir().unwrap();
-    let first_pixel = |records: &Records| {
+    let first_pixel = |records: &SelectedRecords| {
         let (mut table, mut row) = (records.open_mapped().unwrap(), Row::default());
         table.select(&["p0".to_owned()]).unwrap();
         assert!(table.next(&mut row).unwrap());
@@ -257,7 +260,10 @@ fn only_a_new_registration_reads_pictures_as_shown_and_an_older_one_names_the_fi
     assert_eq!(first_pixel(&new), b"255");
     let kept = transparent_records(dir.path(), "[found]\npictures_as_shown = false");
     assert!(first_pixel(&kept) == b"0" && kept.register().unwrap().stored.is_empty());
-    assert_eq!([&older, &new, &kept].map(Records::reads_pictures_as_shown), [false, true, false]);
+    assert_eq!(
+        [&older, &new, &kept].map(|records| records.reads_pictures_as_shown()),
+        [false, true, false]
+    );
     assert!(new.misread_pictures().is_empty() && new.register().unwrap().stored.is_empty());
 }
 
@@ -343,7 +349,10 @@ fn a_picture_has_its_channels_first_and_as_pixels_equals_the_released_columns() 
     write(dir.path(), "fox/a.png", &file);
     let mapping = "[file]\npicture = { width = 2, height = 1, channels = 3 }";
     let records =
-        Records::new(dir.path().to_owned(), Source::Format(Format::Images), Some(mapping)).unwrap();
+        Records::new(dir.path().to_owned(), Source::Format(Format::Images), Some(mapping))
+            .unwrap()
+            .last_versions()
+            .unwrap();
     let read = |spec: &DataSpec| {
         let mut table = records.open_for_job(spec).unwrap();
         let (data, _) = Dataset::read_table_tolerant(&mut table, spec, &Assets::none()).unwrap();

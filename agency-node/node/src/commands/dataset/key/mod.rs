@@ -12,7 +12,7 @@ mod tests;
 
 use anyhow::{Context, ensure};
 use tributary_catalogue::{Codebook, DatasetCard};
-use tributary_data::source::{FILE_NAME, Table as _};
+use tributary_data::source::FILE_NAME;
 use tributary_job::Manifest;
 use tributary_messages::say;
 
@@ -230,7 +230,7 @@ impl<'a> KeyedDataset<'a> {
     /// Checks, without reading a row, that jobs get a column's cells unchanged.
     fn check(&self, key: &str) -> anyhow::Result<()> {
         self.records.mapping().check_person(key)?;
-        Ok(self.records.open_mapped()?.select(&[key.to_owned()])?)
+        Ok(self.records.check_columns(&[key.to_owned()])?)
     }
 
     async fn publish(&self, card: DatasetCard) -> anyhow::Result<()> {

@@ -89,6 +89,7 @@ impl TextColumns {
 
     fn sample(&self, records: &Records) -> Result<(u64, Vec<ColumnSample>), DataError> {
         let names: Vec<String> = self.0.iter().map(|(name, _)| name.clone()).collect();
+        let records = records.last_versions()?;
         let mut table = records.open_mapped()?;
         table.select(&names)?;
         let mut samples = vec![ColumnSample::default(); names.len()];

@@ -16,16 +16,16 @@ use tributary_job::spec::DataSpec;
 
 use self::server::{POOL_PORT, Server};
 use super::*;
-use crate::datasets::records::{Kind, Records};
+use crate::datasets::records::{Kind, Records, SelectedRecords};
 
 impl Server {
     /// Writes a dataset configuration with this SQL query, and returns the dataset's records.
-    fn records(&self, query: &str, mapping: &str) -> Records {
+    fn records(&self, query: &str, mapping: &str) -> SelectedRecords {
         self.records_via_pool(None, query, mapping)
     }
 
     /// Like [`Server::records`], but connects through the PgBouncer pool of this mode, if one is given.
-    fn records_via_pool(&self, pool: Option<&str>, query: &str, mapping: &str) -> Records {
+    fn records_via_pool(&self, pool: Option<&str>, query: &str, mapping: &str) -> SelectedRecords {
         self.records_with(pool, query, mapping, "fetch_rows = 3")
     }
 
@@ -36,7 +36,7 @@ impl Server {
         query: &str,
         mapping: &str,
         extra_settings: &str,
-    ) -> Records {
+    ) -> SelectedRecords {
         let path = self.path("query.toml");
         let (socket, port) =
             (self.path(pool.unwrap_or_default()), pool.map_or(5432, |_| POOL_PORT));
@@ -45,7 +45,10 @@ impl Server {
              query = {query:?}\n{extra_settings}\n"
         );
         std::fs::write(&path, text).unwrap();
-        Records::new(path, Kind::parse("postgres").unwrap(), Some(mapping)).unwrap()
+        Records::new(path, Kind::parse("postgres").unwrap(), Some(mapping))
+            .unwrap()
+            .last_versions()
+            .unwrap()
     }
 
     fn log(&self) -> String {

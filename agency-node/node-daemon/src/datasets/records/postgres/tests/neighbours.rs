@@ -45,7 +45,8 @@ fn a_text_that_has_no_utf8_form_costs_only_its_row() {
                     server.path("")
                 );
                 std::fs::write(&path, settings).unwrap();
-                let records = Records::new(path, Kind::Postgres, None).unwrap();
+                let records =
+                    Records::new(path, Kind::Postgres, None).unwrap().last_versions().unwrap();
                 let outcome =
                     records.compute_sums_at_source(&query, &[], Grid::finest(10), &mut MidpointRng);
                 outcome.unwrap().sums.sums

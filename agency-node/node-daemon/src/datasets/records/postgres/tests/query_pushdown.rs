@@ -12,7 +12,7 @@ use tributary_job::query::{
 
 use super::randomised::{MidpointRng, row_count_query};
 use super::server::Server;
-use crate::datasets::records::Records;
+use crate::datasets::records::SelectedRecords;
 
 const STAYS: &str = "CREATE TABLE stays AS SELECT i AS id, i % 1000 AS age, i / 7.0::float8 AS cost, \
                      (i % 1000)::numeric AS dose, timestamptz '2020-01-01 00:00Z' + i * interval '1 hour' AS at, \
@@ -50,7 +50,11 @@ fn heart_ward_filter() -> Filter {
 /// Computes a query's sums in the database, and asserts that they equal those that the node computes from
 /// `local_snapshot`. The outcome's `received` is the number of groups or rows that the database returned, or `None` if
 /// the table was scanned without pushdown.
-fn checked_sums(records: &Records, local_snapshot: &Records, spec: &QuerySpec) -> QueryOutcome {
+fn checked_sums(
+    records: &SelectedRecords,
+    local_snapshot: &SelectedRecords,
+    spec: &QuerySpec,
+) -> QueryOutcome {
     let grid = Grid::finest(10_000);
     let outcome = records.compute_sums_at_source(spec, &[], grid, &mut MidpointRng).unwrap();
     assert_eq!(

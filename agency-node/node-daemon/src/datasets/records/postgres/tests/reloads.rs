@@ -7,7 +7,7 @@ use tributary_job::query::{Column, Filter, Grid, Tally};
 use super::super::{Config, PushdownSession};
 use super::randomised::{MidpointRng, row_count_query};
 use super::server::Server;
-use crate::datasets::records::Records;
+use crate::datasets::records::SelectedRecords;
 
 const ROWS: &str = "SELECT i AS id, 'heart'::text AS ward FROM generate_series(1, 20) i";
 
@@ -18,7 +18,7 @@ fn wait_for_lock(condition: &str) -> String {
     )
 }
 
-fn count_hearts(records: &Records) -> i64 {
+fn count_hearts(records: &SelectedRecords) -> i64 {
     let (column, values) = ("ward".to_owned(), vec!["heart".to_owned()]);
     let spec = row_count_query(
         [(column.clone(), Column::Text { values: values.clone() })].into(),
