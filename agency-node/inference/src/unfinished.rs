@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use tributary_model_files::adapted::released_job;
 use tributary_model_files::card::{self, ModelCard};
-use tributary_model_files::export::{read_description, read_with_metadata};
+use tributary_model_files::export::{read_metadata, read_with_metadata};
 use tributary_model_files::release_list::Release;
 
 /// Returns a warning if the model file at `path` is a node's working state, or if its card, which lies beside it, shows
@@ -30,15 +31,16 @@ pub fn unfinished_warning(path: &Path) -> Option<String> {
     })
 }
 
-/// Returns a warning if the files beside the model at `path` say that it is recalled, superseded or affected by a
-/// withdrawal. They know nothing of what happened after the export.
+/// Returns a warning if the files beside the model at `path` say that it, or the model that it was adapted from, is recalled,
+/// superseded or affected by a withdrawal. They know nothing of what happened after the export.
 #[must_use]
 pub fn exported_state_warning(path: &Path) -> Option<String> {
     if !path.is_file() {
         return None;
     }
-    let hash = read_description(path).ok()?.job?;
-    if let Some(release) = Release::read_beside(path, &hash) {
+    let metadata = read_metadata(path).ok()?;
+    let hash = released_job(&metadata)?;
+    if let Some(release) = Release::read_beside(path, hash) {
         return Some(format!("as of its export, {release}"));
     }
     let card = std::fs::read(path.with_file_name(card::JSON)).ok()?;

@@ -136,6 +136,11 @@ fn an_agency_keeps_the_shared_tasks_and_adds_its_own() {
     assert_eq!(header, "fire,place=home,place=road,place=ship,urgent");
     let is_likely = row.split(',').map(|cell| cell.parse::<f32>().unwrap() > 0.5);
     assert!(is_likely.eq([true, false, false, true, true]), "{row}");
+    let [_, notes] =
+        agency.call_with_warnings("predict new.csv --model only.safetensors --out p.csv");
+    assert!(notes.contains("can reveal the records"), "{notes}");
+    let written = fs::metadata(agency.0.path().join("p.csv")).unwrap();
+    assert_eq!(written.permissions().mode() & 0o777, 0o600);
     let again = agency.call("model adapt only.safetensors own.csv --out twice").unwrap_err();
     assert!(again.contains("is an adapted classifier"), "{again}");
 }

@@ -170,6 +170,14 @@ pub(crate) fn is_adapted_file(file: &Path) -> bool {
     merged::header_of_weights(file).is_some_and(|all| all.contains_key(KEY_ADAPTED))
 }
 
+/// Returns the hash of the job whose release a model file holds or was adapted from, according to the file's `metadata`.
+/// A recall of that release applies to the file.
+#[must_use]
+pub fn released_job(metadata: &BTreeMap<String, String>) -> Option<&str> {
+    let key = if metadata.contains_key(KEY_ADAPTED) { KEY_FROM_JOB } else { KEY_JOB };
+    metadata.get(key).map(String::as_str)
+}
+
 /// Whether a simulated job builds on an adapted model, directly or through other stages. Its model is then as sensitive.
 #[must_use]
 pub fn is_inherited_by(job: &Job) -> bool {
@@ -250,7 +258,9 @@ pub(crate) fn marked_metadata(
     for key in [KEY_SIMULATION, crate::reading::KEY, crate::reading::NOTATIONS_KEY] {
         metadata.extend(shared.metadata.get(key).map(|value| (key.to_owned(), value.clone())));
     }
-    metadata.extend(description.job.clone().map(|job| (KEY_FROM_JOB.to_owned(), job)));
+    // An adaptation of an adapted model belongs to the same release.
+    let release = released_job(&shared.metadata).or(description.job.as_deref());
+    metadata.extend(release.map(|job| (KEY_FROM_JOB.to_owned(), job.to_owned())));
     metadata.insert(KEY_ADAPTED.to_owned(), warning.to_owned());
     Ok(metadata)
 }

@@ -65,9 +65,7 @@ pub fn run(
     options: &Options,
     progress: &dyn Fn(usize),
 ) -> Result<LearnedTokenizer, SimulationError> {
-    let is_folder = options.model.is_dir();
-    let path =
-        if is_folder { options.model.join("model.safetensors") } else { options.model.clone() };
+    let path = crate::released::model_file(&options.model);
     let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
     let (model, parameters) = read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
     let (ModelSpec::Decoder(_), Some(text)) = (&model.model, &model.data.text) else {

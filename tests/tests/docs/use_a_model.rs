@@ -137,7 +137,7 @@ fn an_agency_predicts_through_its_mapping() {
     let expected = expected_predictions(&agency);
     agency.write("today.csv", "case;quarters;x2;colour\nnew;1;1;G\ncut;2\nlast;0;0;R\n");
     let section = guide.split_once(PREDICTION).unwrap().1.split_once(LANGUAGE_MODELS).unwrap().0;
-    let outcome = agency.run(&script(section).replace("NAME", "own"));
+    let outcome = agency.run(&script(section));
     expect_words("warnings", &outcome.stderr, &["1 of the rows cannot be read", "line 3"]);
     expect_words("adaptation", &outcome.stderr, &["fixed weight", "held out no records"]);
     let notes = outcome.stderr.clone();

@@ -24,7 +24,7 @@ use crate::held_out::HeldOut;
 use crate::host::read_table;
 use crate::learning::{load, local_spec};
 
-/// Adapts the model to the records of `table`, writes it into `options.out`, and returns its card. Without
+/// Adapts the model to the records of `table`, writes it into `options.folder()`, and returns its card. Without
 /// `options.validation`, the records that are `held_out` choose the weight of the shared model.
 pub(super) fn run(
     shared: SharedModel<'_>,
@@ -62,7 +62,7 @@ pub(super) fn run(
     let unseen_part =
         validation.as_ref().map_or((&own, &unseen[..]), |table| (table, &validation_rows[..]));
     let training: [Part<'_>; 2] = [(&own, &seen), unseen_part];
-    create_folder(&options.out).map_err(InferenceError::Settings)?;
+    create_folder(options.folder()).map_err(InferenceError::Settings)?;
 
     on_status("applying the shared model");
     let mut trainer = host.create_trainer(model, assets)?;
@@ -131,13 +131,13 @@ pub(super) fn run(
     };
     let scores = models.table(data, &model.data, examples.labels());
     // Another command may have written into the folder during the training.
-    create_folder(&options.out).map_err(InferenceError::Settings)?;
-    host.record_assets(&options.out, assets)?;
-    copy_frozen_tensors(shared, &options.out)?;
+    create_folder(options.folder()).map_err(InferenceError::Settings)?;
+    host.record_assets(options.folder(), assets)?;
+    copy_frozen_tensors(shared, options.folder())?;
     let Adapted { data, records: count, regression } = adapted;
     let regression = Regression { data, records: count, tensors: regression.to_tensors() };
     let report = Report { records, strength, scores, warnings };
-    adapted_classifier::write(&options.out, (shared.path, model, file), regression, report)
+    adapted_classifier::write(options.folder(), (shared.path, model, file), regression, report)
         .map_err(|error| InferenceError::Settings(error.to_string()))
 }
 

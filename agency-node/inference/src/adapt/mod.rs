@@ -20,6 +20,8 @@ use tributary_job::spec::recipe::local_learning_rate;
 use tributary_model_files::adapted::{self, AdaptedCard, Effort, Report, Scores, Strength};
 use tributary_model_files::adapted_classifier::ClassifierCard;
 use tributary_model_files::export::read_with_metadata;
+use tributary_model_files::provenance::MODEL;
+use tributary_model_files::release_list::Release;
 use tributary_training::Trainer;
 use tributary_training::alone::FEDERATED_BASE_WARNING;
 use tributary_training::local::Source;
@@ -48,7 +50,7 @@ pub enum Card {
     Classifier(Box<ClassifierCard>),
 }
 
-/// Adapts the model in the file `path` to the records of `table`, writes it into `options.out`, and returns its card.
+/// Adapts the model in the file `path` to the records of `table`, writes it into `options.folder()`, and returns its card.
 /// `held_out` has the records that no job has trained on, or the reason why they are unknown.
 ///
 /// # Errors
@@ -90,7 +92,7 @@ pub fn run(
         assets: &host.find_assets(model)?,
         empty_lists: &[],
     };
-    Ok(if model.data.is_language_model() {
+    let card = if model.data.is_language_model() {
         Card::Language(Box::new(adapt_language_model(
             shared,
             (table, held_out.ok()),
@@ -99,7 +101,14 @@ pub fn run(
         )?))
     } else {
         Card::Classifier(Box::new(classifier::run(shared, (table, held_out), options, on_status)?))
-    })
+    };
+    // What was known about the shared model at its export holds for its adaptation too.
+    let job = adapted::released_job(&file.metadata);
+    if let Some(release) = job.and_then(|job| Release::read_beside(path, job)) {
+        let out = options.folder();
+        release.save_beside(&out.join(MODEL)).map_err(InferenceError::io(out))?;
+    }
+    Ok(card)
 }
 
 /// As [`run`]. Without `options.test`, the model is scored on the texts that are `held_out`, if a node knows them.
@@ -117,7 +126,7 @@ fn adapt_language_model(
         assets,
         held_out.filter(|_| options.test.is_none()),
     )?;
-    adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
+    adapted::create_folder(options.folder()).map_err(InferenceError::Settings)?;
     on_status("loading the base model");
     let trainer = host.create_trainer(model, assets)?;
     let mut warnings = texts.warnings.clone();
@@ -139,10 +148,10 @@ fn adapt_language_model(
         warnings: comparison.warnings,
     };
     // Another command may have written into the folder during the training.
-    adapted::create_folder(&options.out).map_err(InferenceError::Settings)?;
-    host.record_assets(&options.out, assets)?;
+    adapted::create_folder(options.folder()).map_err(InferenceError::Settings)?;
+    host.record_assets(options.folder(), assets)?;
     let caveat = if texts.is_test_held_out { adapted::HELD_OUT_TEXTS } else { adapted::SEEN_TEXTS };
-    adapted::write(&options.out, (path, model, shared), &parameters, (report, caveat))
+    adapted::write(options.folder(), (path, model, shared), &parameters, (report, caveat))
         .map_err(|error| InferenceError::Settings(error.to_string()))
 }
 

@@ -1,6 +1,6 @@
 //! The options of an adaptation.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The default of `--passes`.
 pub(super) const DEFAULT_PASSES: f32 = 10.0;
@@ -8,9 +8,10 @@ pub(super) const DEFAULT_PASSES: f32 = 10.0;
 /// The training and the output of an adaptation.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Request {
-    /// The folder for the adapted model, which must be empty or not exist yet.
-    #[arg(long, value_name = "DIR", default_value = "adapted")]
-    pub out: PathBuf,
+    /// The folder for the adapted model, which must be empty or not exist yet [default: a node keeps the adaptation of a
+    /// job's model itself; otherwise `adapted`].
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
     /// For a classifier, labelled records on which the shared model has not trained. They first serve as the validation
     /// set for choosing --strength, and the adapted model then learns from them too [default: at a node, those that the
     /// job held out]. For a language model, the validation texts for early stopping and for choosing the strength and
@@ -52,6 +53,14 @@ pub struct Request {
     /// Seed of a language model's split, the order of the texts, and the initial adapters of the model "alone".
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
+}
+
+impl Request {
+    /// Returns the folder for the adapted model.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        self.out.as_deref().unwrap_or(Path::new("adapted"))
+    }
 }
 
 fn parse_positive(text: &str) -> Result<f32, &'static str> {

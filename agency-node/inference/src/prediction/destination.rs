@@ -10,11 +10,21 @@ use tempfile::NamedTempFile;
 /// The file name that stands for standard output.
 pub const STANDARD_OUTPUT: &str = "-";
 
+/// Who may read an output.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Protection {
+    /// A new file has the usual permissions, and an existing one keeps its own.
+    Usual,
+    /// Only the owner can read a new file. An existing one keeps its permissions.
+    Private,
+    /// As `Private`, but an existing file loses the permissions for others that a model file with this mode lacks.
+    LikeModel(u32),
+}
+
 /// An output that is being written. Dropping it leaves its path as it was.
 pub(super) struct Destination {
     path: PathBuf,
-    /// The permissions of a new file.
-    mode: u32,
+    protection: Protection,
     pending: Pending,
 }
 
@@ -26,18 +36,31 @@ enum Pending {
     Spooled(File),
 }
 
+impl Protection {
+    fn mode_of_new_file(self) -> u32 {
+        if matches!(self, Self::Usual) { 0o666 } else { 0o600 }
+    }
+
+    /// Returns the permissions of a file that has had those of `old`.
+    fn restrict(self, old: &Metadata) -> fs::Permissions {
+        match self {
+            Self::Usual | Self::Private => old.permissions(),
+            Self::LikeModel(mode) => fs::Permissions::from_mode(old.mode() & (mode | !0o077)),
+        }
+    }
+}
+
 impl Destination {
-    /// Begins an output. Only the owner can read a new file that `is_private`. An existing one keeps its permissions.
-    pub fn begin(path: &Path, is_private: bool) -> io::Result<Self> {
-        let mode = if is_private { 0o600 } else { 0o666 };
+    /// Begins an output.
+    pub fn begin(path: &Path, protection: Protection) -> io::Result<Self> {
         let beside = match fs::symlink_metadata(path) {
             _ if path == Path::new(STANDARD_OUTPUT) => None,
-            Err(_) => Some(create_beside(path, mode)?),
+            Err(_) => Some(create_beside(path, protection.mode_of_new_file())?),
             Ok(old) if old.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
             Ok(old) if old.is_file() && old.nlink() == 1 => {
                 // Renaming would replace a file that this user may not write.
                 File::options().append(true).open(path)?;
-                create_successor(path, &old).ok()
+                create_successor(path, &old, protection).ok()
             }
             Ok(_) => None,
         };
@@ -45,7 +68,7 @@ impl Destination {
             Some(file) => Pending::Beside(file),
             None => Pending::Spooled(tempfile::tempfile()?),
         };
-        Ok(Self { path: path.to_owned(), mode, pending })
+        Ok(Self { path: path.to_owned(), protection, pending })
     }
 
     /// Returns the file that takes the content.
@@ -70,9 +93,18 @@ impl Destination {
             let mut stdout = io::stdout().lock();
             return io::copy(&mut spooled, &mut stdout).and_then(|_| stdout.flush());
         }
-        let mut options = File::options();
+        if let Some(old) = fs::metadata(&self.path).ok().filter(Metadata::is_file) {
+            let permissions = self.protection.restrict(&old);
+            if permissions.mode() != old.mode() {
+                fs::set_permissions(&self.path, permissions).map_err(|error| {
+                    let problem = "others can read this file but not the model, and that cannot be changed: name a new file";
+                    io::Error::new(error.kind(), problem)
+                })?;
+            }
+        }
+        let (mut options, mode) = (File::options(), self.protection.mode_of_new_file());
         let mut target =
-            options.mode(self.mode).write(true).create(true).truncate(true).open(&self.path)?;
+            options.mode(mode).write(true).create(true).truncate(true).open(&self.path)?;
         // An empty file, unlike the start of a table, is no valid output. A pipe cannot be emptied.
         io::copy(&mut spooled, &mut target).map(drop).inspect_err(|_| _ = target.set_len(0))
     }
@@ -88,11 +120,15 @@ fn create_beside(path: &Path, mode: u32) -> io::Result<NamedTempFile> {
     builder.tempfile_in(folder.unwrap_or(Path::new("."))).map_err(|error| error.kind().into())
 }
 
-/// Creates a file with the owner and the permissions of the `old` one at `path`.
-fn create_successor(path: &Path, old: &Metadata) -> io::Result<NamedTempFile> {
+/// Creates a file with the owner of the `old` one at `path`, and its permissions as far as `protection` allows.
+fn create_successor(
+    path: &Path,
+    old: &Metadata,
+    protection: Protection,
+) -> io::Result<NamedTempFile> {
     let file = create_beside(path, 0o600)?;
     fchown(file.as_file(), Some(old.uid()), Some(old.gid()))?;
-    file.as_file().set_permissions(old.permissions())?;
+    file.as_file().set_permissions(protection.restrict(old))?;
     Ok(file)
 }
 
@@ -105,7 +141,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (path, link) = (folder.path().join("out.csv"), folder.path().join("latest.csv"));
         let write = |path: &Path, text: &str| {
-            let destination = Destination::begin(path, true).unwrap();
+            let destination = Destination::begin(path, Protection::Private).unwrap();
             destination.file().write_all(text.as_bytes()).unwrap();
             destination
         };
@@ -123,6 +159,22 @@ mod tests {
             assert_eq!(state(), before);
             write(target, text).finish().unwrap();
             assert_eq!(state(), (text.to_owned(), 0o640));
+        }
+    }
+
+    #[test]
+    fn an_existing_file_becomes_as_private_as_an_adapted_model() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, link) = (folder.path().join("out.csv"), folder.path().join("latest.csv"));
+        fs::write(&path, "old").unwrap();
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        for target in [&path, &link] {
+            for (of_model, expected) in [(0o400, 0o600), (0o640, 0o640), (0o666, 0o644)] {
+                fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+                let destination = Destination::begin(target, Protection::LikeModel(of_model));
+                destination.unwrap().finish().unwrap();
+                assert_eq!(path.metadata().unwrap().mode() & 0o777, expected);
+            }
         }
     }
 }

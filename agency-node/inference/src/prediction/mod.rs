@@ -17,6 +17,7 @@ mod rows;
 mod true_labels;
 mod warnings;
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use tributary_data::TokenizerCache;
@@ -27,8 +28,8 @@ use tributary_training::alone::own;
 
 use self::codes::Coder;
 pub use self::codes::{CodeOptions, Threshold};
-use self::destination::Destination;
 pub use self::destination::STANDARD_OUTPUT;
+use self::destination::{Destination, Protection};
 use self::output::Output;
 use self::outputs::Outputs;
 pub use self::report::Report;
@@ -61,7 +62,8 @@ pub fn run(
     }
     if request.labels {
         let written = read_table(host, table, (&model.model, labelled), metadata, |source| {
-            let written = Destination::begin(out, true).map_err(InferenceError::io(out))?;
+            let written =
+                Destination::begin(out, Protection::Private).map_err(InferenceError::io(out))?;
             true_labels::write((table, source), labelled, (out, written.file())).map(|()| written)
         })?;
         return written.finish().map(|()| Report::default()).map_err(InferenceError::io(out));
@@ -126,7 +128,13 @@ fn write_rows(
     mut outputs: Outputs<'_>,
     coder: &Coder,
 ) -> Result<(Destination, RowAccount, Vec<String>), InferenceError> {
-    let Outputs { shared: SharedModel { assets, .. }, spec, request, adapted, .. } = outputs;
+    let Outputs {
+        shared: SharedModel { assets, path: model_path, .. },
+        spec,
+        request,
+        adapted,
+        ..
+    } = outputs;
     let explain = |error| source.explain(error);
     let wide_spec = adapted.filter(|_| !request.inputs).and_then(|_| own::widen(spec));
     // Two readings must get the same rows in the same order, which a database does not promise.
@@ -142,8 +150,16 @@ fn write_rows(
     let mut wide_table = wide_table.transpose().map_err(explain)?;
     let mut wide_reader = (wide_table.as_mut().zip(wide_spec.as_ref()))
         .map(|(table, spec)| Reader::new((path, source), table, (spec, assets), (&[], false)));
-    let (out, is_private) = (&request.out, source.as_records().is_some());
-    let destination = Destination::begin(out, is_private).map_err(InferenceError::io(out))?;
+    let out = &request.out;
+    let protection = if adapted.is_some() {
+        // The header names the agency's own classes, and the values come from its records without noise.
+        Protection::LikeModel(model_path.metadata().map_or(0o600, |model| model.mode()))
+    } else if source.as_records().is_some() {
+        Protection::Private
+    } else {
+        Protection::Usual
+    };
+    let destination = Destination::begin(out, protection).map_err(InferenceError::io(out))?;
     let output = Output::begin((out, destination.file()), reader.id_names(), coder, layout);
     let mut output = output.map_err(InferenceError::io(out))?;
     while let Some((data, rows)) = reader.next_batch(size)? {

@@ -6,6 +6,9 @@ use tributary_job::spec::{LabelSpec, LabelValues, TargetSpec, printable};
 /// The hexadecimal digits of a job's hash that name a model without a version.
 const SHOWN_DIGITS: usize = 12;
 
+const ADAPTED_NOTE: &str = "an adapted model has no differential privacy, so these predictions and their column names can \
+    reveal the records that it was adapted to: protect them like the model";
+
 /// The report of a prediction. It describes records, and so stays with their owner.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
@@ -21,8 +24,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// Returns the note on the model and its positive classes, and the account's line. `version` is the model's
-    /// `NAME@VERSION`, if the caller knows it.
+    /// Returns the note on the model and its positive classes, the account's line, and any note on an adaptation.
+    /// `version` is the model's `NAME@VERSION`, if the caller knows it.
     pub fn notes(&self, version: Option<String>) -> Vec<String> {
         let job = self.job.as_ref().map(|hash| hash.chars().take(SHOWN_DIGITS).collect::<String>());
         let model = version.or_else(|| Some(format!("the model of job {}", job?)));
@@ -31,7 +34,8 @@ impl Report {
         let of_model = self.label.as_ref().map(|label| {
             printable(&format!("predicted with {adaptation}{model}{}", describe_output(label)))
         });
-        of_model.into_iter().chain(self.account.as_ref().map(RowAccount::summary)).collect()
+        let notes = of_model.into_iter().chain(self.account.as_ref().map(RowAccount::summary));
+        notes.chain(self.is_adapted.then(|| ADAPTED_NOTE.to_owned())).collect()
     }
 }
 

@@ -77,6 +77,14 @@ impl Stored {
         Self::update(data_dir, |stored| _ = stored.datasets.insert(dataset.to_owned(), findings))
     }
 
+    /// Deletes the findings about a dataset, which may name its codes.
+    ///
+    /// # Errors
+    /// From the file system.
+    pub fn delete_findings(data_dir: &Path, dataset: &str) -> io::Result<()> {
+        Self::update(data_dir, |stored| _ = stored.datasets.remove(dataset))
+    }
+
     /// Changes the file. If two processes do so at once, the daemon notices the lost findings and repeats their pass.
     pub(crate) fn update(data_dir: &Path, change: impl FnOnce(&mut Self)) -> io::Result<()> {
         static WRITER: Mutex<()> = Mutex::new(());

@@ -160,8 +160,16 @@ impl OperatorState {
             let (withdrawn, retired) = (storage.withdrawn().await?, storage.retired().await?);
             let names = retired.into_keys().chain(withdrawn.keys().cloned());
             self.retired_datasets.set_retired(names.collect());
+            let withdrawn_names = withdrawn.keys().cloned().collect();
             let withdrawals = withdrawn.into_values().map(|row| row.withdrawal).collect();
             let has_new_withdrawal = engine.set_withdrawals(withdrawals);
+            // The command deletes these too, but it may have been killed, and a restore can bring a withdrawal back.
+            if (has_new_withdrawal || self.last_load.is_none())
+                && let Some(dir) = &self.data_dir
+                && let Err(error) = dir.releases().delete_derived_from(&withdrawn_names)
+            {
+                tracing::warn!("an adaptation to a withdrawn dataset may remain: {error:#}");
+            }
             if engine.set_cards(storage.cards().await?) || has_new_withdrawal {
                 self.retired_datasets.mark_changed();
             }

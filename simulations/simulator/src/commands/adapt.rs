@@ -16,6 +16,6 @@ pub fn run(
     let card =
         with_progress(training, |trainer, on_status| released::adapt(options, trainer, on_status))?;
     card.warnings().iter().for_each(|warning| warning!("adaptation", "{warning}").emit());
-    print!("{}", card.format(&options.request.out, output.is_json())?);
+    print!("{}", card.format(options.request.folder(), output.is_json())?);
     Ok(())
 }

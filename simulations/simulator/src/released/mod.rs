@@ -213,7 +213,7 @@ pub fn compare(
 }
 
 /// Returns the model file for a path that names it or its folder. Warns if the model is unfinished or not current.
-fn model_file(path: &Path) -> PathBuf {
+pub(crate) fn model_file(path: &Path) -> PathBuf {
     let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
     for warning in unfinished_warning(&file).into_iter().chain(exported_state_warning(&file)) {
         warning!("released_model", "{warning}").emit();

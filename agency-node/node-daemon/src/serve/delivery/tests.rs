@@ -1,4 +1,4 @@
-//! Tests of the limits on what the aggregator sends. `tests/tests/training/delivery.rs` tests whole deliveries.
+//! Tests of the limits on what the aggregator sends. `tests/tests/training/delivery/` tests whole deliveries.
 
 use tributary_job::Job;
 use tributary_wire::control::FileChunk;

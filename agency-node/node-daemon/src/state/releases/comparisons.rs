@@ -3,8 +3,9 @@
 //! They have no noise, so they are as confidential as the records. They lie beside the release, and not among its files, so
 //! no export, backup or message contains them.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
@@ -45,9 +46,7 @@ pub struct Kept {
 impl ReleaseStore {
     /// Returns the latest comparisons of the model of the job with this hex hash. One that cannot be read counts as absent.
     pub fn comparisons(&self, job: &str) -> Comparisons {
-        let read = |against| {
-            serde_json::from_slice(&fs::read(self.comparison_path(job, against)).ok()?).ok()
-        };
+        let read = |against| read_kept(&self.comparison_path(job, against));
         Comparisons { with_alone: read(Against::Alone), with_version: read(Against::Version) }
     }
 
@@ -67,12 +66,31 @@ impl ReleaseStore {
         Ok(())
     }
 
+    /// Deletes the comparisons that have scored the records of one of these datasets.
+    pub(super) fn delete_comparisons_on(&self, datasets: &BTreeSet<String>) -> anyhow::Result<()> {
+        for (job, _) in self.manifests()? {
+            for path in
+                [Against::Alone, Against::Version].map(|one| self.comparison_path(&job, one))
+            {
+                if read_kept(&path).is_some_and(|kept| datasets.contains(&kept.dataset)) {
+                    if_exists(fs::remove_file(&path))
+                        .with_context(|| format!("deleting {}", path.display()))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn comparison_path(&self, job: &str, against: Against) -> PathBuf {
         self.job_folder(job).join(match against {
             Against::Alone => "compared-with-alone.json",
             Against::Version => "compared-with-version.json",
         })
     }
+}
+
+fn read_kept(path: &Path) -> Option<Kept> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! appears in one step, after it has been verified, and contains the signed files that this software can verify.
 //! `releases/list.json` is the signed list of releases. Backups omit all of this, because a node collects again what it lacks.
 
+pub mod adaptations;
 pub mod comparisons;
 mod marks;
 pub mod verify;
@@ -170,12 +171,13 @@ impl ReleaseStore {
         Ok(StagedRelease { files: staged, job_folder })
     }
 
-    /// Deletes a job's release and its comparisons, and records that the daemon must not collect it again.
+    /// Deletes a job's release with its adaptation and comparisons, and records that the daemon must not collect it again.
     ///
     /// # Errors
     /// From the file system.
     pub fn delete(&self, job: &str) -> anyhow::Result<()> {
         self.record(job, &Delivery::Deleted)?;
+        self.adaptations().delete(job)?;
         self.delete_comparisons(job)?;
         let folder = self.job_folder(job).join(RELEASE);
         if_exists(fs::remove_dir_all(&folder))
@@ -222,11 +224,7 @@ impl StagedRelease {
     pub fn commit(self) -> anyhow::Result<()> {
         let folder = self.job_folder.join(RELEASE);
         let writing = || format!("writing {}", folder.display());
-        // With an exchange, a command never finds the folder missing. It fails for a first release, and on NFS.
-        if renameat_with(CWD, self.files.path(), CWD, &folder, RenameFlags::EXCHANGE).is_err() {
-            if_exists(fs::remove_dir_all(&folder)).with_context(writing)?;
-            fs::rename(self.files.path(), &folder).with_context(writing)?;
-        }
+        replace_folder(self.files.path(), &folder).with_context(writing)?;
         if_exists(fs::remove_file(self.job_folder.join(marks::STAND_IN))).with_context(writing)?;
         sync_folder(&self.job_folder).with_context(writing)
     }
@@ -250,6 +248,16 @@ impl std::fmt::Display for Delivery {
             }
         }
     }
+}
+
+/// Puts the folder `new` in the place of `old`, which need not exist. The old files may be left at `new`.
+fn replace_folder(new: &Path, old: &Path) -> std::io::Result<()> {
+    // With an exchange, a command never finds the folder missing. It fails without an old folder, and on NFS.
+    if renameat_with(CWD, new, CWD, old, RenameFlags::EXCHANGE).is_err() {
+        if_exists(fs::remove_dir_all(old))?;
+        fs::rename(new, old)?;
+    }
+    Ok(())
 }
 
 /// Reads the files of a stored release.

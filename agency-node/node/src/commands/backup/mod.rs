@@ -69,6 +69,11 @@ impl Backup {
                         "the backup omits signing-key.hex: keep one copy of that file in your secret store"
                     );
                 }
+                if !dir.releases().adaptations().jobs().unwrap_or_default().is_empty() {
+                    println!(
+                        "the backup omits the adapted models: if they are lost, run `tributary node model adapt` again"
+                    );
+                }
                 match dir.ledger_copy()? {
                     Some(copy) => println!(
                         "a restore takes later charges from the ledger's copy in {}",

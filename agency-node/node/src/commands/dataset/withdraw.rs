@@ -1,5 +1,5 @@
 //! The `tributary node dataset withdraw` command, which permanently bars a dataset from jobs and informs the
-//! aggregator. Nothing is deleted.
+//! aggregator. It deletes what the node has derived from the records without noise, but not the dataset's own files.
 
 use std::io::{BufRead, IsTerminal as _, Write as _};
 use std::path::Path;
@@ -11,10 +11,12 @@ use tributary_wire::limits::MAX_TEXT_CHARS;
 use tributary_wire::session::Withdrawal;
 
 use crate::budget_ledger::BudgetLedger;
+use crate::commands::model::adaptation::withdrawn_datasets;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::datasets::converted::Conversion;
 use crate::prepared::PreparedStore;
+use crate::problems::Stored;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, Storage, WithdrawnRow};
 
@@ -30,7 +32,7 @@ pub(super) async fn withdraw(
     context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         println!("{name} has been withdrawn since {}", row.since());
-        return Ok(());
+        return delete_derived_files(dir, &storage, name).await;
     }
     let reason = context::checked_reason(reason, MAX_TEXT_CHARS)?;
     if !confirmed {
@@ -51,10 +53,25 @@ pub(super) async fn withdraw(
     let event = Event::DatasetWithdrawn { dataset, reason: reason.clone(), by };
     let row = WithdrawnRow { withdrawal, reason };
     storage.record(&now.0, &event, Change::Withdraw(&row)).await?;
+    let deleted = delete_derived_files(dir, &storage, name).await;
+    print_consequences(&storage, name).await?;
+    deleted
+}
+
+/// Deletes the prepared records, findings, adaptations and comparisons of a withdrawn dataset.
+async fn delete_derived_files(dir: &DataDir, storage: &Storage, name: &str) -> anyhow::Result<()> {
+    let remedy = || {
+        format!("{name} is withdrawn, but files that come from it remain: run this command again")
+    };
     if let Some(store) = PreparedStore::new(dir.path(), &dir.config()?) {
         store.delete_dataset(name);
     }
-    print_consequences(&storage, name).await
+    let deleted = dir.releases().delete_derived_from(&withdrawn_datasets(storage).await?);
+    Stored::delete_findings(dir.path(), name).with_context(remedy)?;
+    for job in deleted.with_context(remedy)? {
+        println!("the adaptation of the model of job {job:.12} is deleted");
+    }
+    Ok(())
 }
 
 /// Asks the user at the terminal to confirm by typing the dataset's name.
@@ -83,6 +100,9 @@ async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()>
     println!(
         "The daemon informs the aggregator, which marks the models that were trained on these data. The models keep \
          what they have learnt unless they are retrained without the data"
+    );
+    println!(
+        "This node keeps no adaptation to {name}. Delete any that `model adapt --out` has written, and its predictions"
     );
     let (ledger, withdrawn) =
         (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.withdrawn().await?);

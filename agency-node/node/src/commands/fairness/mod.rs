@@ -46,14 +46,19 @@ pub enum Fairness {
         #[arg(long, value_name = "N", default_value_t = 0)]
         top: usize,
         #[command(flatten)]
+        recall: model::held::RecallOption,
+        #[command(flatten)]
         output: Output,
     },
 }
 
 impl Fairness {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Records { dir, job, by: group_columns, top, output } = self;
-        let report = build_report(&dir.open()?, job.as_str(), &group_columns, top).await?;
+        let Self::Records { dir, job, by: group_columns, top, recall, output } = self;
+        let dir = dir.open()?;
+        let held = model::held::find(&dir, &dir.storage_unchecked().await?, job.as_str()).await?;
+        recall.check(held.listed.as_ref())?;
+        let report = build_report(&dir, job.as_str(), &group_columns, top).await?;
         if output.is_json() {
             println!("{}", serde_json::to_string_pretty(&report)?)
         } else {

@@ -56,12 +56,9 @@ pub(super) async fn check_not_withdrawn(
     others: &[&Path],
 ) -> anyhow::Result<()> {
     let withdrawn = context.storage.withdrawn().await?;
-    let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let paths: Vec<&Path> = given.into_iter().chain(others.iter().copied()).collect();
     for row in context.datasets.iter().filter(|row| withdrawn.contains_key(&row.name)) {
-        let registered = resolve(Path::new(&row.path));
-        let mut paths = given.into_iter().chain(others.iter().copied()).map(resolve);
-        let is_read = (given.is_none() && row.name == dataset.name)
-            || paths.any(|path| path.starts_with(&registered) || registered.starts_with(&path));
+        let is_read = (given.is_none() && row.name == dataset.name) || has_files_among(row, &paths);
         ensure!(
             !is_read,
             "{} has been withdrawn, so {} is not read any more: name other data",
@@ -70,6 +67,14 @@ pub(super) async fn check_not_withdrawn(
         );
     }
     Ok(())
+}
+
+/// Whether one of `paths` is a dataset's file or folder, lies in it or contains it.
+pub(super) fn has_files_among(dataset: &DatasetRow, paths: &[&Path]) -> bool {
+    let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let registered = resolve(Path::new(&dataset.path));
+    let mut paths = paths.iter().copied().map(resolve);
+    paths.any(|path| path.starts_with(&registered) || registered.starts_with(&path))
 }
 
 /// Checks that a file or folder can be opened. `remedy` is the advice if this user lacks the permission.

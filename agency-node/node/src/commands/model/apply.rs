@@ -18,6 +18,7 @@ use tributary_model_files::merged::{self, TunedModel};
 use super::access;
 use super::chosen::{ChosenModel, ModelArgument};
 use super::host::NodeHost;
+use super::keeping::{self, Place};
 use crate::commands::DataDirArg;
 use crate::commands::support::context::{self, CommandContext, find_dataset};
 use crate::data_dir::DataDir;
@@ -137,24 +138,30 @@ impl Adapt {
             request.validation.iter().chain(&request.test).map(PathBuf::as_path).collect();
         access::check_not_withdrawn(&context, (self.table.as_deref(), dataset), &others).await?;
         let table = access::Table::open(self.table.as_deref(), dataset)?;
-        for path in others {
+        for path in &others {
             access::check_readable(path, "let that user read it")?;
         }
-        access::check_writable_folder(&request.out)?;
+        let place = Place::choose((&dir, &context), (&model, dataset), request).await?;
+        let request = &adapt::Request { out: Some(place.folder().to_owned()), ..request.clone() };
         let salt = context.storage.salt().await?;
         let held_out = model.find_held_out(&context, (table.path(), dataset), &[], &salt).await?;
         let data = (table.path(), held_out.as_ref().map_err(String::as_str));
         audit(&context, "model adapt", &model, dataset).await?;
         let host = NodeHost::new(&dir, &context, Some(dataset), self.device)
             .with_records_of(model.job(), self.table.as_deref());
+        let paths = [&others[..], &[table.path()]].concat();
+        let basis =
+            keeping::note_basis(&context, (dataset, host.filter()), &paths, (&model, request))
+                .await?;
         let card = block_in_place(|| adapt::run(&host, model.file(), data, request, &show_status));
         show_status("");
         let card = card?;
+        let name = place.finish((&dir, &context), &model, basis).await?;
         warn(card.warnings());
         if let (adapt::Card::Language(_), None, Err(reason)) = (&card, &request.test, &held_out) {
             warn(&[adapt::describe_seen_texts(reason)]);
         }
-        print!("{}", card.format(&request.out, self.output.is_json())?);
+        print!("{}", card.format(&name, self.output.is_json())?);
         Ok(())
     }
 }

@@ -1,4 +1,6 @@
-//! The model that a command applies: a job's release, or a model file such as the result of an adaptation.
+//! The model that a command applies: a job's release, its adaptation, or a model file.
+//!
+//! Every argument is resolved to its release here, so that a recall reaches all copies and adaptations of a model.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +12,13 @@ use tributary_job::Job;
 use tributary_job::period::{self, Period};
 use tributary_job::spec::stage::Content;
 use tributary_messages::warning;
-use tributary_model_files::export::read_description;
+use tributary_model_files::adapted::released_job;
+use tributary_model_files::description::KEY_ADAPTED;
+use tributary_model_files::export::read_metadata;
 use tributary_model_files::provenance::MODEL;
 use tributary_model_files::release_list::Release;
 
+use super::adaptation::{ADAPTED, Adaptation};
 use super::{access, held};
 use crate::budget_ledger::BudgetEntry;
 use crate::commands::lineage;
@@ -27,7 +32,8 @@ use crate::state::storage::{DatasetRow, Storage};
 /// The argument that names a model.
 #[derive(Debug, clap::Args)]
 pub struct ModelArgument {
-    /// NAME@VERSION, or the job's identifier, its name or a prefix of its hash. The folder of an adapted or exported model is accepted too.
+    /// NAME@VERSION, or the job's identifier, its name or a prefix of its hash. With `+adapted` at its end, it names the
+    /// adaptation that this node keeps of that model. The folder of an adapted or exported model is accepted too.
     #[arg(value_name = "JOB")]
     pub(super) job: String,
     #[command(flatten)]
@@ -37,76 +43,121 @@ pub struct ModelArgument {
 /// A model file that is ready to use.
 pub(super) struct ChosenModel {
     file: PathBuf,
-    /// The release with this agency's personalised tensors, if the job has any. Only this user can read the file.
-    personalised: Option<NamedTempFile>,
-    /// The job, if the user has named one.
+    /// What is read in place of `file`: the release with this agency's personalised tensors, or the content of a pipe. Only
+    /// this user can read it.
+    copy: Option<NamedTempFile>,
+    /// The job, if the user has named its shared model.
     job: Option<Job>,
+    /// The release that the model is, or was adapted from, if that is listed.
+    listed: Option<Release>,
+    /// The model's folder and basis, if this node has adapted it.
+    adaptation: Option<Adaptation>,
     /// NAME@VERSION if the model is listed, and otherwise what the user has called it.
     name: String,
     description: String,
 }
 
 impl ChosenModel {
-    /// Finds the model of the job that `argument` names or, if there is no such job, the model at that path. Warns if it
-    /// is unfinished, and checks its state in the list of releases.
+    /// Finds the model of the job that `argument` names or, if there is no such job, the model at that path. Checks the state
+    /// of its release, and warns if it is unfinished, or an adaptation that predates a deletion.
     pub(super) async fn find(
         dir: &DataDir,
         storage: &Storage,
         argument: &ModelArgument,
         wait: Wait,
     ) -> anyhow::Result<Self> {
-        let model = Self::locate(dir, storage, argument, wait).await?;
+        let name = argument.job.as_str();
+        let model = if Path::new(name).exists() && !Self::is_held(dir, storage, name).await {
+            Self::from_path(dir, storage, argument).await?
+        } else {
+            Self::from_job(dir, storage, argument, wait).await?
+        };
         if let Some(warning) = unfinished_warning(&model.file) {
             warning!("model_choice", "{warning}").emit();
+        }
+        if let Some(adaptation) = &model.adaptation {
+            let context = CommandContext::load_quietly(dir).await?;
+            for change in adaptation.find_changes(&context).await? {
+                warning!("outdated_adaptation", "{}", change.describe(&model.name)).emit();
+            }
         }
         Ok(model)
     }
 
-    async fn locate(
+    /// Whether `argument` names a job of this node, or that job's adaptation.
+    pub(super) async fn is_held(dir: &DataDir, storage: &Storage, argument: &str) -> bool {
+        held::find(dir, storage, argument.strip_suffix(ADAPTED).unwrap_or(argument)).await.is_ok()
+    }
+
+    async fn from_path(
+        dir: &DataDir,
+        storage: &Storage,
+        ModelArgument { job: argument, recall }: &ModelArgument,
+    ) -> anyhow::Result<Self> {
+        let path = Path::new(argument);
+        let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
+        let copy = if file.is_file() || !file.exists() {
+            access::check_readable(&file, "let that user read it")?;
+            None
+        } else {
+            // A pipe can be read only once.
+            let content = std::fs::read(&file);
+            Some(write_temporary(&content.with_context(|| format!("cannot read {argument}"))?)?)
+        };
+        // The command that applies the file reports if it is no model.
+        let metadata = read_metadata(copy.as_ref().map_or(file.as_path(), NamedTempFile::path));
+        let (metadata, list) = (metadata.unwrap_or_default(), dir.release_list()?);
+        let listed = released_job(&metadata).and_then(|hash| list.find(hash)).cloned();
+        recall.check(listed.as_ref())?;
+        let adaptation = match file.parent().filter(|_| metadata.contains_key(KEY_ADAPTED)) {
+            Some(folder) => Adaptation::find_in(folder, storage).await?,
+            None => None,
+        };
+        let (name, description) = (argument.clone(), "the model in a local file".to_owned());
+        Ok(Self { file, copy, job: None, listed, adaptation, name, description })
+    }
+
+    async fn from_job(
         dir: &DataDir,
         storage: &Storage,
         ModelArgument { job: argument, recall }: &ModelArgument,
         wait: Wait,
     ) -> anyhow::Result<Self> {
-        let path = Path::new(argument);
-        if path.exists() && held::find(dir, storage, argument).await.is_err() {
-            let file = if path.is_dir() { path.join(MODEL) } else { path.to_owned() };
-            access::check_readable(&file, "let that user read it")?;
-            // A pipe can be read only once.
-            if file.is_file()
-                && let Some(hash) = read_description(&file).ok().and_then(|model| model.job)
-            {
-                recall.check(dir.release_list()?.find(&hash))?;
-            }
-            let description = "the model in a local file".to_owned();
+        let adapted = argument.strip_suffix(ADAPTED);
+        let held = held::find_delivered(dir, storage, adapted.unwrap_or(argument), wait).await?;
+        recall.check(held.listed.as_ref())?;
+        let description = format!("the model of job {}", held.hash);
+        if adapted.is_some() {
+            let adaptation = Adaptation::require_kept(dir, storage, &held).await?;
             return Ok(Self {
-                file,
-                personalised: None,
+                file: adaptation.folder.join(MODEL),
+                copy: None,
                 job: None,
-                name: argument.clone(),
-                description,
+                name: format!("{}{ADAPTED}", held.name()),
+                listed: held.listed,
+                adaptation: Some(adaptation),
+                description: format!("the adaptation of {description}"),
             });
         }
-        let held = held::find_delivered(dir, storage, argument, wait).await?;
-        recall.check(held.listed.as_ref())?;
         let (release, files) = held.open_release(dir)?;
-        let mut personalised = None;
-        if let Some(model) = release.personalise(dir, storage, &files).await? {
-            let copy = NamedTempFile::new().context("cannot create a temporary file")?;
-            std::fs::write(&copy, model).context("cannot write a temporary file")?;
-            personalised = Some(copy);
-        }
+        let personalised = release.personalise(dir, storage, &files).await?;
         Ok(Self {
             file: release.folder.join(MODEL),
-            personalised,
+            copy: personalised.as_deref().map(write_temporary).transpose()?,
             job: Some(release.job),
             name: held.listed.as_ref().map_or_else(|| argument.clone(), Release::address),
-            description: format!("the model of job {}", held.hash),
+            listed: held.listed,
+            adaptation: None,
+            description,
         })
     }
 
     pub(super) fn file(&self) -> &Path {
-        self.personalised.as_ref().map_or(self.file.as_path(), NamedTempFile::path)
+        self.copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path)
+    }
+
+    pub(super) fn listed(&self) -> Option<&Release> {
+        self.listed.as_ref()
     }
 
     pub(super) fn name(&self) -> &str {
@@ -118,7 +169,9 @@ impl ChosenModel {
     }
 
     pub(super) fn dataset(&self) -> Option<&str> {
-        self.job.as_ref().map(|job| job.spec().dataset.as_str())
+        let adapted_to =
+            self.adaptation.as_ref().map(|adaptation| adaptation.basis.dataset.as_str());
+        self.job.as_ref().map(|job| job.spec().dataset.as_str()).or(adapted_to)
     }
 
     /// Returns the records of `table` that no stage of the model has trained on, or the reason why they are unknown. The table
@@ -131,9 +184,12 @@ impl ChosenModel {
         salt: &'a [u8],
     ) -> anyhow::Result<Result<HeldOut<'a>, String>> {
         let Some(job) = &self.job else {
-            return Ok(Err(
-                "a model file, unlike a job, does not say which records were held out".to_owned()
-            ));
+            let reason = if self.adaptation.is_some() {
+                "an adapted model may have learned from the records that its job held out"
+            } else {
+                "a model file, unlike a job, does not say which records were held out"
+            };
+            return Ok(Err(reason.to_owned()));
         };
         let mut stages = job.stages()?;
         for stage in stages.iter_mut().filter(|stage| stage.dataset == dataset.name) {
@@ -179,6 +235,12 @@ impl ChosenModel {
     pub(super) fn description(&self) -> &str {
         &self.description
     }
+}
+
+fn write_temporary(content: &[u8]) -> anyhow::Result<NamedTempFile> {
+    let copy = NamedTempFile::new().context("cannot create a temporary file")?;
+    std::fs::write(&copy, content).context("cannot write a temporary file")?;
+    Ok(copy)
 }
 
 /// Whether the key is confirmed, and all charges of `jobs` name its present split.

@@ -19,6 +19,7 @@ use tributary_model_files::provenance::{MODEL, SIGNATURE};
 use tributary_model_files::reading::ReadingRules;
 use tributary_model_files::tensor_file;
 
+use super::adaptation::ADAPTED;
 use super::chosen::ModelArgument;
 use super::held::{self, HeldJob, RecallOption};
 use super::{access, apply};
@@ -41,7 +42,7 @@ pub struct Export {
     #[arg(long, default_value = "model.safetensors", default_value_if("merged", "true", "merged"))]
     out: PathBuf,
     /// Merge a tuned language model into its base, in an empty or new folder [default: merged] that transformers loads
-    /// without PEFT. JOB may also be the folder of an adapted model.
+    /// without PEFT. JOB may also be an adapted model: JOB+adapted, or its folder.
     #[arg(long, conflicts_with = "working_state")]
     merged: bool,
     /// Write the state of the job's last round at this node instead of the release. It may be unfinished or have failed
@@ -63,6 +64,10 @@ impl Export {
             let model = ModelArgument { job: self.job.as_str().to_owned(), recall: self.recall };
             return apply::export_merged(&dir, &storage, (&model, self.wait), out).await;
         }
+        ensure!(
+            !self.job.as_str().ends_with(ADAPTED),
+            "an adaptation is no part of a release: write one into a folder with `tributary node model adapt JOB --out DIR`"
+        );
         // Earlier releases write a file under any other name, with or without an extension.
         let is_folder = out.is_dir() || out.as_os_str().as_encoded_bytes().ends_with(b"/");
         let held = if self.working_state {

@@ -1,15 +1,17 @@
-//! The `tributary node model forget` command, which deletes a finished job's personalised tensors or its release.
+//! The `tributary node model forget` command, which deletes a finished job's personalised tensors, its adaptation or its release.
 
 use anyhow::ensure;
 use tributary_messages::warning;
 use tributary_model_files::release_list::CURRENT;
 
-use super::held;
+use super::adaptation::ADAPTED;
+use super::held::{self, HeldJob};
 use crate::commands::DataDirArg;
 use crate::commands::support::context;
 use crate::commands::support::names::JobArgument;
+use crate::data_dir::DataDir;
 use crate::state::releases::Delivery;
-use crate::state::storage::Change;
+use crate::state::storage::{Change, Storage};
 
 #[allow(missing_docs, reason = "clap would show a doc comment as the command's description")]
 #[derive(Debug, clap::Args)]
@@ -31,6 +33,14 @@ impl Forget {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let dir = self.dir.open()?;
         let storage = dir.storage_unchecked().await?;
+        if let Some(job) = self.job.as_str().strip_suffix(ADAPTED) {
+            ensure!(!self.release, "--release deletes the adaptation too: omit {ADAPTED}");
+            let held = held::find(&dir, &storage, job).await?;
+            if !forget_adaptation(&dir, &storage, &held).await? {
+                println!("this node keeps no adaptation of {}", held.name());
+            }
+            return Ok(());
+        }
         let held = held::find(&dir, &storage, self.job.as_str()).await?;
         let (hash, identifier) = (&held.hash, &held.identifier);
         if self.release {
@@ -57,6 +67,7 @@ impl Forget {
             }
             let outcome = format!("the signed release of job {hash}");
             context::audit_command(&storage, "model forget", &outcome).await?;
+            forget_adaptation(&dir, &storage, &held).await?;
             dir.releases().delete(hash)?;
             if is_recalled {
                 dir.releases().mark_recall_handled(hash)?;
@@ -75,7 +86,8 @@ impl Forget {
         let event = context::command_event("model forget", format!("own tensors of job {hash}"));
         let now = context::now(&storage).await?;
         storage.record(&now.0, &event, Change::DeleteClientState(hash)).await?;
-        // They were the scores of the model with those tensors.
+        // An adaptation contains those tensors, and the comparisons are their scores.
+        forget_adaptation(&dir, &storage, &held).await?;
         dir.releases().delete_comparisons(hash)?;
         println!("this agency's personalised tensors of job {identifier} are deleted");
         if held.has_release() {
@@ -83,4 +95,22 @@ impl Forget {
         }
         Ok(storage.reclaim_space().await?)
     }
+}
+
+/// Deletes the adaptation of a job's model, and returns whether the node kept one.
+async fn forget_adaptation(
+    dir: &DataDir,
+    storage: &Storage,
+    held: &HeldJob,
+) -> anyhow::Result<bool> {
+    let adaptations = dir.releases().adaptations();
+    if adaptations.find(&held.hash).is_some() {
+        let outcome = format!("the adaptation of the model of job {}", held.hash);
+        context::audit_command(storage, "model forget", &outcome).await?;
+    }
+    let is_deleted = adaptations.delete(&held.hash)?;
+    if is_deleted {
+        println!("the adaptation of {} is deleted", held.name());
+    }
+    Ok(is_deleted)
 }

@@ -48,7 +48,7 @@ pub(crate) struct HeldJob {
 
 // The option of every command that applies or exports a model.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct RecallOption {
+pub struct RecallOption {
     /// Use the model even if it is recalled, for example to find out which decisions it has affected.
     #[arg(long)]
     allow_recalled: bool,
@@ -104,6 +104,11 @@ impl HeldJob {
         self.listed
             .as_ref()
             .is_some_and(|release| argument.strip_suffix(CURRENT) == Some(&release.name))
+    }
+
+    /// Returns NAME@VERSION if the model is listed, and otherwise the job's identifier.
+    pub(crate) fn name(&self) -> String {
+        self.listed.as_ref().map_or_else(|| self.identifier.clone(), Release::address)
     }
 
     /// Returns the model's address, date and state, which are empty unless it is listed.

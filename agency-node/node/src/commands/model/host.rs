@@ -77,6 +77,11 @@ impl<'a> NodeHost<'a> {
         self.filter.as_ref().map_or(&[], |filter| &filter.periods)
     }
 
+    /// Returns the restriction to those periods.
+    pub(super) fn filter(&self) -> Option<&PeriodFilter> {
+        self.filter.as_ref()
+    }
+
     fn records(
         &self,
         dataset: &DatasetRow,

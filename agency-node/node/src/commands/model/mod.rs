@@ -1,6 +1,7 @@
 //! The list of the `tributary node model` commands, which may run while the daemon does.
 
 mod access;
+pub(crate) mod adaptation;
 mod apply;
 pub(crate) mod base;
 mod chosen;
@@ -9,6 +10,7 @@ mod export;
 mod forget;
 pub(crate) mod held;
 mod host;
+mod keeping;
 pub(crate) mod list;
 mod other_table;
 mod trial;
@@ -53,6 +55,9 @@ pub enum Model {
     /// It spends no privacy budget. For a classifier, the command fits a regression that corrects the shared model's
     /// scores with this agency's own features, and that can also learn new targets. A language model is trained
     /// further. The adapted model is as sensitive as the records.
+    ///
+    /// Without --out, the node keeps the result with the job's release, in place of any earlier one. Other commands then
+    /// name it by adding `+adapted` to the model, as in NAME@current+adapted.
     Adapt(Box<apply::Adapt>),
     /// Install a pretrained model, named by a job or by its name on the hub: from a folder, the local Hugging Face
     /// cache, or the model hub (set HF_ENDPOINT to use a mirror).
@@ -81,7 +86,9 @@ pub enum Model {
     ///
     /// This is needed only if most of the agencies that trained the model have left the federation.
     Trust(trust::Trust),
-    /// Delete this agency's personalised tensors of a finished job, or the job's release.
+    /// Delete this agency's personalised tensors and adaptation of a finished job, or the job's release.
+    ///
+    /// The adaptation is also deleted with the release. JOB+adapted deletes only the adaptation.
     #[command(mut_arg("job", or_job_name))]
     Forget(forget::Forget),
 }

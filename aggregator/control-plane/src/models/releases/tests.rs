@@ -1,4 +1,4 @@
-//! Tests of versions, recalls, restores and entitlement. `tests/tests/training/delivery.rs` runs real nodes.
+//! Tests of versions, recalls, restores and entitlement. `tests/tests/training/delivery/` runs real nodes.
 
 use std::sync::Arc;
 

@@ -14,6 +14,7 @@ use tributary_training::scoring::gain::Verdict;
 use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::desk::PageContent;
 use crate::commands::desk::gate::{DeskRequest, failure_page};
+use crate::commands::model::adaptation::{ADAPTED, Adaptation};
 use crate::commands::model::held::{self, HeldJob};
 use crate::commands::model::list::{describe_holding, describe_privacy};
 use crate::commands::support::context::{self, CommandContext};
@@ -37,9 +38,17 @@ pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
     for held in jobs.iter().rev() {
         let (card, link) = (held.card(dir), format!("/models/{}", held.hash));
         let privacy = card.as_ref().map(describe_privacy).unwrap_or_default();
+        let adaptation = Adaptation::find_kept(dir, &held.hash).ok().flatten();
         let cells = vec![
             gain(&desk_request, context.as_ref(), held),
-            html! { div { (message(&describe_holding(held))) div.note { "dataset " (held.dataset) } div.note { (privacy) } } },
+            html! {
+                div {
+                    (message(&describe_holding(held)))
+                    div.note { "dataset " (held.dataset) }
+                    div.note { (privacy) }
+                    @if let Some(adaptation) = &adaptation { div.note { "and " (adaptation.describe()) ", without privacy" } }
+                }
+            },
         ];
         if let Some(mut release) = held.listed.clone() {
             // An older aggregator's list does not name the records.
@@ -72,10 +81,14 @@ pub async fn list(Extension(desk_request): RequestContext) -> PageResult {
 pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<String>) -> PageResult {
     let held = find(&desk_request, &job).await?;
     let context = desk_request.context().await.ok();
+    let adaptation = run_blocking(render_adaptation(&desk_request, context.as_ref(), &held));
+    let adaptation =
+        adaptation.unwrap_or_else(|error| html! { p { (message(&format!("{error:#}"))) } });
     let main = match held.card(&desk_request.desk.dir) {
-        None => {
-            html! { p { (message(&format!("This agency holds {}.", describe_holding(&held)))) } }
-        }
+        None => html! {
+            p { (message(&format!("This agency holds {}.", describe_holding(&held)))) }
+            (adaptation)
+        },
         Some(card) => html! {
             p.lead { (card.description) }
             (facts(&[
@@ -93,6 +106,7 @@ pub async fn page(Extension(desk_request): RequestContext, Path(job): Path<Strin
                 (gain(&desk_request, context.as_ref(), &held))
                 (operator_note(HOW_TO_COMPARE))
             }
+            (adaptation)
             section {
                 h2 { "Model card" }
                 @for section in card.sections() { (section.folded()) }
@@ -144,6 +158,36 @@ async fn find(desk_request: &DeskRequest, job: &str) -> Result<HeldJob, PageCont
     let found = held::find(&desk_request.desk.dir, &desk_request.storage().await?, job).await;
     found.map_err(|error| {
         PageContent::error(StatusCode::NOT_FOUND, "There is no such model", &format!("{error:#}"))
+    })
+}
+
+/// Renders the adaptation that the node keeps of a model, if any. Only a dataset's stewards see how it has changed since.
+async fn render_adaptation(
+    desk_request: &DeskRequest,
+    context: Option<&CommandContext>,
+    held: &HeldJob,
+) -> anyhow::Result<Markup> {
+    let Some(adaptation) = Adaptation::find_kept(&desk_request.desk.dir, &held.hash)? else {
+        return Ok(html! {});
+    };
+    let is_steward = |context: &&CommandContext| {
+        let mut tables = adaptation.basis.tables.iter();
+        tables.all(|table| desk_request.check_dataset(context, &table.dataset).is_ok())
+    };
+    let changes = match context.filter(is_steward) {
+        Some(context) => adaptation.find_changes(context).await?,
+        None => Vec::new(),
+    };
+    let name = format!("{}{ADAPTED}", held.name());
+    Ok(html! {
+        section {
+            h2 { "Adaptation" }
+            p {
+                "This node keeps " (adaptation.describe()) ", which commands call " code { (name) } ". It has no differential "
+                "privacy, so it is as sensitive as the records, and no download contains it. A recall of this model applies to it too."
+            }
+            @for change in &changes { p { b { (message(&change.describe(&name))) } } }
+        }
     })
 }
 

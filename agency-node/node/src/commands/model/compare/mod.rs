@@ -15,10 +15,10 @@ use tributary_inference::compare::{self, Outcome, SEPARATE_TABLE, Test};
 use tributary_messages::warning;
 
 use self::unseen::Candidate;
+use super::access;
 use super::apply::{DatasetOption, audit, show_status, warn};
 use super::chosen::{ChosenModel, ModelArgument};
 use super::host::NodeHost;
-use super::{access, held};
 use crate::commands::DataDirArg;
 use crate::commands::support::context::{self, CommandContext};
 use crate::data_dir::DataDir;
@@ -74,7 +74,7 @@ impl Compare {
         let mut given = None;
         for argument in &self.others {
             let job = argument.to_string_lossy().into_owned();
-            if held::find(dir, storage, &job).await.is_ok() || compare::names_model(argument) {
+            if ChosenModel::is_held(dir, storage, &job).await || compare::names_model(argument) {
                 let argument = ModelArgument { job, recall: self.model.recall };
                 models.push(ChosenModel::find(dir, storage, &argument, wait).await?);
             } else if let Some(table) = given.replace(argument.as_path()) {

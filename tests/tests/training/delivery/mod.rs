@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod adaptation;
+mod recall;
+
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
