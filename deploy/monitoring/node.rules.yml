@@ -87,7 +87,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The node's data or models have an open problem with the effect {{ $labels.effect }}"
+          summary: "The node has an open problem with the effect {{ $labels.effect }}"
           description: >-
             `tributary node status` shows each problem with its remedy. The node does not stop jobs because of it, so act
             at once on the effect false_epsilon.

@@ -58,7 +58,8 @@ fn agency_learns_of_broken_exports_and_a_late_mount_needs_no_restart() {
     eventually("doctor names the job", SHORT_TIMEOUT, || {
         let report: Value = serde_json::from_str(&node.call(&["doctor", "--json"]).stdout).unwrap();
         let problems = report["problems"].to_string();
-        if problems.contains("job-load") { Ok(()) } else { Err(problems) }
+        let is_named = problems.contains("unreadable_source") && problems.contains(". Job ");
+        if is_named { Ok(()) } else { Err(problems) }
     });
     // The counts from before the restart remain the baseline.
     export(node, &lines[..lines.len() / 2].concat(), Some("usable records fell"));
@@ -67,4 +68,30 @@ fn agency_learns_of_broken_exports_and_a_late_mount_needs_no_restart() {
     assert_eq!(events(node), 1);
     federation.aggregator.call(&["job", "resume", &job]).ok();
     federation.aggregator.cancel_after_progress(&job);
+}
+
+#[test]
+fn an_export_that_shrinks_while_the_daemon_is_stopped_is_open_until_it_is_accepted() {
+    let mut federation = Federation::start(&["north"]);
+    let node = federation.node("north");
+    let codes = |node: &Node| {
+        let status: Value = serde_json::from_str(&node.call(&["status", "--json"]).stdout).unwrap();
+        let problems = status["open_problems"].as_array().unwrap().iter();
+        Vec::from_iter(problems.map(|problem| problem["code"].as_str().unwrap().to_owned()))
+    };
+    eventually("the daemon has counted the rows", SHORT_TIMEOUT, || {
+        node.dir().join("row-baselines/toy.json").exists().then_some(()).ok_or("no baseline")
+    });
+    node.kill();
+    let table = std::fs::read_to_string(node.dir().join("toy.csv")).unwrap();
+    let lines: Vec<_> = table.split_inclusive('\n').collect();
+    std::fs::write(node.dir().join("toy.csv"), lines[..lines.len() / 4].concat()).unwrap();
+    node.serve();
+    eventually("the agency is notified", SHORT_TIMEOUT, || {
+        let is_notified = node.audit().iter().any(|entry| entry.kind == "problem-opened");
+        is_notified.then_some(()).ok_or("no event")
+    });
+    assert_eq!(codes(node), ["broken_export"]);
+    node.call(&["dataset", "check", "toy", "--accept-export"]).ok();
+    assert_eq!(codes(node), [""; 0]);
 }

@@ -95,6 +95,7 @@ fn everybody_sees_the_same_summary_of_a_job_that_a_faulty_policy_holds() {
         if holds(south) == 1 { Ok(()) } else { Err(holds(south)) }
     });
     assert_eq!(holds(north), 0);
+    expect_words("the status", &south.call(&["status"]).stdout, &["[invalid_policy]"]);
 
     south.edit("policy.toml", |text| text.replace("max_round =\n", ""));
     aggregator.wait_until(&job, "continued", SHORT_TIMEOUT, |status| {

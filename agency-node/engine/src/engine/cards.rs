@@ -13,7 +13,7 @@ use tributary_job::{Job, JobSpec};
 use tributary_wire::session::{Card, FromNode, RefusalCode, RefusalDetail};
 use tributary_wire::{Capability, DatasetName};
 
-use super::admission::deferral::Deferral;
+use super::admission::deferral::{Deferral, Obstacle};
 use super::{Engine, Output, SplitOrigin};
 use crate::consent::columns::{CardLookup, with_derived_columns};
 use crate::consent::studies::read_card;
@@ -89,11 +89,14 @@ impl Engine {
         if charged.iter().all(is_same) {
             return Ok(());
         }
-        Err(Deferral::unreadable(format!(
-            "training began with other SQL for the key of {}, or before the node's database was lost, so other records \
+        Err(Deferral::for_operator(
+            Obstacle::Key,
+            format!(
+                "training began with other SQL for the key of {}, or before the node's database was lost, so other records \
              may be held out. Restore the statement or a backup of the node, or run `tributary node job abandon`",
-            job.spec().dataset
-        )))
+                job.spec().dataset
+            ),
+        ))
     }
 
     /// Returns a dataset's card as canonical JSON, with its extensions or in its plain form.

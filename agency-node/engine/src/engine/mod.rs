@@ -26,6 +26,7 @@ mod restored;
 mod slots;
 mod studies;
 pub mod unmasked;
+mod waits;
 mod withdrawn;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,7 @@ use crate::consent::columns::CardLookup;
 use crate::consent::{Consent, Decision, PeerRow, VersionError};
 use crate::policy::Policy;
 
+pub use admission::deferral::Obstacle;
 pub use admission::trial::TrialOutcome;
 pub use error::{AgencyModelError, MakeTrainerError};
 pub use job::checkpoints::StoredCheckpoint;
@@ -60,6 +62,7 @@ pub use loading::{
 };
 pub use model::{AgencyModel, personalise_release};
 pub use restored::survives_restore;
+pub use waits::BlockedJob;
 
 /// The engine's configuration and dependencies.
 pub struct EngineSetup {
@@ -158,14 +161,17 @@ struct UnresumableJob {
     dataset: Option<String>,
     /// Whether the job has personalised tensors; see [`StoredJob::keeps_tensors`].
     keeps_tensors: bool,
+    /// Why the job cannot be resumed.
+    cause: String,
 }
 
 impl UnresumableJob {
-    fn new(stored: &StoredJob) -> Self {
+    fn new(stored: &StoredJob, cause: String) -> Self {
         Self {
             job: stored.hash(),
             dataset: stored.dataset(),
             keeps_tensors: stored.keeps_tensors(),
+            cause,
         }
     }
 }
@@ -465,8 +471,9 @@ impl Engine {
     /// training jobs until the operator has repaired or abandoned the stored job.
     pub fn resume(&mut self, stored: &StoredJob) -> Result<(), ResumeError> {
         self.restore_job(stored).map_err(|problem| {
-            self.unresumable_jobs.push(UnresumableJob::new(stored));
-            ResumeError(problem)
+            let error = ResumeError(problem);
+            self.unresumable_jobs.push(UnresumableJob::new(stored, error.to_string()));
+            error
         })
     }
 

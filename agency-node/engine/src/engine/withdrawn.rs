@@ -38,7 +38,7 @@ impl Engine {
         if !stored.is_query() {
             // List the job as unresumable, so that ending it keeps its personalised tensors like those of any finished
             // job.
-            self.unresumable_jobs.push(UnresumableJob::new(stored));
+            self.unresumable_jobs.push(UnresumableJob::new(stored, WITHDRAWN_OUTCOME.to_owned()));
         }
         self.end_stored(now, stored, WITHDRAWN_OUTCOME)
     }

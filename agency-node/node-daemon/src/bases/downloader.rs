@@ -106,6 +106,12 @@ impl Downloader {
         running.or_else(|| self.attempts.values().find_map(|attempt| attempt.problem.clone()))
     }
 
+    /// Returns why the last attempt has failed, by the keys that [`Downloader::poll`] was given. A retry does not remove it.
+    pub fn failures(&self) -> BTreeMap<String, String> {
+        let failed = self.attempts.iter();
+        failed.filter_map(|(job, last)| Some((job.clone(), last.problem.clone()?))).collect()
+    }
+
     fn start(&mut self, job: &str, base: &BaseModel, max_bytes: u64) {
         let is_wanted = Arc::new(AtomicBool::new(true));
         let (assets, connect) = (self.assets.clone(), self.connect.clone());

@@ -1,5 +1,5 @@
 //! Notices a broken export: a table that is empty for a training job, or has lost many of the usable values with which
-//! that job began.
+//! that job began. Which values are usable depends on the job. The list of open problems watches the dataset's rows as a whole.
 //!
 //! The findings are exact, so they are only for the agency's own staff, and the engine never learns them. Each job's
 //! counts are kept in a file that outlasts restarts. The list of open problems reads that file.
@@ -14,7 +14,6 @@ use tributary_daemon::data_dir::file_modes::create_private_dir;
 use tributary_data::Dataset;
 use tributary_job::Job;
 use tributary_job::spec::{DataSpec, FeatureSpec, Scaling};
-use tributary_process::shell::quoted;
 
 use crate::clock::timestamp;
 
@@ -28,7 +27,7 @@ const MAX_RECORD_LOSS: f64 = 0.05;
 const MAX_VALUE_LOSS: f64 = 0.2;
 
 /// The smallest loss that is a finding, because small counts vary from one export to the next.
-const MIN_LOSS: u64 = 10;
+pub(crate) const MIN_LOSS: u64 = 10;
 
 /// How long a file is kept although its job is not in progress. A job loads its table before it is stored.
 const GRACE: Duration = Duration::from_secs(3600);
@@ -68,10 +67,7 @@ pub(crate) fn observe(data_dir: &Path, job: &Job, data: &Dataset) {
             "the export of the dataset {dataset} may be broken: {problem}. Job {job} continues on this table and spends \
              budget"
         );
-        let remedy = format!(
-            "Correct the export, which the node then reads by itself. If the table is right, delete {}",
-            quoted(&path)
-        );
+        let remedy = describe_remedy(&dataset);
         let since = earlier.finding.map_or_else(timestamp, |finding| finding.since);
         Finding { dataset, since, message, remedy }
     });
@@ -79,6 +75,19 @@ pub(crate) fn observe(data_dir: &Path, job: &Job, data: &Dataset) {
     if let Err(error) = (Stored { baseline, finding }).write(&path) {
         tracing::warn!("cannot write {}: {error:#}", path.display());
     }
+}
+
+/// Returns the remedy for an export of this dataset that may be broken.
+pub(crate) fn describe_remedy(dataset: &str) -> String {
+    format!(
+        "Correct the export, which the node then reads by itself. If the table is right, run `tributary node dataset check \
+         {dataset} --accept-export`"
+    )
+}
+
+/// Deletes a job's counts and its finding, so that the next table that it loads counts as its first.
+pub(crate) fn forget(data_dir: &Path, job: &str) -> std::io::Result<()> {
+    tributary_files::if_exists(std::fs::remove_file(path_of(data_dir, job))).map(drop)
 }
 
 /// Returns the finding for the job with this hex hash, if there is one.

@@ -24,7 +24,8 @@ use tributary_wire::summary::JobProgress;
 
 use crate::engine::{Engine, Output, StateChange};
 use crate::monitoring::status_file::StatusFile;
-use crate::problems::{Effect, Problem};
+use crate::problems::{Effect, Problem, find_stoppage};
+use crate::state::daemon_status::{DaemonStatus, Stoppage};
 
 /// The certificate chain in a node's data directory.
 pub(crate) const CHAIN_FILE: &str = "chain.pem";
@@ -56,9 +57,19 @@ struct ProblemEffect {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct OpenProblem {
     code: String,
-    /// Empty for a problem of a model.
+    /// Empty for a problem of a model or of the whole node.
     dataset: String,
     effect: &'static str,
+}
+
+impl OpenProblem {
+    fn new(problem: &Problem) -> Self {
+        Self {
+            code: problem.code.clone(),
+            dataset: problem.dataset.clone().unwrap_or_default(),
+            effect: problem.effect.name(),
+        }
+    }
 }
 
 type FloatGauge = Gauge<f64, std::sync::atomic::AtomicU64>;
@@ -220,8 +231,31 @@ impl Metrics {
 
     /// Records the reason why there is no session.
     pub fn set_offline(&self, reason: &str) {
+        self.record_offline(reason, None);
+    }
+
+    /// Records that there is no session until the operator acts.
+    pub fn set_stopped(&self, stoppage: Stoppage, reason: &str) {
+        self.record_offline(reason, Some(stoppage));
+        // The watch over the open problems does not run while the node's state is closed.
+        let mut labels = self.lock_observed().problems.clone();
+        labels.extend(find_stoppage(&self.status()).as_ref().map(OpenProblem::new));
+        self.set_problem_labels(labels);
+    }
+
+    /// Records that the node's state has been opened again.
+    pub fn end_stoppage(&self) {
+        self.status_file.end_stoppage();
+    }
+
+    /// Returns what the daemon reports about itself.
+    pub(crate) fn status(&self) -> DaemonStatus {
+        self.status_file.status()
+    }
+
+    fn record_offline(&self, reason: &str, stoppage: Option<Stoppage>) {
         self.lock_observed().offline = Some(reason.to_owned());
-        self.status_file.offline(reason);
+        self.status_file.offline(reason, stoppage);
         self.set_job_summaries(Vec::new(), "");
     }
 
@@ -236,13 +270,11 @@ impl Metrics {
 
     /// Records the open problems.
     pub(crate) fn set_open_problems(&self, problems: &[Problem]) {
-        let label = |problem: &Problem| OpenProblem {
-            code: problem.code.clone(),
-            dataset: problem.dataset.clone().unwrap_or_default(),
-            effect: problem.effect.name(),
-        };
-        let (labels, mut observed) =
-            (problems.iter().map(label).collect::<HashSet<_>>(), self.lock_observed());
+        self.set_problem_labels(problems.iter().map(OpenProblem::new).collect());
+    }
+
+    fn set_problem_labels(&self, labels: HashSet<OpenProblem>) {
+        let mut observed = self.lock_observed();
         for closed in observed.problems.difference(&labels) {
             self.open_problem.remove(closed);
         }
@@ -259,8 +291,8 @@ impl Metrics {
     }
 
     /// Records the state of the download of a pretrained model, if a job waits for one.
-    pub fn set_download(&self, status: Option<String>) {
-        self.status_file.download(status);
+    pub fn set_download(&self, status: Option<String>, failures: BTreeMap<String, String>) {
+        self.status_file.download(status, failures);
     }
 
     /// Records why the node has no usable policy, or `None` if it has one.

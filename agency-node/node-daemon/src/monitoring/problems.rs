@@ -100,6 +100,7 @@ impl ProblemWatch {
         datasets.retain(|name, _| is_offered(name));
         let has_closed_datasets = datasets.len() < count;
         let list = OpenProblems::from_findings(&inputs, &self.storage, datasets).await?;
+        let list = list.with_waits(&self.metrics.status());
         self.metrics.set_open_problems(&list.problems);
         for problem in list.problems.iter().filter(|problem| !self.logged.contains(problem)) {
             tracing::warn!("{}", problem.to_log_line());

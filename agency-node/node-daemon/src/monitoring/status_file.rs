@@ -1,14 +1,10 @@
-//! The daemon's status file for the `status` and `health` commands: the daemon's connection state, and the reason why
-//! it is idle.
-//!
-//! The file is only for operators and monitoring. The node bases none of its decisions on the file, and only the data
-//! directory's lock shows whether a daemon is running. The file's contents must not depend on dataset records,
-//! contributions or keys.
+//! Keeps the daemon's status file up to date, for the `status` and `health` commands: the daemon's connection state, and the
+//! reason why it is idle.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use serde::{Deserialize, Serialize};
 use tributary_job::MAX_WAITING_QUERIES;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
 use tributary_wire::session::{
@@ -17,44 +13,12 @@ use tributary_wire::session::{
 use tributary_wire::summary::JobProgress;
 
 use crate::clock::timestamp;
-use crate::engine::{Engine, Output};
+use crate::engine::{BlockedJob, Engine, Obstacle, Output};
 use crate::state::audit::Event;
-
-/// The status file's name in the data directory.
-pub const FILE: &str = "daemon.json";
+use crate::state::daemon_status::{DaemonStatus, FILE, Stoppage};
 
 /// The idle reason of a node that has no job.
 pub const NOTHING_TO_DO: &str = "the aggregator has offered no job that runs here";
-
-/// The contents of the file. Fields must never be removed or renamed, because a command from a newer software version
-/// may read the file of an older daemon.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DaemonStatus {
-    /// When the daemon started, RFC 3339.
-    pub started: String,
-    /// Whether there is a session with the aggregator.
-    pub connected: bool,
-    /// Time of the last change of `connected`, in RFC 3339 format.
-    pub since: String,
-    /// Why there is no session, if that is known.
-    pub problem: Option<String>,
-    /// Why the node is idle although it is connected.
-    pub waits: Option<String>,
-    /// The problem with the policy file and its remedy, if any.
-    pub policy: Option<String>,
-    /// The aggregator's summaries of the training jobs that are in progress or waiting here.
-    pub jobs: Vec<JobProgress>,
-    /// Why jobs in progress cannot load their table or model.
-    pub load_failures: Vec<String>,
-}
-
-impl DaemonStatus {
-    /// Reads a data directory's status file. Returns `None` if it is missing or unreadable.
-    pub fn read(data_dir: &Path) -> Option<Self> {
-        serde_json::from_str(&std::fs::read_to_string(data_dir.join(FILE)).ok()?).ok()
-    }
-}
 
 /// Keeps the file up to date.
 #[derive(Debug)]
@@ -77,6 +41,8 @@ struct State {
     idle: Option<String>,
     /// The running or failed download of a pretrained model.
     download: Option<String>,
+    /// Why the last download for a job has failed, by a key that begins with the job's hash.
+    failed_downloads: BTreeMap<String, String>,
     /// The last reason for waiting. It outlasts the rounds of queries, so that each of them does not log it again.
     logged: Option<String>,
 }
@@ -99,6 +65,7 @@ impl StatusFile {
                 state.status.since = timestamp();
             }
             (state.status.connected, state.status.problem) = (true, None);
+            state.status.stoppage = None;
             if !state.paused.is_empty() {
                 state.previously_paused = std::mem::take(&mut state.paused);
             }
@@ -106,15 +73,26 @@ impl StatusFile {
         });
     }
 
-    /// Records the reason why there is no session.
-    pub fn offline(&self, reason: &str) {
+    /// Records the reason why there is no session, and its kind if the operator has to act.
+    pub fn offline(&self, reason: &str, stoppage: Option<Stoppage>) {
         self.change(|state| {
             if state.status.connected {
                 state.status.since = timestamp();
             }
             (state.status.connected, state.status.waits) = (false, None);
-            state.status.problem = Some(reason.to_owned());
+            (state.status.problem, state.status.stoppage) = (Some(reason.to_owned()), stoppage);
+            state.status.starting_jobs.clear();
         });
+    }
+
+    /// Records that the node works again, although it has no session yet.
+    pub fn end_stoppage(&self) {
+        self.change(|state| state.status.stoppage = None);
+    }
+
+    /// Returns the status, even if the file could not be written.
+    pub fn status(&self) -> DaemonStatus {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).status.clone()
     }
 
     /// Records the problem with the policy file, if any.
@@ -128,8 +106,8 @@ impl StatusFile {
     }
 
     /// Records the state of the download of a pretrained model, which replaces other reasons for waiting.
-    pub fn download(&self, status: Option<String>) {
-        self.change(|state| state.download = status);
+    pub fn download(&self, status: Option<String>, failures: BTreeMap<String, String>) {
+        self.change(|state| (state.download, state.failed_downloads) = (status, failures));
     }
 
     /// Updates the idle reason from a frame of the aggregator.
@@ -165,6 +143,8 @@ impl StatusFile {
     /// Updates the reason for waiting from the engine's state.
     pub fn observe_engine(&self, engine: &Engine) {
         self.change(|state| {
+            let starting = engine.starting_jobs().map(|job| job.manifest().identifier().to_owned());
+            state.status.starting_jobs = starting.collect();
             let paused = state.paused.last().map(|(_, why)| why);
             let known_reason = state.download.as_ref().or(paused).or(state.idle.as_ref());
             let most_advanced_job =
@@ -173,6 +153,7 @@ impl StatusFile {
                 _ if !state.status.connected => (None, false),
                 // The reason for a paused job or an idle node was logged when it was received.
                 (Some(why), _) => (Some(why.clone()), false),
+                (None, None) if !state.status.starting_jobs.is_empty() => (None, false),
                 (None, None) => (Some(NOTHING_TO_DO.to_owned()), true),
                 (None, Some(job)) if job.state().completed == 0 && !engine.in_attempt() => {
                     let name = &job.manifest().spec.name;
@@ -189,7 +170,9 @@ impl StatusFile {
                 state.logged.clone_from(&idle_reason);
             }
             state.status.waits = idle_reason;
-            state.status.load_failures = engine.load_failures();
+            let blocked = engine.blocked_jobs().into_iter();
+            state.status.blocked_jobs =
+                blocked.filter_map(|job| state.check_download(job)).collect();
         });
     }
 
@@ -212,6 +195,16 @@ impl StatusFile {
 }
 
 impl State {
+    /// Returns `None` for a job that waits only for a download that has not failed.
+    fn check_download(&self, job: BlockedJob) -> Option<BlockedJob> {
+        if job.obstacle != Obstacle::Download {
+            return Some(job);
+        }
+        let (_, cause) =
+            self.failed_downloads.iter().find(|(key, _)| key.starts_with(&job.hash))?;
+        Some(BlockedJob { cause: cause.clone(), ..job })
+    }
+
     /// Lists a job as paused if the node's reply defers it. `why` is the reason from the preceding audit event, if any.
     fn record_reply(&mut self, reply: &JobReply, why: Option<String>) {
         let previous_reason = take_reason(&mut self.paused, reply.job);
@@ -270,7 +263,7 @@ mod tests {
         let status = || DaemonStatus::read(dir.path()).unwrap();
         let status_file = StatusFile::new(dir.path());
         assert!(!status().connected && !status().started.is_empty() && status().problem.is_none());
-        status_file.offline("connection refused");
+        status_file.offline("connection refused", None);
         assert_eq!(status().problem.as_deref(), Some("connection refused"));
         let federation = Federation::new(JOB);
         let engine = &federation.engines[0];
@@ -327,6 +320,21 @@ mod tests {
         status_file.record_outputs(&[Output::Audit(paused), Output::Send(reply_frame)]);
         status_file.observe_engine(&Federation::new(JOB).engines[0]);
         assert_eq!(DaemonStatus::read(dir.path()).unwrap().waits, Some(why));
+    }
+
+    #[test]
+    fn a_download_blocks_a_job_only_once_it_has_failed() {
+        let job = BlockedJob {
+            hash: "ab".repeat(32),
+            name: "toy".into(),
+            dataset: None,
+            obstacle: Obstacle::Download,
+            cause: "the node downloads it".into(),
+        };
+        let mut state = State::default();
+        assert_eq!(state.check_download(job.clone()), None);
+        state.failed_downloads.insert(format!("{} (its tensors)", job.hash), "no route".into());
+        assert_eq!(state.check_download(job).unwrap().cause, "no route");
     }
 
     #[test]

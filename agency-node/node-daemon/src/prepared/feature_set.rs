@@ -20,6 +20,9 @@ use crate::engine::DatasetProblem;
 const DESCRIPTION_FILE: &str = "description.json";
 const LOCK_FILE: &str = "lock";
 
+/// How the names begin that NFS and FUSE give to a deleted file for as long as it is open.
+const LINGERING_FILES: [&str; 2] = [".nfs", ".fuse_hidden"];
+
 /// The files that repeated interruptions may leave: the last complete one, and the longest attempt since.
 const MAX_FILES: usize = 2;
 
@@ -35,6 +38,13 @@ pub(super) struct Description {
     pub(super) version: Option<String>,
     /// When the set was last compared with the dataset.
     pub(super) checked_at: SystemTime,
+}
+
+impl Description {
+    /// Reads the description of the set in a folder, which needs no lock.
+    pub(super) fn read(folder: &Path) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(folder.join(DESCRIPTION_FILE)).ok()?).ok()
+    }
 }
 
 /// A set that no other thread or process is changing.
@@ -60,7 +70,7 @@ impl FeatureSet {
     }
 
     pub(super) fn description(&self) -> Option<Description> {
-        serde_json::from_slice(&std::fs::read(self.folder.join(DESCRIPTION_FILE)).ok()?).ok()
+        Description::read(&self.folder)
     }
 
     /// Opens the set's files, and deletes those that are damaged or surplus.
@@ -100,7 +110,15 @@ impl FeatureSet {
     }
 
     pub(super) fn delete(self) {
-        delete_folder(&self.folder);
+        let folder = self.folder.clone();
+        let emptied = delete_files(&folder, |path| path.ends_with(LOCK_FILE));
+        // On NFS, a folder cannot be removed while one of its files is open.
+        drop(self);
+        let removed = emptied.and_then(|()| {
+            tributary_files::if_exists(std::fs::remove_file(folder.join(LOCK_FILE)))?;
+            remove_emptied(&folder)
+        });
+        log_failure(&folder, removed);
     }
 
     fn describe(&self, description: &Description) -> io::Result<()> {
@@ -110,13 +128,9 @@ impl FeatureSet {
 
     /// Also deletes the journals of interrupted preparations.
     fn delete_all_but(&self, kept: &Path) -> io::Result<()> {
-        for entry in self.folder.read_dir()? {
-            let path = entry?.path();
-            if path != kept && !path.ends_with(DESCRIPTION_FILE) && !path.ends_with(LOCK_FILE) {
-                std::fs::remove_file(path)?;
-            }
-        }
-        Ok(())
+        delete_files(&self.folder, |path| {
+            path == kept || path.ends_with(DESCRIPTION_FILE) || path.ends_with(LOCK_FILE)
+        })
     }
 
     fn numbers(&self) -> Vec<u64> {
@@ -140,7 +154,33 @@ impl Drop for FeatureSet {
 
 /// Deletes a set, even if it is in use.
 pub(super) fn delete_folder(folder: &Path) {
-    if let Err(error) = tributary_files::if_exists(std::fs::remove_dir_all(folder)) {
+    log_failure(folder, delete_files(folder, |_| false).and_then(|()| remove_emptied(folder)));
+}
+
+/// Deletes a folder's files, except the kept ones. One failure does not spare the others.
+fn delete_files(folder: &Path, is_kept: impl Fn(&Path) -> bool) -> io::Result<()> {
+    // The deletion of an open file may add an entry.
+    let entries = folder.read_dir()?.collect::<io::Result<Vec<_>>>()?;
+    let mut result = Ok(());
+    for path in entries.iter().map(|entry| entry.path()).filter(|path| !is_kept(path)) {
+        let removed = tributary_files::if_exists(std::fs::remove_file(&path));
+        if !LINGERING_FILES.iter().any(|prefix| super::has_prefix(&path, prefix)) {
+            result = result.and(removed.map(drop));
+        }
+    }
+    result
+}
+
+/// Removes a folder, unless deleted files linger in it or a new preparation has begun there. A later sweep tries again.
+fn remove_emptied(folder: &Path) -> io::Result<()> {
+    match std::fs::remove_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        result => result,
+    }
+}
+
+fn log_failure(folder: &Path, deletion: io::Result<()>) {
+    if let Err(error) = tributary_files::if_exists(deletion) {
         tracing::error!("the prepared records in {} cannot be deleted: {error}", folder.display());
     }
 }

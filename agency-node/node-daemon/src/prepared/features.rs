@@ -152,7 +152,7 @@ fn write(
         }
         done += tokens.len() / data.token_width();
         Rows::new(tokens, data.token_width()).and_then(|rows| encoder.encode(rows)).map_err(
-            |error| DatasetProblem::Unreadable(format!("the texts cannot be encoded: {error}")),
+            |error| DatasetProblem::Unencoded(format!("the texts cannot be encoded: {error}")),
         )
     };
     let FeatureCounts { encoded, reused } =

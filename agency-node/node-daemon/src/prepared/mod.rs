@@ -6,6 +6,8 @@
 
 mod feature_set;
 mod features;
+mod leftovers;
+mod reserve;
 mod row_file;
 mod sweep;
 #[cfg(test)]
@@ -20,17 +22,21 @@ use tributary_job::{JobHash, Placement};
 
 use self::feature_set::FeatureSet;
 pub(crate) use self::features::prepare_features;
+pub use self::leftovers::delete_leftovers;
 use self::row_file::RowFile;
 pub(crate) use self::sweep::{Sweep, SweptSource};
 use crate::config::Config;
 use crate::engine::{DatasetProblem, Preparation};
+
+/// The start of the name of every set.
+const SET_NAME: &str = "features";
 
 /// A node's folder of prepared records.
 #[derive(Debug, Clone)]
 pub struct PreparedStore {
     folder: PathBuf,
     limit_bytes: u64,
-    /// The start of the names of this node's sets. Nothing else in the folder is ever touched.
+    /// The start of the names of this node's sets. Other nodes may share the folder.
     prefix: String,
     /// What features depend on besides the job.
     machine: String,
@@ -43,10 +49,7 @@ impl PreparedStore {
         Some(Self {
             folder: data_dir.join(&prepared.folder),
             limit_bytes: prepared.limit_mib.saturating_mul(1 << 20),
-            prefix: extend_name(
-                "features",
-                &format!("{} {}", config.agency, config.aggregator_key),
-            ),
+            prefix: node_prefix(&config.agency, &config.aggregator_key),
             machine: format!(
                 "{} {:?} {:?}",
                 env!("CARGO_PKG_VERSION"),
@@ -105,8 +108,7 @@ impl PreparedStore {
     }
 
     fn list(&self, prefix: &str) -> impl Iterator<Item = PathBuf> {
-        let entries = self.folder.read_dir().into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).filter(move |path| has_prefix(path, prefix))
+        list_sets(&self.folder, prefix)
     }
 }
 
@@ -134,6 +136,15 @@ pub(crate) fn place<T>(
         }
         result => result,
     }
+}
+
+fn node_prefix(agency: &str, aggregator_key: &str) -> String {
+    extend_name(SET_NAME, &format!("{agency} {aggregator_key}"))
+}
+
+fn list_sets(folder: &Path, prefix: &str) -> impl Iterator<Item = PathBuf> {
+    let entries = folder.read_dir().into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(move |path| has_prefix(path, prefix))
 }
 
 /// Appends 128 bits of a hash of `part`, so that no submitter can construct two jobs with one name.

@@ -3,7 +3,6 @@
 //! The file stays readable after it has been deleted, for as long as it is open. Each row has a checksum, because SQLite
 //! does not notice a damaged value.
 
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,23 +11,18 @@ use std::time::{Duration, Instant};
 use rusqlite::{Connection, OpenFlags};
 use tributary_data::dataset::RowStore;
 
+use super::reserve::Reserve;
+
 /// The work that a crash may lose.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The space that is left free, because the budget ledger may be on the same disk.
-const MIN_FREE_BYTES: u64 = 64 << 20;
-
-/// The bytes that are written between two checks of the free space.
-const BYTES_PER_CHECK: usize = 4 << 20;
 
 /// A file of rows.
 pub(super) struct RowFile {
     /// A transaction is always open, which spares each read the file's locks.
     connection: Mutex<Connection>,
     count: usize,
-    folder: File,
+    reserve: Reserve,
     committed_at: Instant,
-    unchecked_bytes: usize,
 }
 
 impl RowFile {
@@ -62,14 +56,13 @@ impl RowFile {
                 Connection::open_with_flags(path, flags).map_err(io::Error::other)?,
             ),
             count: 0,
-            folder: File::open(path.parent().unwrap_or(path))?,
+            reserve: Reserve::new(path.parent().unwrap_or(path))?,
             committed_at: Instant::now(),
-            unchecked_bytes: 0,
         })
     }
 
-    fn initialise(self, settings: &str) -> io::Result<Self> {
-        self.check_space()?;
+    fn initialise(mut self, settings: &str) -> io::Result<Self> {
+        self.reserve.check()?;
         // A text's features take about half a page of the default size, which would leave many pages half empty.
         self.execute(&format!(
             "PRAGMA page_size = 16384; {settings}
@@ -77,14 +70,6 @@ impl RowFile {
              BEGIN"
         ))?;
         Ok(self)
-    }
-
-    fn check_space(&self) -> io::Result<()> {
-        let disk = rustix::fs::fstatvfs(&self.folder)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "its disk is full"));
-        }
-        Ok(())
     }
 
     fn execute(&self, statements: &str) -> io::Result<()> {
@@ -104,15 +89,10 @@ impl RowStore for RowFile {
             .and_then(|mut insert| insert.execute(values))
             .map_err(io::Error::other)?;
         self.count += 1;
-        self.unchecked_bytes += row.len();
         if self.committed_at.elapsed() >= COMMIT_INTERVAL {
             self.finish()?;
         }
-        if self.unchecked_bytes >= BYTES_PER_CHECK {
-            self.unchecked_bytes = 0;
-            self.check_space()?;
-        }
-        Ok(())
+        self.reserve.add(row.len())
     }
 
     fn finish(&mut self) -> io::Result<()> {

@@ -6,12 +6,15 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use tributary_data::Dataset;
+use tributary_secagg::VerifyingKey;
 use tributary_training::trainer::FrozenEncoder;
 use tributary_training::{Rows, TrainerError};
 
 use super::*;
 use crate::engine::{FeatureRequest, LoadFlags, SourceVersion};
 use crate::fixtures::{Federation, JOB};
+use crate::state::audit::Event;
+use crate::state::storage::Change;
 
 /// An encoder that fails after `limit` texts.
 struct Encoder {
@@ -214,6 +217,68 @@ fn features_go_with_their_dataset_and_other_files_stay() {
     assert_eq!(fixture.count_rows(), 1000);
     fixture.store.retain_datasets(["e"].into_iter());
     assert!(fixture.count_rows() == 0 && foreign.exists());
+}
+
+#[tokio::test]
+async fn the_sets_of_earlier_enrolments_go_and_those_of_other_nodes_stay() {
+    let (_root, dir) = crate::fixtures::enrolled_data_dir();
+    let (storage, mut config) = (dir.storage().await.unwrap(), dir.config().unwrap());
+    let mut fixture = Fixture::new();
+    let manifest = fixture.preparation.job.manifest().clone();
+    let key_of =
+        |member: usize| VerifyingKey::from_hex(&manifest.roster[member].signing_key).unwrap();
+    let folder = dir.path().join("prepared");
+    // Three nodes share the folder, and each has prepared the same job.
+    let prefixes = [0, 1, 2].map(|member| {
+        let prefix = node_prefix(&manifest.roster[member].agency, &manifest.aggregator_key);
+        (fixture.store.folder, fixture.store.prefix) = (folder.clone(), prefix.clone());
+        fixture.prepare("a");
+        prefix
+    });
+    let remaining = async |config: &Config| {
+        delete_leftovers(&storage, config, &key_of(0)).await.unwrap();
+        prefixes.each_ref().map(|prefix| list_sets(&folder, prefix).count())
+    };
+    config.agency.clone_from(&manifest.roster[0].agency);
+    config.aggregator_key.clone_from(&manifest.aggregator_key);
+    config.prepared = Some(Default::default());
+    assert_eq!(remaining(&config).await, [1, 1, 1]);
+
+    // This node once had the second member's name and key.
+    let enrolled = Event::Enrolled {
+        agency: manifest.roster[1].agency.clone(),
+        aggregator: String::new(),
+        aggregator_key: String::new(),
+        signing_key: key_of(1).fingerprint(),
+        by: String::new(),
+    };
+    storage.record("2026-01-01T00:00:00Z", &enrolled, Change::None).await.unwrap();
+    assert_eq!(remaining(&config).await, [1, 0, 1]);
+
+    let renamed = Config { agency: "renamed".into(), ..config.clone() };
+    let with_new_key = Config { aggregator_key: key_of(3).to_string(), ..config.clone() };
+    let without_store = Config { prepared: None, ..config };
+    fixture.store.prefix.clone_from(&prefixes[0]);
+    for config in [renamed, with_new_key, without_store] {
+        fixture.prepare("a");
+        assert_eq!(remaining(&config).await, [0, 0, 1]);
+    }
+}
+
+#[test]
+fn a_deleted_file_that_lingers_stops_neither_a_preparation_nor_a_deletion() {
+    let fixture = Fixture::new();
+    fixture.prepare("a");
+    let set = fixture.store.list("").next().unwrap();
+    // Like an open file on NFS, a folder cannot be unlinked.
+    let lingering = set.join(".nfs0001");
+    std::fs::create_dir(&lingering).unwrap();
+    assert_eq!(fixture.prepare("a"), 0);
+    let month = 31 * 24 * 3600;
+    assert_eq!(fixture.sweep_at([month]), [0]);
+    std::fs::remove_dir(lingering).unwrap();
+    fixture.sweep_at([month]);
+    assert!(!set.exists());
 }
 
 #[test]

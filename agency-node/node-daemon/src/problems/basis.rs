@@ -22,7 +22,7 @@ const MAX_BYTES_FOR_VIEW: u64 = 1 << 20;
 pub(super) struct Basis {
     /// A hash of everything but the source that the pass depends on.
     pub(super) settings: String,
-    source: SourceStamp,
+    pub(super) source: SourceStamp,
     /// Whether the pass reads a database, whose changes no stamp shows.
     pub(super) has_database: bool,
 }

@@ -7,7 +7,7 @@ use tributary_data::mapping::SqlSettings;
 use tributary_job::Job;
 
 use super::inputs::Inputs;
-use super::problem::{Effect, Fix, Problem};
+use super::problem::{EDITED_KEY, Effect, Fix, Problem};
 use super::source::{describe_mapping_edit, is_database};
 use crate::datasets::records::postgres;
 use crate::datasets::split_origin;
@@ -64,7 +64,7 @@ fn find_edited_key(inputs: &Inputs, row: &DatasetRow, jobs: &[Job]) -> Option<Pr
             "Restore the earlier statement in {}, or ask the jobs' submitters to cancel them and train a new model",
             row.path
         );
-        Problem::new("edited_key", name, Effect::Unreadable, message, remedy)
+        Problem::new(EDITED_KEY, name, Effect::Unreadable, message, remedy)
     })
 }
 

@@ -1,9 +1,11 @@
 //! The node's one list of open problems. Commands, the desk, metrics and notifications show it, and judge nothing
 //! themselves.
 //!
-//! `pass` reads a dataset's rows, and `stored` keeps its findings. `standing` adds the problems that need no row. The list
-//! holds exact facts about the records, so neither the engine nor the session may depend on this module.
+//! `pass` reads a dataset's rows, and `stored` keeps its findings. `standing` adds the problems that need no row, and
+//! `waits` those for which jobs wait. The list holds exact facts about the records, so neither the engine nor the
+//! session may depend on this module.
 
+mod baseline;
 mod basis;
 pub mod calendar;
 mod copies;
@@ -22,21 +24,27 @@ mod tests;
 pub mod units;
 mod unstated;
 mod values;
+mod waits;
 
 use std::collections::BTreeMap;
 
+use anyhow::Context as _;
 use tributary_profile::conformance::Conformance;
 
+pub use self::baseline::delete_baseline;
 use self::basis::Basis;
 pub use self::inputs::Inputs;
 pub use self::problem::{
-    BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Effect, Fix, MISSING_COLUMN, Problem,
-    UNREADABLE_SOURCE,
+    BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Effect, Fix, INVALID_POLICY, MISSING_COLUMN,
+    Problem, UNREADABLE_SOURCE,
 };
 pub(crate) use self::schedule::{Intervals, Schedule};
 pub use self::stored::{Findings, Remark, Stored};
 pub use self::values::describe_target_remedy;
+pub(crate) use self::waits::find_stoppage;
 use crate::datasets::records::postgres;
+use crate::datasets::usable;
+use crate::state::daemon_status::DaemonStatus;
 use crate::state::lock;
 use crate::state::storage::{DatasetRow, Storage, StorageError};
 
@@ -58,13 +66,15 @@ impl OpenProblems {
             (row.name.clone(), pass::bring_up_to_date(&inputs, row, stored.remove(&row.name)))
         };
         let datasets = inputs.offered().map(find).collect();
-        Ok(Self::from_findings(&inputs, storage, datasets).await?)
+        let list = Self::from_findings(&inputs, storage, datasets).await?;
+        Ok(list.with_waits(&DaemonStatus::read_if_running(storage.dir())))
     }
 
     /// Runs the pass on every dataset that jobs may use, and stores its findings.
     pub async fn refresh(inputs: &Inputs, storage: &Storage) -> Result<Self, StorageError> {
         let datasets = inputs.offered().map(|row| (row.name.clone(), examine(inputs, row).0));
-        Self::from_findings(inputs, storage, datasets.collect()).await
+        let list = Self::from_findings(inputs, storage, datasets.collect()).await?;
+        Ok(list.with_waits(&DaemonStatus::read_if_running(storage.dir())))
     }
 
     /// Completes the datasets' findings with the problems that need no row.
@@ -77,6 +87,13 @@ impl OpenProblems {
         problems.extend(datasets.values().flat_map(|findings| findings.problems.iter().cloned()));
         problems.sort_by_key(|problem| problem.effect);
         Ok(Self { problems, datasets })
+    }
+
+    /// Adds what the daemon's jobs wait for.
+    pub(crate) fn with_waits(mut self, status: &DaemonStatus) -> Self {
+        waits::add(&mut self.problems, status);
+        self.problems.sort_by_key(|problem| problem.effect);
+        self
     }
 
     /// Returns the problems of one dataset.
@@ -107,6 +124,29 @@ pub fn examine(inputs: &Inputs, row: &DatasetRow) -> (Findings, Option<Conforman
         _ = Stored::save_findings(data_dir, &row.name, findings.clone());
     }
     (findings, conformance)
+}
+
+/// Makes the table of these findings the one with which later exports are compared, also for the jobs in progress. Returns the
+/// earlier and the new number of rows.
+///
+/// # Errors
+/// Fails if the findings are not those of the present table, or the data directory cannot be written.
+pub async fn accept_export(
+    storage: &Storage,
+    name: &str,
+    findings: &Findings,
+) -> anyhow::Result<[u64; 2]> {
+    let size = findings.size.as_ref().filter(|_| !findings.is_outdated).with_context(|| {
+        format!("the rows of {name} have not been read, so nothing was accepted: see `tributary node dataset check {name}`")
+    })?;
+    for job in storage.open_jobs().await? {
+        if job.dataset().as_deref() == Some(name) {
+            usable::forget(storage.dir(), &hex::encode(job.hash()))?;
+        }
+    }
+    let earlier = baseline::accept(storage.dir(), name, size)
+        .with_context(|| format!("cannot store the number of rows of {name}"))?;
+    Ok([earlier, size.rows])
 }
 
 /// Whether a daemon runs, and this process lacks the password of the dataset's database.

@@ -6,6 +6,7 @@ use tributary_data::DataError;
 use tributary_data::records::{Extent, Records};
 use tributary_profile::conformance::{self, Conformance, FindingKind};
 
+use super::baseline::Size;
 use super::basis::Basis;
 use super::inputs::Inputs;
 use super::problem::{CHANGED_FORMAT, Effect, MISSING_COLUMN, UNREADABLE_SOURCE};
@@ -124,6 +125,8 @@ fn read_rows(
             _ => findings.remarks.push(values::to_remark(finding)),
         }
     }
+    let is_explained = has_cause || is_loss_explained || used.rows == 0;
+    findings.size = Some(Size::new((inputs, row), findings, used.rows, is_explained));
     if conformance.rows > 0 && inputs.with_other_budget(name).next().is_some() {
         findings.content = Content::read(Path::new(&row.path), &row.source).ok();
     }

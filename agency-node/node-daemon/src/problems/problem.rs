@@ -16,6 +16,10 @@ pub const CHANGED_FORMAT: &str = "changed_format";
 pub const EXCESS_ROWS: &str = "excess_rows";
 /// The code of a damaged export.
 pub const BROKEN_EXPORT: &str = "broken_export";
+/// The code of a record key whose SQL has changed.
+pub(super) const EDITED_KEY: &str = "edited_key";
+/// The code of a policy file that is missing or invalid.
+pub const INVALID_POLICY: &str = "invalid_policy";
 /// The code of a target that has almost none of a job's codes.
 pub(super) const OTHER_CODES: &str = "other_codes";
 
@@ -30,6 +34,8 @@ pub enum Effect {
     FalseEpsilon,
     /// Jobs cannot read the source.
     Unreadable,
+    /// A job waits until the node's operator acts.
+    Waiting,
     /// Jobs lose many rows or values that the agency meant them to use.
     LostRows,
     /// The agency's staff should act, but results are right.
@@ -37,14 +43,15 @@ pub enum Effect {
 }
 
 impl Effect {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::FalseEpsilon, Self::Unreadable, Self::LostRows, Self::Attention];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::FalseEpsilon, Self::Unreadable, Self::Waiting, Self::LostRows, Self::Attention];
 
     /// Returns the name that JSON, metrics and audit events use.
     pub fn name(self) -> &'static str {
         match self {
             Self::FalseEpsilon => "false_epsilon",
             Self::Unreadable => "unreadable",
+            Self::Waiting => "waiting",
             Self::LostRows => "lost_rows",
             Self::Attention => "attention",
         }
@@ -124,9 +131,9 @@ impl Problem {
         self.dataset.as_deref() == Some(dataset)
     }
 
-    /// Returns the name of the dataset or the model, which does not depend on any record.
+    /// Returns the name of the dataset or the model, or "this node". It does not depend on any record.
     pub fn owner(&self) -> &str {
-        self.dataset.as_deref().or(self.subject.as_deref()).unwrap_or_default()
+        self.dataset.as_deref().or(self.subject.as_deref()).unwrap_or("this node")
     }
 
     /// Returns the line for a service's log, which must hold no data. The path of a record's file may name a person or a label.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use tributary_model_files::release_list::Release;
 
-use super::calendar;
 use super::inputs::Inputs;
 use super::problem::{BROKEN_EXPORT, Effect, Fix, Problem};
 use super::stored::Findings;
+use super::{baseline, calendar};
 use crate::datasets::usable;
 use crate::state::releases::Delivery;
 use crate::state::storage::{DatasetRow, Storage, StorageError};
@@ -20,6 +20,8 @@ pub(super) async fn find(
 ) -> Result<Vec<Problem>, StorageError> {
     let (dir, mut problems) = (&inputs.dir, Vec::new());
     for row in inputs.datasets.iter().filter(|row| datasets.contains_key(&row.name)) {
+        let size = datasets.get(&row.name).and_then(|findings| findings.size.as_ref());
+        problems.extend(size.and_then(|size| baseline::find(dir.path(), &row.name, size)));
         problems.extend(find_twin(inputs, row, datasets));
         problems.extend(inputs.unstated.iter().filter(|it| it.concerns(&row.name)).cloned());
         problems.extend(find_outdated_card(inputs, &row.name));

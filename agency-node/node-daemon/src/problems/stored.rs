@@ -8,6 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+use super::baseline::{self, Size};
 use super::basis::Basis;
 use super::problem::{Problem, UNREADABLE_SOURCE};
 
@@ -35,6 +36,8 @@ pub struct Findings {
     pub is_outdated: bool,
     /// The hashes of the source, if the node has another budget to compare them with.
     pub(super) content: Option<crate::datasets::duplicates::Content>,
+    /// The number of rows that jobs use, if the table was readable.
+    pub(super) size: Option<Size>,
     /// What needs a remedy.
     pub problems: Vec<Problem>,
     /// What needs none.
@@ -74,7 +77,10 @@ impl Stored {
         dataset: &str,
         findings: Findings,
     ) -> io::Result<()> {
-        Self::update(data_dir, |stored| _ = stored.datasets.insert(dataset.to_owned(), findings))
+        let size = findings.size.as_ref();
+        let observed = size.map_or(Ok(()), |size| baseline::observe(data_dir, dataset, size));
+        Self::update(data_dir, |stored| _ = stored.datasets.insert(dataset.to_owned(), findings))?;
+        observed
     }
 
     /// Changes the file. If two processes do so at once, the daemon notices the lost findings and repeats their pass.

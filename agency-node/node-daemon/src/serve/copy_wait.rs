@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::data_dir::DataDir;
 use crate::monitoring::metrics::Metrics;
+use crate::state::daemon_status::Stoppage;
 use crate::state::ledger_handover;
 use crate::state::lock::DirLock;
 use crate::state::storage::StorageError;
@@ -38,7 +39,7 @@ pub(super) async fn wait(
         };
         let Some(problem) = problem else { break };
         if reported.as_ref() != Some(&problem) {
-            metrics.set_offline(&problem);
+            metrics.set_stopped(Stoppage::LedgerCopy, &problem);
             tracing::error!("{problem}");
             reported = Some(problem);
         }

@@ -30,6 +30,7 @@ use crate::monitoring::notifications::NotificationTasks;
 use crate::monitoring::problems::ProblemWatch;
 use crate::renewal::CertificateRenewal;
 use crate::session::{self, OperatorState, SessionEnd, SessionResources};
+use crate::state::daemon_status::Stoppage;
 use crate::state::disk;
 use crate::state::gate::Gate;
 use crate::state::halt::HeadHasher;
@@ -107,7 +108,7 @@ async fn run(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Result<()> 
                 new_lock.inspect(|_| tracing::info!("the node resumes with the command's changes"))
             }
             Err(error) if copy_wait::is_copy_error(&error) => {
-                metrics.set_offline(&error.to_string());
+                metrics.set_stopped(Stoppage::LedgerCopy, &error.to_string());
                 tracing::warn!("the session has ended: {error}");
                 node.close().await;
                 Some(lock)
@@ -169,6 +170,7 @@ async fn maintain_session(
     (storage, operator): (&Storage, &mut OperatorState),
     (metrics, stop): (&Arc<Metrics>, &mut ShutdownSignal),
 ) -> anyhow::Result<LoopExit> {
+    metrics.end_stoppage();
     let _notifications = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
     let mut problems = tokio::task::JoinSet::new();
     problems.spawn(ProblemWatch::new(config, storage, metrics, operator.reads()).run());
@@ -194,8 +196,10 @@ async fn maintain_session(
             // The agency's own certificate renewal tool may be writing the certificate and key files right now.
             Err(error) if config.tls.is_some() => {
                 tracing::error!(retry_in = ?max_backoff, "cannot load the agency's own certificate: {error:#}");
-                metrics
-                    .set_offline(&format!("cannot load the agency's own certificate: {error:#}"));
+                metrics.set_stopped(
+                    Stoppage::Session,
+                    &format!("cannot load the agency's own certificate: {error:#}"),
+                );
                 tokio::select! {
                     () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
                     () = ledger_handover::requested(dir.path()) => return Ok(LoopExit::Handover),
@@ -273,7 +277,7 @@ async fn maintain_session(
                 wait
             }
             SessionEnd::Refused(reason) => {
-                metrics.set_offline(&reason);
+                metrics.set_stopped(Stoppage::Session, &reason);
                 tracing::error!(%reason, retry_in = ?max_backoff, "no session until an operator acts");
                 max_backoff
             }
@@ -312,7 +316,7 @@ async fn wait_while_halted(
     metrics: &Metrics,
     stop: &mut ShutdownSignal,
 ) -> LoopExit {
-    metrics.set_offline(why);
+    metrics.set_stopped(Stoppage::Halt, why);
     tracing::error!(reason = %why, "no session until this node's operator acts");
     tokio::select! {
         () = stop_requested(stop) => LoopExit::Shutdown,

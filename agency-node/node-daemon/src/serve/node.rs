@@ -15,8 +15,10 @@ use crate::data_dir::DataDir;
 use crate::datasets::duplicates;
 use crate::engine::{Engine, EngineSetup, Now, Output, Recency};
 use crate::monitoring::metrics::Metrics;
+use crate::prepared::delete_leftovers;
 use crate::session::OperatorState;
 use crate::state::audit::{self, Event};
+use crate::state::daemon_status::Stoppage;
 use crate::state::disk::Outage;
 use crate::state::storage::{Change, DurableStore as _, Storage};
 use crate::stop::{ShutdownSignal, stop_requested};
@@ -53,6 +55,7 @@ impl Node {
         let mut operator = OperatorState::open(&storage, policy).await?.with_data_dir(dir, config);
         let mut engine = restore_engine(dir, config, trainer, (&storage, &mut operator)).await?;
         operator.delete_unused_features(&engine);
+        delete_leftovers(&storage, config, &dir.identity()?.verifying_key()).await?;
         audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;
         // Start the `on_request` hook last, so that a failed start notifies no steward.
         let operator = operator.with_hook(&config.on_request, &storage);
@@ -115,11 +118,11 @@ impl Node {
             let is_resolved = if let Some(problem) = outage.diagnose(&error) {
                 let problem =
                     format!("{problem}. The node resumes automatically as soon as it can write");
-                metrics.set_offline(&problem);
+                metrics.set_stopped(Stoppage::Disk, &problem);
                 tracing::error!("{problem} ({error:#})");
                 outage.wait(stop).await
             } else if super::copy_wait::is_copy_error(&error) {
-                metrics.set_offline(&error.to_string());
+                metrics.set_stopped(Stoppage::LedgerCopy, &error.to_string());
                 tokio::select! {
                     () = stop_requested(stop) => false,
                     () = tokio::time::sleep(super::copy_wait::RETRY_INTERVAL) => true,
@@ -128,7 +131,7 @@ impl Node {
                 let problem = format!(
                     "{error}. The node resumes automatically as soon as the policy can be read"
                 );
-                metrics.set_offline(&problem);
+                metrics.set_stopped(Stoppage::Policy, &problem);
                 tracing::error!("{problem}");
                 wait_for_policy(settings, stop).await
             } else {
@@ -311,8 +314,8 @@ mod tests {
     use super::*;
     use crate::engine::StateChange;
     use crate::fixtures::{Federation, JOB, withdrawn};
-    use crate::monitoring::status_file::DaemonStatus;
     use crate::policy::EXAMPLE;
+    use crate::state::daemon_status::DaemonStatus;
     use crate::state::storage::{DatasetRow, Source, StorageError};
     use crate::stop::Stop;
 

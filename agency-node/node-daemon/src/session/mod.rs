@@ -262,7 +262,7 @@ async fn exchange_frames(
                 let mut outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
                 outputs.extend(engine.limits_update(&now).map(Output::Send));
                 outputs.extend(operator.fetch_bases(engine).map(Output::Audit));
-                metrics.set_download(operator.download_status());
+                metrics.set_download(operator.download_status(), operator.failed_downloads());
                 metrics.record_outputs(&outputs);
                 let approval_needs = hook::approval_needs(&outputs);
                 let output_sinks = (&mut *gate, to_server, &mut *stop);

@@ -199,6 +199,11 @@ impl OperatorState {
         self.downloader.as_ref()?.status()
     }
 
+    /// Returns the errors of the downloads that have failed.
+    pub(super) fn failed_downloads(&self) -> BTreeMap<String, String> {
+        self.downloader.as_ref().map(Downloader::failures).unwrap_or_default()
+    }
+
     /// Gives the engine a new reader for each dataset whose card now reads cells differently or has another key. Running jobs keep the
     /// records that they have loaded, as after a change of the mapping.
     async fn apply_card_rules(

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod clock;
+pub mod daemon_status;
 pub mod disk;
 pub mod gate;
 pub mod halt;

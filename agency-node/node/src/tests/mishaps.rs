@@ -111,6 +111,18 @@ async fn lost_rows_return_after_the_remedy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_export_that_shrinks_without_a_job_is_open_until_it_is_repaired_or_accepted() {
+    let rows = |count| export(part(0..count, "2025-03-15"));
+    let accept = Follow("dataset check d --accept-export", "");
+    let (sound, shrunk) = (Run("dataset check d"), rows(25));
+    check("broken_export", true, &[sound.clone(), shrunk.clone(), Read(25)], &[sound_export()])
+        .await;
+    check("broken_export", true, &[sound.clone(), shrunk], &[accept.clone(), rows(22)]).await;
+    let eroded = [sound.clone(), rows(85), sound.clone(), rows(70), sound, rows(55)];
+    check("broken_export", false, &eroded, &[accept]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_table_under_two_budgets_is_open_until_they_are_merged() {
     let mut agency = Agency::without_dataset().await;
     let path = |file: &str| agency.table().join(file).display().to_string();

@@ -2,6 +2,7 @@
 
 mod list;
 mod mishaps;
+mod waits;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -3,12 +3,73 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 use tributary_wire::Text;
 use tributary_wire::session::{JobDecision, RefusalCode, RefusalDetail};
 
 use crate::engine::SourceVersion;
 use crate::policy::Refusal;
+
+/// The failed attempts in a row after which a job counts as waiting for the operator.
+const MIN_FAILED_ATTEMPTS: u32 = 2;
+
+/// What the node's operator has to remove before a job can go on. The aggregator learns only a coarser [`RefusalDetail`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    /// The table cannot be read, or no longer fits the job.
+    Table,
+    /// The store of prepared records has failed, and the records do not fit into memory.
+    Store,
+    /// The list that keeps each privacy unit in its first period has failed.
+    FirstPeriods,
+    /// The trainer is missing, or cannot load or run the model.
+    Trainer,
+    /// The trainer cannot compute the job's largest batch.
+    Memory,
+    /// The job cannot be loaded for another reason.
+    Load,
+    /// A file of the model is missing, and the operator has to fetch it.
+    Model,
+    /// A file of the model is missing, which the node fetches. The operator has to act only if that fails.
+    Download,
+    /// The policy file is missing or invalid.
+    InvalidPolicy,
+    /// The policy no longer allows a job in progress.
+    StricterPolicy,
+    /// The key of another agency in the job is not pinned.
+    UnpinnedKey,
+    /// The record key may hold out other records than when training began.
+    Key,
+    /// The job needs the table with which it began.
+    ChangedTable,
+    /// A stored job cannot be resumed.
+    StoredJob,
+    /// Training keeps failing.
+    Rounds,
+}
+
+impl Obstacle {
+    /// Returns what the aggregator is told about a job that is deferred for this reason.
+    fn detail(self) -> RefusalDetail {
+        match self {
+            Self::Table
+            | Self::Store
+            | Self::FirstPeriods
+            | Self::Trainer
+            | Self::Memory
+            | Self::Load
+            | Self::Key
+            | Self::Rounds => RefusalDetail::DatasetUnreadable,
+            Self::Model | Self::Download => RefusalDetail::ModelMissing,
+            Self::InvalidPolicy => RefusalDetail::PolicyInvalid,
+            Self::StricterPolicy | Self::UnpinnedKey => RefusalDetail::PolicyChanged,
+            Self::ChangedTable => RefusalDetail::TableChanged,
+            Self::StoredJob => RefusalDetail::NotResumed,
+        }
+    }
+}
 
 /// The conditions that block a job in progress.
 #[derive(Debug, Default)]
@@ -19,6 +80,36 @@ pub(crate) struct BlockingConditions {
     pub(crate) policy_violation: Option<String>,
     /// The approved version of the job's dataset, if reading that version failed.
     pub(crate) unreadable: Option<UnreadableVersion>,
+    pub(crate) failed_training: FailedTraining,
+}
+
+/// The latest attempts in which training has failed, in one round or in successive ones.
+#[derive(Debug, Default)]
+pub(crate) struct FailedTraining {
+    attempts: u32,
+    last_round: u32,
+    error: String,
+}
+
+impl FailedTraining {
+    pub(crate) fn record(&mut self, round: u32, error: &str) {
+        let earlier = if self.is_recent(round) { self.attempts } else { 0 };
+        *self = Self {
+            attempts: earlier.saturating_add(1),
+            last_round: round,
+            error: error.to_owned(),
+        };
+    }
+
+    /// Returns the last error if training keeps failing in a job that has reached this round.
+    pub(crate) fn persistent_error(&self, round: u32) -> Option<&str> {
+        (self.attempts >= MIN_FAILED_ATTEMPTS && self.is_recent(round)).then_some(&self.error)
+    }
+
+    /// The other agencies may have completed the failed round without this one.
+    fn is_recent(&self, round: u32) -> bool {
+        round <= self.last_round.saturating_add(1)
+    }
 }
 
 impl BlockingConditions {
@@ -37,6 +128,8 @@ pub(crate) struct Deferral {
     pub(crate) local: String,
     /// Whether the job waits for a data steward's decision.
     pub(crate) needs_steward: bool,
+    /// What the operator has to remove, if the job waits for that.
+    pub(crate) obstacle: Option<Obstacle>,
 }
 
 /// A version of the dataset that could not be read.
@@ -54,7 +147,7 @@ pub(crate) struct UnreadableVersion {
 impl From<Refusal> for Deferral {
     fn from(refusal: Refusal) -> Self {
         let Refusal { code, detail, text: public } = refusal;
-        Self { code, detail, local: public.clone(), public, needs_steward: false }
+        Self { code, detail, local: public.clone(), public, needs_steward: false, obstacle: None }
     }
 }
 
@@ -72,13 +165,23 @@ impl fmt::Display for Deferral {
 impl Deferral {
     /// Defers a job for the cause in `detail`. The code `NotApproved` makes the aggregator wait, and the detail shows
     /// that no data steward has to act.
-    pub(crate) fn with_detail(detail: RefusalDetail, local: String) -> Self {
+    fn with_detail(detail: RefusalDetail, local: String) -> Self {
         Self { local, ..Refusal::with_detail(RefusalCode::NotApproved, detail).into() }
+    }
+
+    /// Defers a job until the operator has removed an obstacle.
+    pub(crate) fn for_operator(obstacle: Obstacle, local: String) -> Self {
+        Self { obstacle: Some(obstacle), ..Self::with_detail(obstacle.detail(), local) }
+    }
+
+    /// Defers a job until the node has read the approved version of its dataset, which it does by itself.
+    pub(crate) fn reloading(local: String) -> Self {
+        Self::with_detail(RefusalDetail::DatasetUnreadable, local)
     }
 
     /// Defers a job whose dataset is unreadable.
     pub(crate) fn unreadable(local: String) -> Self {
-        Self::with_detail(RefusalDetail::DatasetUnreadable, local)
+        Self::for_operator(Obstacle::Table, local)
     }
 
     /// Defers a job until its records are prepared.
@@ -91,12 +194,7 @@ impl Deferral {
 
     /// Defers a job that needs the table with which it began.
     pub(crate) fn table_changed(local: String) -> Self {
-        Self::with_detail(RefusalDetail::TableChanged, local)
-    }
-
-    /// Defers a job until the operator has fetched a public file that the job needs, such as a base model.
-    pub(crate) fn model_missing(local: String) -> Self {
-        Self::with_detail(RefusalDetail::ModelMissing, local)
+        Self::for_operator(Obstacle::ChangedTable, local)
     }
 
     /// Returns whether the reason is that the dataset itself cannot currently be read, whichever job uses it.
@@ -127,4 +225,21 @@ impl Deferral {
 /// Returns the public refusal for a missing or hidden column.
 pub(crate) fn schema_mismatch() -> Refusal {
     Refusal::new(RefusalCode::SchemaMismatch, "the dataset does not fit the job's schema")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn training_counts_as_failing_only_while_its_failures_follow_each_other() {
+        let mut failures = FailedTraining::default();
+        for round in [0, 5] {
+            failures.record(round, "out of memory");
+            assert_eq!(failures.persistent_error(round), None);
+        }
+        failures.record(6, "out of memory");
+        let shown = [6, 7, 8].map(|round| failures.persistent_error(round).is_some());
+        assert_eq!(shown, [true, true, false]);
+    }
 }

@@ -11,7 +11,7 @@ use tributary_ledger::Entry;
 use tributary_wire::session::{JobOffer, RefusalCode, RefusalDetail};
 
 use super::budget::budget_refusal;
-use super::deferral::Deferral;
+use super::deferral::{Deferral, Obstacle};
 use super::precedence::Precedence;
 use super::read_retry::ReadRetry;
 use crate::audit::Event;
@@ -46,6 +46,8 @@ pub(crate) struct PendingOffer {
     /// The deferral (the reason why the offer waits) that was sent to the aggregator. `None` if the offer waits only
     /// for its input to be loaded.
     deferral: Option<Deferral>,
+    /// Why the last load has failed, while it is being repeated.
+    retried: Option<Deferral>,
     /// The retry schedule, if the dataset could not be read.
     retry: Option<ReadRetry>,
     /// Whether the aggregator has been told that the node is preparing records.
@@ -57,7 +59,16 @@ impl PendingOffer {
         let job = &offered.job;
         let (hash, epsilon, cost) =
             (job.hash().0, planned_epsilon(job.plan()), job_cost(job).ok().flatten());
-        Self { hash, offered, epsilon, cost, deferral, retry, is_announced: false }
+        Self { hash, offered, epsilon, cost, deferral, retried: None, retry, is_announced: false }
+    }
+
+    pub(crate) fn job(&self) -> &Job {
+        &self.offered.job
+    }
+
+    /// Returns why the offer waits, or why the load that is being repeated has failed.
+    pub(crate) fn last_deferral(&self) -> Option<&Deferral> {
+        self.deferral.as_ref().or(self.retried.as_ref())
     }
 
     /// Returns whether the job is a query.
@@ -243,6 +254,12 @@ impl Engine {
                 self.waiting.push(waiting);
             } else {
                 self.consider_offer(now, waiting.offered, waiting.retry, out);
+                let is_retried = |offer: &&mut PendingOffer| {
+                    offer.hash == waiting.hash && offer.awaits_load() && offer.retry.is_some()
+                };
+                if let Some(offer) = self.waiting.iter_mut().find(is_retried) {
+                    offer.retried = waiting.deferral.or(waiting.retried);
+                }
             }
         }
         self.cancel_unwanted_loads();
@@ -354,7 +371,9 @@ impl Engine {
         };
         let deferral = match next_retry {
             Some(_) if lacks_model => deferral,
-            Some(_) => Deferral::unreadable(deferral.local),
+            Some(_) => {
+                Deferral::for_operator(deferral.obstacle.unwrap_or(Obstacle::Load), deferral.local)
+            }
             None if deferral.needs_steward => deferral,
             None => return self.refuse(now, hash, &deferral, out),
         };
@@ -377,7 +396,7 @@ impl Engine {
         out.push(reply(hash.0, deferral.to_job_decision()));
     }
 
-    /// Emits the audit event that triggers the notification to data stewards.
+    /// Emits the audit event that triggers the notification of a waiting job.
     fn audit_request(
         &mut self,
         now: &Now,
@@ -386,7 +405,12 @@ impl Engine {
         out: &mut Vec<Output>,
     ) {
         if let Some(why) = self.offer_limiter.record_outcome(now, hash, deferral) {
-            out.push(Output::Audit(Event::RequestOpened { job: hex::encode(hash), why }));
+            let job = hex::encode(hash);
+            out.push(Output::Audit(if deferral.obstacle.is_some() {
+                Event::JobPaused { job, code: deferral.code.to_string(), why }
+            } else {
+                Event::RequestOpened { job, why }
+            }));
         }
     }
 

@@ -350,6 +350,9 @@ impl ActiveJob {
         out.push(Output::Note(format!(
             "round {round}, attempt {attempt}: {code}: {local_message}"
         )));
+        if code == ReportCode::TrainingFailed {
+            self.obstacles.failed_training.record(round, local_message);
+        }
         out.push(report(self.hash(), round, attempt, code));
         self.abandon_round();
     }

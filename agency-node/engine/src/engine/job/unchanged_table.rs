@@ -15,7 +15,7 @@ use tributary_wire::session::RefusalCode;
 
 use super::{ActiveJob, resolve_participation};
 use crate::budget_ledger::BudgetLedger;
-use crate::engine::admission::deferral::Deferral;
+use crate::engine::admission::deferral::{Deferral, Obstacle};
 use crate::engine::loading::JobInput;
 use crate::engine::{EngineSetup, exact};
 use crate::policy::Refusal;
@@ -61,7 +61,7 @@ impl ActiveJob {
             JobInput::Records { .. } if source.is_database => {
                 self.tables.is_single_reading = true;
                 let mut rng = (setup.randomness)()
-                    .map_err(|error| Deferral::unreadable(error.to_string()))?;
+                    .map_err(|error| Deferral::for_operator(Obstacle::Load, error.to_string()))?;
                 let mut reading = [0; 32];
                 rng.fill_bytes(&mut reading);
                 hash("tributary/database-reading/v1", &[&reading])

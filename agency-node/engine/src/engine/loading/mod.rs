@@ -31,7 +31,7 @@ pub use self::source::{
 };
 pub use self::task::Spawner;
 pub(super) use self::task::Task;
-use super::admission::deferral::Deferral;
+use super::admission::deferral::{Deferral, Obstacle};
 use super::cache_fill::CacheFill;
 use super::{Engine, EngineSetup, Now};
 use crate::policy::{Policy, Refusal};
@@ -215,7 +215,8 @@ impl Load {
 pub(super) fn with_tensors(setup: &EngineSetup, job: Job) -> Result<Job, Deferral> {
     let Some(carried) = job.spec().model.tensor_file() else { return Ok(job) };
     let bytes = (setup.tensor_files)(&carried.file.sha256).ok_or_else(|| {
-        Deferral::model_missing("the node fetches the job's tensors from the aggregator".to_owned())
+        let local = "the node fetches the job's tensors from the aggregator".to_owned();
+        Deferral::for_operator(Obstacle::Download, local)
     })?;
     let attached = tensor_file::attach(job, Some(&bytes));
     Ok(attached.map_err(|error| Refusal::new(RefusalCode::BadManifest, error.to_string()))?)

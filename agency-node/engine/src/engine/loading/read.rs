@@ -19,7 +19,7 @@ use super::{
     SourceVersion,
 };
 use crate::consent::VersionError;
-use crate::engine::admission::deferral::Deferral;
+use crate::engine::admission::deferral::{Deferral, Obstacle};
 use crate::engine::cache_fill::CacheFill;
 use crate::engine::error::MakeTrainerError;
 use crate::engine::{BaseOrigin, TableObserver, TrainerFactory, exact};
@@ -118,16 +118,19 @@ impl Reader {
     fn create_trainer(&self) -> Result<Box<dyn Trainer>, Deferral> {
         let job = &self.preparation.job;
         let trainer = (self.trainers)(job, &self.policy).map_err(|error| match error {
-            MakeTrainerError::MissingFile(problem) => Deferral::model_missing(self.explain_missing_file(&problem)),
+            MakeTrainerError::MissingFile(problem) => self.defer_for_file(&problem),
             MakeTrainerError::Trial(local) => {
                 let public = "this node cannot compute the job's largest batch: use a shorter context, a smaller \
                               microbatch or a smaller model";
-                Deferral { local, ..Refusal::new(RefusalCode::Unsupported, public).into() }
+                let refusal = Refusal::new(RefusalCode::Unsupported, public);
+                Deferral { local, obstacle: Some(Obstacle::Memory), ..refusal.into() }
             }
             // The error's text stays local, because a tensor library's message may reveal details of this machine.
             error => {
                 tracing::error!("no trainer for this model: {error}");
-                Refusal::new(RefusalCode::Unsupported, "this node has no trainer for the model").into()
+                let refusal = Refusal::new(RefusalCode::Unsupported, "this node has no trainer for the model");
+                let local = format!("{}: {error}", refusal.text);
+                Deferral { local, obstacle: Some(Obstacle::Trainer), ..refusal.into() }
             }
         })?;
         if let Some(origin) = job.spec().model.base_sha256().and_then(&*self.base_origin) {
@@ -136,9 +139,9 @@ impl Reader {
         Ok(trainer)
     }
 
-    fn explain_missing_file(&self, problem: &str) -> String {
+    fn defer_for_file(&self, problem: &str) -> Deferral {
         let job = &self.preparation.job;
-        if let Some(earlier) = job_of_base(job.spec()) {
+        let download = if let Some(earlier) = job_of_base(job.spec()) {
             format!(
                 "the job builds on the model of job {earlier:.12}, which the node copies from that job's release"
             )
@@ -146,8 +149,10 @@ impl Reader {
             "the job's pretrained model is not installed yet, so the node downloads it (fetch_bases)".to_owned()
         } else {
             let hash = job.hash().to_string();
-            format!("{problem}, or run `tributary node model fetch {hash:.12}`")
-        }
+            let local = format!("{problem}, or run `tributary node model fetch {hash:.12}`");
+            return Deferral::for_operator(Obstacle::Model, local);
+        };
+        Deferral::for_operator(Obstacle::Download, download)
     }
 }
 

@@ -15,7 +15,7 @@ use tributary_training::trainer::FrozenEncoder;
 use tributary_wire::session::{RefusalCode, RefusalDetail};
 
 use crate::consent::VersionError;
-use crate::engine::admission::deferral::{Deferral, schema_mismatch};
+use crate::engine::admission::deferral::{Deferral, Obstacle, schema_mismatch};
 use crate::policy::Refusal;
 
 /// A registered dataset. A reader that is given a [`PeriodFilter`] must use no row outside its periods.
@@ -172,6 +172,12 @@ pub enum DatasetProblem {
     /// The store of prepared records has failed. The job waits for as long as that lasts.
     #[error("{0}")]
     Unprepared(String),
+    /// The list of first periods has failed. The job waits for as long as that lasts.
+    #[error("{0}")]
+    FirstPeriods(String),
+    /// The trainer cannot encode the texts.
+    #[error("{0}")]
+    Unencoded(String),
 }
 
 impl From<String> for DatasetProblem {
@@ -190,7 +196,8 @@ impl From<DataError> for DatasetProblem {
             | DataError::Empty
             | DataError::PartLacksColumn { .. }
             | DataError::Malformed(_) => Self::Unreadable(text),
-            DataError::Storage(_) | DataError::FirstMonths(_) => Self::Unprepared(text),
+            DataError::Storage(_) => Self::Unprepared(text),
+            DataError::FirstMonths(_) => Self::FirstPeriods(text),
             _ => Self::SchemaMismatch(text),
         }
     }
@@ -198,14 +205,17 @@ impl From<DataError> for DatasetProblem {
 
 impl From<DatasetProblem> for Deferral {
     fn from(problem: DatasetProblem) -> Self {
-        let (public, local) = match problem {
-            DatasetProblem::Unreadable(local) => {
-                let detail = RefusalDetail::DatasetUnreadable;
-                (Refusal::with_detail(RefusalCode::SchemaMismatch, detail), local)
+        let unreadable =
+            || Refusal::with_detail(RefusalCode::SchemaMismatch, RefusalDetail::DatasetUnreadable);
+        let (public, obstacle, local) = match problem {
+            DatasetProblem::Unreadable(local) => (unreadable(), Obstacle::Table, local),
+            DatasetProblem::Unencoded(local) => (unreadable(), Obstacle::Trainer, local),
+            DatasetProblem::SchemaMismatch(local) => (schema_mismatch(), Obstacle::Table, local),
+            DatasetProblem::Unprepared(local) => return Self::for_operator(Obstacle::Store, local),
+            DatasetProblem::FirstPeriods(local) => {
+                return Self::for_operator(Obstacle::FirstPeriods, local);
             }
-            DatasetProblem::SchemaMismatch(local) => (schema_mismatch(), local),
-            DatasetProblem::Unprepared(local) => return Self::unreadable(local),
         };
-        Self { local, ..public.into() }
+        Self { local, obstacle: Some(obstacle), ..public.into() }
     }
 }

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_job::Job;
 use tributary_secagg::ServerMessage;
 use tributary_secagg::messages::Kind;
-use tributary_wire::session::{RefusalCode, RefusalDetail, ReportCode, ToNode};
+use tributary_wire::session::{RefusalCode, ReportCode, ToNode};
 
 use super::job::ActiveJob;
 use super::{DatasetSource, Engine, Now, Output, StateChange, reply};
 use crate::audit::{self, Event};
 use crate::budget_ledger::JobCost;
 use crate::consent::{ApprovalBasis, JobCase, Verdict, VersionError, judge_job, pins};
-use crate::engine::admission::deferral::{Deferral, schema_mismatch};
+use crate::engine::admission::deferral::{Deferral, Obstacle, schema_mismatch};
 use crate::policy::Refusal;
 use crate::policy::RosterTrust;
 
@@ -69,7 +69,7 @@ impl Engine {
     pub(super) fn missing_policy(&self) -> Option<Deferral> {
         let problem = self.setup.policy.approval.suspended.as_ref()?;
         let local = format!("this node runs no jobs until it has a valid policy again: {problem}");
-        Some(Deferral::with_detail(RefusalDetail::PolicyInvalid, local))
+        Some(Deferral::for_operator(Obstacle::InvalidPolicy, local))
     }
 
     /// Abandons the running attempts because this node cannot write its state, so that other parties do not wait for
@@ -145,7 +145,7 @@ impl Engine {
         Err(match judge_job(&self.setup.policy, &self.consent, case) {
             Verdict::Granted(grounds) => match (loaded_version, grounds.approved_version()) {
                 (Some(loaded_version), Some((_, version))) if loaded_version != version => {
-                    Deferral::unreadable(format!(
+                    Deferral::reloading(format!(
                         "the dataset {} was read for this job when it was version {loaded_version}, and is approved as \
                          version {version}: the node reloads it automatically",
                         spec.dataset
@@ -178,7 +178,7 @@ impl Engine {
         if let Some(objection) = &job.obstacles.policy_violation {
             // The policy may be relaxed again, so the job waits as it would for an approval.
             let local = format!("the policy of this node refuses the job now: {objection}");
-            return Err(Deferral::with_detail(RefusalDetail::PolicyChanged, local));
+            return Err(Deferral::for_operator(Obstacle::StricterPolicy, local));
         }
         let check_pins =
             |trust| pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
@@ -188,7 +188,7 @@ impl Engine {
             let local = problem.to_string();
             match check_pins(RosterTrust::Aggregator) {
                 Err(_) => Deferral { local, ..Refusal::new(RefusalCode::PolicyRoster, "").into() },
-                Ok(_) => Deferral::with_detail(RefusalDetail::PolicyChanged, local),
+                Ok(_) => Deferral::for_operator(Obstacle::UnpinnedKey, local),
             }
         })?;
         let loaded_version = job.has_records().then_some(&*job.dataset_version.content);
@@ -356,10 +356,12 @@ impl Engine {
     ) {
         let Some(job) = self.jobs.get_mut(hash) else { return };
         job.abandon_round();
-        if job.obstacles.is_paused_for(deferral) {
+        let is_known = job.obstacles.is_paused_for(deferral);
+        // The local cause may have changed although the reply has not.
+        job.obstacles.paused = Some(deferral.clone());
+        if is_known {
             return;
         }
-        job.obstacles.paused = Some(deferral.clone());
         let (hash, name) = (*hash, job.manifest().spec.name.clone());
         if deferral.needs_steward {
             out.push(persist_request(&job.job, now));

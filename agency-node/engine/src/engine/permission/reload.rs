@@ -14,7 +14,7 @@ use super::ApprovalCheck;
 use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
 use crate::consent::VersionError;
-use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
+use crate::engine::admission::deferral::{Deferral, Obstacle, UnreadableVersion};
 use crate::engine::loading::JobInput;
 use crate::engine::{ActiveJob, Engine, Now, Output, SourceVersion};
 
@@ -25,16 +25,6 @@ const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
 const MAX_RETRY_DELAY: Duration = Duration::hours(1);
 
 impl Engine {
-    /// Describes, for the operator, each job in progress whose latest load has failed.
-    pub fn load_failures(&self) -> Vec<String> {
-        let describe = |job: &ActiveJob| {
-            let problem = &job.obstacles.unreadable.as_ref()?.deferral.local;
-            Some(format!("job {} is paused: {problem}", job.manifest().identifier()))
-        };
-        let postponed = self.postponed_queries.iter().map(Box::as_ref);
-        self.jobs.iter().chain(postponed).filter_map(describe).collect()
-    }
-
     /// Returns a deferral if the job needs a table that cannot be read.
     pub(super) fn unreadable_table(&self, job: &ActiveJob) -> Option<Deferral> {
         if let Some(unreadable) = &job.obstacles.unreadable {
@@ -280,10 +270,11 @@ impl ActiveJob {
              grow from a minute to an hour, and at once if a file of the dataset changes",
             self.manifest().spec.dataset
         );
-        let deferral = if problem.is_temporary() {
-            Deferral { local, ..problem }
-        } else {
-            Deferral::unreadable(local)
+        let deferral = match problem.obstacle {
+            // The node downloads files only for offers.
+            Some(Obstacle::Download) => Deferral::for_operator(Obstacle::Model, local),
+            _ if problem.is_temporary() => Deferral { local, ..problem },
+            obstacle => Deferral::for_operator(obstacle.unwrap_or(Obstacle::Load), local),
         };
         self.obstacles.unreadable = Some(UnreadableVersion {
             version,

@@ -12,7 +12,7 @@ use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, Refusal
 
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::loading::JobInput;
-use crate::engine::{DatasetProblem, Engine, EngineSetup, MakeTrainerError, Now};
+use crate::engine::{DatasetProblem, Engine, EngineSetup, MakeTrainerError, Now, Obstacle};
 use crate::fixtures::queries::replace_with_query;
 use crate::fixtures::{Federation, JOB, TABLE, outgoing_messages, policy};
 
@@ -302,8 +302,71 @@ fn an_offer_waits_for_a_full_disk_as_long_as_it_takes() {
         }
         federation.time = Now(format!("2026-01-01T{hour:02}:00:00Z"));
         sent.extend(federation.reconsider(0));
+        if hour < 20 {
+            assert_eq!(obstacles(&federation), [Obstacle::Store]);
+        }
     }
     assert_eq!(details(&sent), [None]);
+    assert_eq!(obstacles(&federation), []);
+}
+
+fn obstacles(federation: &Federation) -> Vec<Obstacle> {
+    federation.engines[0].blocked_jobs().iter().map(|job| job.obstacle).collect()
+}
+
+#[test]
+fn an_offer_stays_blocked_while_its_failed_preparation_is_repeated() {
+    let mut federation = Federation::new(JOB);
+    let source = federation.engines[0].setup.datasets.get_mut("d").unwrap();
+    let load = source.load.clone();
+    source.load = Arc::new(|_| Err(DatasetProblem::Unprepared("the disk is full".into())));
+    offer(&mut federation);
+    assert_eq!(federation.engines[0].starting_jobs().count(), 0);
+    let setup = &mut federation.engines[0].setup;
+    let (finish, wait) = run_in_background(setup);
+    setup.datasets.get_mut("d").unwrap().load = Arc::new(move |preparation| {
+        wait();
+        load(preparation)
+    });
+    for hour in 1..4 {
+        federation.time = Now(format!("2026-01-01T{hour:02}:00:00Z"));
+        federation.reconsider(0);
+        assert_eq!(obstacles(&federation), [Obstacle::Store]);
+    }
+    assert_eq!(federation.engines[0].starting_jobs().count(), 1);
+    finish.send(()).unwrap();
+}
+
+#[test]
+fn a_running_job_names_the_true_obstacle_only_at_its_own_node() {
+    use RefusalDetail::{DatasetUnreadable, ModelMissing};
+    let cause = || "the true cause".to_owned();
+    for (error, obstacle, detail) in [
+        (MakeTrainerError::Factory(cause()), Obstacle::Trainer, DatasetUnreadable),
+        (MakeTrainerError::Trial(cause()), Obstacle::Memory, DatasetUnreadable),
+        (MakeTrainerError::MissingFile(cause()), Obstacle::Model, ModelMissing),
+    ] {
+        let mut federation = Federation::new(JOB).accepted();
+        let engine = &mut federation.engines[0];
+        let trainers = engine.setup.trainers.clone();
+        engine.setup.trainers = Arc::new(move |_, _| Err(error.clone()));
+        let mut job = engine.jobs.training.remove(0);
+        job.input = JobInput::Unloaded;
+        engine.load_restored(&mut job).unwrap();
+        engine.jobs.training.push(job);
+        let sent = federation.reconsider(0);
+        assert_eq!(details(&sent).last(), Some(&Some(detail)));
+        assert!(!format!("{sent:?}").contains(&cause()));
+        assert_eq!(obstacles(&federation), [obstacle]);
+        assert!(federation.engines[0].blocked_jobs()[0].cause.contains(&cause()));
+
+        federation.engines[0].setup.trainers = trainers;
+        for hour in 1..4 {
+            federation.time = Now(format!("2026-01-01T{hour:02}:00:00Z"));
+            federation.reconsider(0);
+        }
+        assert_eq!(obstacles(&federation), []);
+    }
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn read_error_stays_local_and_retries_end_in_a_refusal() {
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, "the dataset cannot be read now"));
     let (_, event) = federation.audits.last().unwrap();
     let is_read_error = |why: &str| why == "/srv/d.csv: no such file";
-    assert!(matches!(event, Event::RequestOpened { why, .. } if is_read_error(why)), "{event:?}");
+    assert!(matches!(event, Event::JobPaused { why, .. } if is_read_error(why)), "{event:?}");
     // The node retries with backoff and then refuses, so that the other agencies can continue without it. The delays of
     // 5, 10 and 20 seconds start at the first call of `reconsider` after each failed read, so the retries are at
     // seconds 6, 17 and 38.

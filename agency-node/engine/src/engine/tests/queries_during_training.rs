@@ -154,7 +154,7 @@ fn query_that_cannot_resume_ends_and_leaves_the_training_job_running() {
     let version = federation.versions[0].clone();
     *version.lock().unwrap() = Err("the drive is not mounted".to_owned());
     federation.resume_queries(0);
-    assert_eq!(federation.engines[0].load_failures().len(), 1);
+    assert_eq!(federation.engines[0].blocked_jobs().len(), 1);
     *version.lock().unwrap() = Ok("v1".to_owned());
     federation.reconsider(0);
     assert!(federation.engines[0].jobs.query.as_ref().unwrap().is_loaded());

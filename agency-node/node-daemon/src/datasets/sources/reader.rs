@@ -181,7 +181,9 @@ fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
     match DatasetProblem::from(error) {
         DatasetProblem::SchemaMismatch(text) => DatasetProblem::SchemaMismatch(with_path(text)),
         DatasetProblem::Unreadable(text) => DatasetProblem::Unreadable(with_path(text)),
-        problem @ DatasetProblem::Unprepared(_) => problem,
+        problem @ (DatasetProblem::Unprepared(_)
+        | DatasetProblem::FirstPeriods(_)
+        | DatasetProblem::Unencoded(_)) => problem,
     }
 }
 

@@ -84,6 +84,10 @@ pub enum Dataset {
         /// the mapping's code tables.
         #[arg(long)]
         codes: bool,
+        /// State that the present export is right, although it has lost rows or values. This closes the problem
+        /// `broken_export`, and later exports are compared with this one.
+        #[arg(long, conflicts_with_all = ["job", "mapping", "codes"])]
+        accept_export: bool,
     },
     /// Replace the mapping of a registered dataset. Its privacy budget, with its limit and privacy unit, stays as it
     /// is.
@@ -243,7 +247,10 @@ impl Dataset {
         match self {
             Self::Add(args) => args.run().await,
             Self::Convert(options) => Ok(tributary_convert::run(&options)?),
-            Self::Check { dataset: DatasetArgs { dir, name }, job, mapping, codes } => {
+            Self::Check { dataset: DatasetArgs { dir, name }, accept_export: true, .. } => {
+                fit::accept_export(&dir.open()?, name.as_str()).await
+            }
+            Self::Check { dataset: DatasetArgs { dir, name }, job, mapping, codes, .. } => {
                 let (job, mapping) = (job.as_deref(), mapping.as_deref());
                 fit::check(&dir.open()?, name.as_str(), job, mapping, codes).await
             }

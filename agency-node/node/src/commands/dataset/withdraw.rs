@@ -14,7 +14,8 @@ use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::datasets::converted::Conversion;
-use crate::prepared::PreparedStore;
+use crate::prepared::{PreparedStore, delete_leftovers};
+use crate::problems::delete_baseline;
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, Storage, WithdrawnRow};
 
@@ -51,9 +52,12 @@ pub(super) async fn withdraw(
     let event = Event::DatasetWithdrawn { dataset, reason: reason.clone(), by };
     let row = WithdrawnRow { withdrawal, reason };
     storage.record(&now.0, &event, Change::Withdraw(&row)).await?;
-    if let Some(store) = PreparedStore::new(dir.path(), &dir.config()?) {
+    let config = dir.config()?;
+    if let Some(store) = PreparedStore::new(dir.path(), &config) {
         store.delete_dataset(name);
     }
+    delete_leftovers(&storage, &config, &dir.identity()?.verifying_key()).await?;
+    delete_baseline(dir.path(), name);
     print_consequences(&storage, name).await
 }
 

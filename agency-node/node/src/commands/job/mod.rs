@@ -77,7 +77,7 @@ async fn show(dir: &DataDir, output: Output) -> anyhow::Result<()> {
     let jobs = storage.open_jobs().await?;
     let daemon = Daemon::probe(dir)?;
     if jobs.is_empty() && !output.is_json() {
-        let starting = daemon.describe_preparations(dir.config()?.agency.as_str(), &[]);
+        let starting = daemon.describe_preparations();
         if starting.is_empty() {
             println!("no job is in progress");
         }

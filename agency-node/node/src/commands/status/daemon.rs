@@ -7,12 +7,12 @@ use anyhow::bail;
 use tributary_arguments::Wait;
 use tributary_daemon::waiting::{Progress, wait_until};
 use tributary_job::Job;
-use tributary_wire::summary::{Cause, JobProgress, JobSummary};
+use tributary_wire::summary::{JobProgress, JobSummary};
 
 use crate::data_dir::DataDir;
 use crate::engine::StoredJob;
-use crate::monitoring::status_file::DaemonStatus;
-use crate::state::{disk, lock};
+use crate::state::daemon_status::DaemonStatus;
+use crate::state::lock;
 
 /// The state of the daemon, as seen by another process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,13 +27,9 @@ impl Daemon {
     /// Reads the lock and the status file.
     pub(crate) fn probe(dir: &DataDir) -> anyhow::Result<Self> {
         Ok(match lock::held_by(dir.path())? {
-            Some(holder) if lock::is_daemon(&holder) => Self::Running(
-                // If the daemon could not write its status file, the disk may be full, which this process can check.
-                DaemonStatus::read(dir.path()).unwrap_or_else(|| DaemonStatus {
-                    problem: disk::problem(dir.path()),
-                    ..DaemonStatus::default()
-                }),
-            ),
+            Some(holder) if lock::is_daemon(&holder) => {
+                Self::Running(DaemonStatus::read_or_diagnose(dir.path()))
+            }
             other => Self::Down(other),
         })
     }
@@ -47,22 +43,10 @@ impl Daemon {
     }
 
     /// Returns a line for each job that has not begun here because this node is reading or preparing its records.
-    /// `running` holds the hashes of the jobs in progress.
-    pub(crate) fn describe_preparations(&self, agency: &str, running: &[String]) -> Vec<String> {
-        let describe = |job: &JobProgress| {
-            let mut own = job
-                .summary
-                .waits
-                .iter()
-                .filter(|wait| wait.agencies.iter().any(|name| name == agency));
-            let activity = own.find_map(|wait| match wait.cause {
-                Cause::Preparing => Some("preparing the records"),
-                Cause::Reply => Some("checking the job and reading the table"),
-                _ => None,
-            })?;
-            Some(format!("job {} is starting: this node is {activity}", job.id))
-        };
-        self.jobs().iter().filter(|job| !running.contains(&job.hash)).filter_map(describe).collect()
+    pub(crate) fn describe_preparations(&self) -> Vec<String> {
+        let Self::Running(status) = self else { return Vec::new() };
+        let describe = |job| format!("job {job} is starting: this node is preparing the records");
+        status.starting_jobs.iter().map(describe).collect()
     }
 
     /// Returns the summary of a training job in progress. Without a report from the aggregator, it has only the round
@@ -171,7 +155,7 @@ mod tests {
         health(&dir, true).unwrap();
         assert!(health(&dir, false).unwrap_err().to_string().contains("has not reported"));
         let status_file = StatusFile::new(dir.path());
-        status_file.offline("connection refused");
+        status_file.offline("connection refused", None);
         assert!(health(&dir, false).unwrap_err().to_string().contains("connection refused"));
         status_file.connected();
         health(&dir, false).unwrap();

@@ -114,7 +114,7 @@ impl Overview {
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
-            preparations: daemon.describe_preparations(config.agency.as_str(), &hashes),
+            preparations: daemon.describe_preparations(),
             summaries,
             queries: open_queries,
             requests,

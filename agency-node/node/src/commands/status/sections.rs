@@ -177,24 +177,19 @@ fn certificate_line(dir: &DataDir, config: &Config) -> String {
 #[cfg(test)]
 mod tests {
     use tributary_render::format_sections;
-    use tributary_wire::summary::{Cause, JobProgress, Wait};
 
     use super::*;
     use crate::fixtures::steward::node_with_pending_job;
-    use crate::monitoring::status_file::DaemonStatus;
+    use crate::state::daemon_status::DaemonStatus;
 
     #[tokio::test]
     async fn a_job_whose_records_are_being_prepared_is_shown_as_starting() {
-        let (_root, dir, hash) = node_with_pending_job().await;
+        let (_root, dir, _) = node_with_pending_job().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
-        let waits = vec![Wait { cause: Cause::Preparing, agencies: vec!["a".into()] }];
-        let summary = JobSummary { waits, ..JobSummary::default() };
-        let jobs = vec![JobProgress { id: "toy".into(), hash: hash.clone(), summary }];
-        let daemon = Daemon::Running(DaemonStatus { connected: true, jobs, ..Default::default() });
-        assert!(daemon.describe_preparations("b", &[]).is_empty());
-        assert!(daemon.describe_preparations("a", &[hash]).is_empty());
+        let starting_jobs = vec!["toy".to_owned()];
+        let daemon = Daemon::Running(DaemonStatus { starting_jobs, ..Default::default() });
         let mut overview = Overview::load(&dir, &config, &storage).await.unwrap();
-        overview.preparations = daemon.describe_preparations("a", &[]);
+        overview.preparations = daemon.describe_preparations();
         let text = format_sections(&[overview.running_section()]);
         assert!(text.contains("job toy is starting") && !text.contains("no job"), "{text}");
     }

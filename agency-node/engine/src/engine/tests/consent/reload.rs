@@ -204,13 +204,13 @@ fn job_waits_for_a_database_that_is_down_at_a_restart_or_a_reread() {
         expect_unreadable(&only_answer(&reconsider_at(&mut federation, &format!("{hour}:00:00"))));
         *database.rows.lock().unwrap() = Some(TABLE);
         assert_eq!(reconsider_at(&mut federation, &format!("{hour}:01:00")), []);
-        assert_eq!(federation.engines[0].load_failures().len(), 1);
+        assert_eq!(federation.engines[0].blocked_jobs().len(), 1);
         assert_eq!(
             only_answer(&reconsider_at(&mut federation, &format!("{hour}:02:00"))),
             JobDecision::Accepted
         );
         assert_eq!(reconsider_at(&mut federation, &format!("{hour}:03:00")), []);
-        assert!(federation.engines[0].load_failures().is_empty());
+        assert!(federation.engines[0].blocked_jobs().is_empty());
     }
     expect_full_attempt(&mut federation);
 }

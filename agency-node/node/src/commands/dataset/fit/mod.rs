@@ -23,7 +23,7 @@ pub(crate) use self::edits::MappingEdits;
 pub(crate) use self::proposal::{Agreement, Comparison, Confirmation};
 use super::check::{self, CheckOptions};
 use super::format_detection;
-use crate::commands::support::context::find_dataset;
+use crate::commands::support::context::{self, find_dataset};
 use crate::data_dir::DataDir;
 use crate::datasets::periods;
 use crate::problems::{self, Inputs, OpenProblems, Stored};
@@ -116,6 +116,25 @@ pub(crate) async fn check(
     let blocking = Vec::from_iter(BTreeSet::from_iter(blocking.map(|it| it.code.as_str())));
     ensure!(blocking.is_empty(), "{name} has blocking problems: {}", blocking.join(", "));
     println!("{verdict}");
+    Ok(())
+}
+
+/// Runs `dataset check --accept-export`.
+pub(super) async fn accept_export(dir: &DataDir, name: &str) -> anyhow::Result<()> {
+    let storage = dir.storage().await?;
+    let inputs = Inputs::load(&storage).await?;
+    let row = find_dataset(&inputs.datasets, name)?;
+    ensure!(
+        !storage.withdrawn().await?.contains_key(name),
+        "{name} is withdrawn, so its table is not read again"
+    );
+    let (findings, _) = problems::examine(&inputs, row);
+    let [earlier, rows] = problems::accept_export(&storage, name, &findings).await?;
+    // The audit log gets no exact count.
+    let outcome = format!("the present export of {name} is accepted");
+    let event = context::command_event("dataset check", outcome.as_str());
+    context::record_event(&storage, &event).await?;
+    println!("{outcome}: later ones are compared with its {rows} rows, instead of {earlier}");
     Ok(())
 }
 

@@ -279,7 +279,7 @@ mod tests {
     use crate::engine::StateChange;
     use crate::fixtures::register;
     use crate::fixtures::steward::{node_with_pending_job, offer};
-    use crate::monitoring::status_file::DaemonStatus;
+    use crate::state::daemon_status::DaemonStatus;
     use crate::state::storage::DurableStore as _;
 
     fn daemon(waits: &str) -> Daemon {

@@ -24,9 +24,9 @@ use crate::commands::status::daemon::Daemon;
 use crate::commands::support::context;
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::monitoring::status_file::DaemonStatus;
 use crate::policy::Policy;
 use crate::problems::{Inputs, OpenProblems};
+use crate::state::daemon_status::DaemonStatus;
 
 /// The checks whose notes `setup` shows, because they follow from its answers.
 pub(super) const SETUP_NOTES: [&str; 4] =
@@ -169,15 +169,14 @@ impl NodeDiagnostics<'_> {
 
     fn check_daemon(&self, report: &mut Report) {
         match Daemon::probe(self.dir) {
-            Ok(Daemon::Running(DaemonStatus { connected: true, jobs, load_failures, .. })) => {
-                for failure in load_failures {
-                    report.problem("job-load", failure, self.command("status"));
-                }
+            Ok(Daemon::Running(DaemonStatus { connected: true, jobs, .. })) => {
                 self.check_jobs(report, &jobs);
             }
             Ok(daemon @ Daemon::Down(_)) => {
                 report.problem("daemon", daemon.summary(), self.command("serve"));
             }
+            // An open problem has the cause.
+            Ok(_) if report.problems.iter().any(|problem| problem.check == "session") => {}
             Ok(daemon) => {
                 report.problem("session", daemon.summary(), self.command("status"));
             }

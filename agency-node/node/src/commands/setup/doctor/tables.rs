@@ -7,8 +7,8 @@ use super::{NodeDiagnostics, edit_command};
 use crate::commands::dataset::fit;
 use crate::datasets::periods;
 use crate::problems::{
-    BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Fix, Inputs, MISSING_COLUMN, OpenProblems, Problem,
-    Remark, UNREADABLE_SOURCE,
+    BROKEN_EXPORT, CHANGED_FORMAT, EXCESS_ROWS, Effect, Fix, INVALID_POLICY, Inputs,
+    MISSING_COLUMN, OpenProblems, Problem, Remark, UNREADABLE_SOURCE,
 };
 
 impl NodeDiagnostics<'_> {
@@ -63,6 +63,7 @@ impl NodeDiagnostics<'_> {
         finding.code = Some(problem.code.clone());
         match problem.dataset.as_ref().zip(problem.subject.as_ref()) {
             Some((dataset, column)) => finding.with_subject(format!("{dataset}.{column}")),
+            None if problem.dataset.is_none() && problem.subject.is_none() => finding,
             None => finding.with_subject(name),
         };
     }
@@ -105,6 +106,9 @@ fn check_of(problem: &Problem) -> &'static str {
         "recalled_model" | "current_model_missing" => "model",
         EXCESS_ROWS => "declared-records",
         BROKEN_EXPORT => "usable-records",
+        INVALID_POLICY => "policy",
+        "unwritable_disk" | "failed_ledger_copy" | "halted_node" | "refused_session" => "session",
+        _ if problem.effect == Effect::Waiting => "job-load",
         _ => "records",
     }
 }
