@@ -27,7 +27,7 @@ use tributary_training::alone::FEDERATED_BASE_WARNING;
 use tributary_training::local::Source;
 use tributary_training::local::validated::{self, AveragedSteps, Records, Settings, Training};
 
-pub use self::request::Request;
+pub use self::request::{DEFAULT_FOLDER, Request};
 use self::scores::TestLosses;
 use self::strength::Adapters;
 use self::texts::Texts;

@@ -2,14 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
+/// The folder of the adapted model, if the user names none.
+pub const DEFAULT_FOLDER: &str = "adapted";
+
 /// The default of `--passes`.
 pub(super) const DEFAULT_PASSES: f32 = 10.0;
 
 /// The training and the output of an adaptation.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Request {
-    /// The folder for the adapted model, which must be empty or not exist yet [default: a node keeps the adaptation of a
-    /// job's model itself; otherwise `adapted`].
+    /// The folder for the adapted model, which must be empty or not exist yet [default: `adapted`. A node keeps the
+    /// adaptation of a job's model itself, and makes `adapted` a link to it].
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
     /// For a classifier, labelled records on which the shared model has not trained. They first serve as the validation
@@ -59,7 +62,7 @@ impl Request {
     /// Returns the folder for the adapted model.
     #[must_use]
     pub fn folder(&self) -> &Path {
-        self.out.as_deref().unwrap_or(Path::new("adapted"))
+        self.out.as_deref().unwrap_or(Path::new(DEFAULT_FOLDER))
     }
 }
 

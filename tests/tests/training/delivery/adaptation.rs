@@ -1,9 +1,11 @@
 //! A node keeps an adaptation with its release, through new versions, deliveries and exports, until the records are withdrawn.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
-use tributary_tests::call::expect_words;
+use tributary_tests::binaries::{self, Program};
+use tributary_tests::call::{call, expect_words};
 use tributary_tests::federation::RECORDS;
 use tributary_tests::table::table;
 use tributary_tests::{Federation, Node, Outcome, contents};
@@ -26,7 +28,9 @@ fn export_rows(node: &Node, rows: std::ops::Range<usize>) {
 }
 
 fn adapt(node: &Node, model: &str, options: &[&str]) -> Outcome {
-    node.call(&[&["model", "adapt", model, "--target", "ward"], options].concat())
+    let mut command = Command::new(binaries::path(Program::Tributary));
+    command.args(["node", "model", "adapt", model, "--target", "ward"]).args(options);
+    call(command.arg("--data-dir").arg(node.dir()).current_dir(node.dir().parent().unwrap()))
 }
 
 fn predict(node: &Node, model: &str) -> Outcome {
@@ -50,6 +54,7 @@ fn a_kept_adaptation_follows_its_release_and_its_records() {
     let predictions = predict(node, "toy@current+adapted").ok();
     assert!(predictions.contains(RARE_CLASS), "{predictions}");
     assert_eq!(predict(node, text(&folder)).ok(), predictions);
+    assert_eq!(predict(node, text(&root.join("adapted"))).ok(), predictions);
 
     // Neither a release nor a backup takes it out of the node.
     let backup = root.join("backup.tar");

@@ -15,8 +15,8 @@ use crate::commands::model::adaptation::withdrawn_datasets;
 use crate::commands::support::context;
 use crate::data_dir::DataDir;
 use crate::datasets::converted::Conversion;
-use crate::prepared::PreparedStore;
-use crate::problems::Stored;
+use crate::prepared::{PreparedStore, delete_leftovers};
+use crate::problems::{Stored, delete_baseline};
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, Storage, WithdrawnRow};
 
@@ -63,14 +63,17 @@ async fn delete_derived_files(dir: &DataDir, storage: &Storage, name: &str) -> a
     let remedy = || {
         format!("{name} is withdrawn, but files that come from it remain: run this command again")
     };
-    if let Some(store) = PreparedStore::new(dir.path(), &dir.config()?) {
+    let config = dir.config()?;
+    if let Some(store) = PreparedStore::new(dir.path(), &config) {
         store.delete_dataset(name);
     }
+    delete_baseline(dir.path(), name);
     let deleted = dir.releases().delete_derived_from(&withdrawn_datasets(storage).await?);
     Stored::delete_findings(dir.path(), name).with_context(remedy)?;
     for job in deleted.with_context(remedy)? {
         println!("the adaptation of the model of job {job:.12} is deleted");
     }
+    delete_leftovers(storage, &config, &dir.identity()?.verifying_key()).await.with_context(remedy)?;
     Ok(())
 }
 

@@ -1,12 +1,15 @@
 //! Where `model adapt` puts its result: in the node's keeping, or in a folder of the user's. Both get the adaptation's basis.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
 use tokio::task::block_in_place;
 use tributary_data::periods::PeriodFilter;
-use tributary_inference::adapt::Request;
+use tributary_inference::adapt::{DEFAULT_FOLDER, Request};
+use tributary_messages::warning;
 use tributary_model_files::export::read_description;
 use tributary_model_files::provenance::MODEL;
 
@@ -91,10 +94,36 @@ impl Place {
             None if releases.delivery(&hash) == Delivery::Deleted => {
                 format!("{} was deleted", model.name())
             }
-            None => return Ok(format!("{}{ADAPTED}", model.name()).into()),
+            None => {
+                let name = format!("{}{ADAPTED}", model.name());
+                if let Some(kept) = releases.adaptations().find(&hash) {
+                    link_default_folder(&kept, &name);
+                }
+                return Ok(name.into());
+            }
         };
         releases.adaptations().delete(&hash)?;
         bail!("{obstacle} during the adaptation, so its result is deleted too")
+    }
+}
+
+/// Makes the default folder of `model adapt` a link to a kept adaptation, for scripts that go on to read that folder. Unlike a
+/// copy, a link holds nothing that could outlast a withdrawal.
+fn link_default_folder(kept: &Path, name: &str) {
+    let (link, Ok(kept)) = (Path::new(DEFAULT_FOLDER), std::path::absolute(kept)) else { return };
+    if link.read_link().is_ok_and(|earlier| earlier.parent() == kept.parent()) {
+        _ = std::fs::remove_file(link);
+    } else {
+        // Only an empty folder can be removed.
+        _ = std::fs::remove_dir(link);
+    }
+    // The working directory may be read-only, and the adaptation does not need the link.
+    if symlink(&kept, link).is_err_and(|error| error.kind() == ErrorKind::AlreadyExists) {
+        warning!(
+            "model_use",
+            "`{DEFAULT_FOLDER}` in the working directory is not the new adaptation: name that as {name}"
+        )
+        .emit();
     }
 }
 
