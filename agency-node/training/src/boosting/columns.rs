@@ -64,4 +64,8 @@ impl Bins {
     pub(super) fn row(&self, row: usize) -> &[u16] {
         &self.cells[row * self.width..][..self.width]
     }
+
+    pub(super) fn cell(&self, row: usize, column: usize) -> u16 {
+        self.cells[row * self.width + column]
+    }
 }

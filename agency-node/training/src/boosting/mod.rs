@@ -5,6 +5,7 @@
 //! (Friedman 2002, "Stochastic gradient boosting"). Training is deterministic for a given seed.
 
 mod columns;
+mod split;
 mod target;
 mod tree;
 
@@ -122,11 +123,7 @@ impl BoostedTrees {
             } else if round >= best_round + patience {
                 break;
             }
-            let mut sampled_rows: Vec<u32> = (0..labels.len() as u32).collect();
-            if sampling_rate < 1.0 {
-                sampled_rows
-                    .retain(|_| f64::from(rng.next_u32()) < sampling_rate * f64::from(u32::MAX));
-            }
+            let mut sampled_rows = sample_rows(labels.len(), sampling_rate, &mut rng);
             target.means(&scores, &mut means);
             for output in 0..outputs {
                 target.gradients(&means, &labels, output, &mut gradients);
@@ -239,6 +236,21 @@ impl Labels {
                 .collect(),
         }
     }
+}
+
+/// Returns a Poisson sample of `count` rows.
+fn sample_rows(count: usize, rate: f64, rng: &mut ChaCha20Rng) -> Vec<u32> {
+    let mut rows: Vec<u32> = (0..count as u32).collect();
+    if rate < 1.0 {
+        // A branch on each draw would be mispredicted.
+        let mut sampled = 0;
+        for row in 0..count as u32 {
+            rows[sampled] = row;
+            sampled += usize::from(f64::from(rng.next_u32()) < rate * f64::from(u32::MAX));
+        }
+        rows.truncate(sampled);
+    }
+    rows
 }
 
 /// Returns each record's scores before the first tree: the base scores plus the record's offset.

@@ -138,3 +138,38 @@ fn numbers_and_counts_are_predicted_on_the_original_label_scale() {
         assert!((loss - model.loss()).abs() < 1e-3 * (1.0 + loss), "{loss} {}", model.loss());
     }
 }
+
+#[test]
+fn a_tree_scores_each_record_with_the_newton_step_of_its_leaf() {
+    let (spec, dataset) = table(false);
+    let columns = columns(&spec);
+    // These sizes give no split, early leaves and a deep tree, and none fills its last group of records.
+    for (count, leaf_counts) in [(3, 1..=1), (21, 2..=10), (2999, 11..=32)] {
+        let mut rows: Vec<u32> = (0..count).collect();
+        let bins = Bins::from_sources(&columns, &[Source { dataset: &dataset, rows: &rows }]);
+        let gradient = |row: &u32| {
+            let [x, kind] = [0, 1].map(|column| f32::from(bins.cell(*row as usize, column)));
+            [(x / 9.0 + 2.0 * kind).sin(), 0.5]
+        };
+        let gradients: Vec<[f32; 2]> = rows.iter().map(gradient).collect();
+        let builder = TreeBuilder {
+            columns: &columns,
+            bins: &bins,
+            gradients: &gradients,
+            learning_rate: 0.1,
+        };
+        let mut scores = vec![0.0; 2 * rows.len()];
+        Tree::grow(builder, &mut rows).add_to_scores(&bins, &mut scores, (1, 2));
+        let mut leaves = std::collections::BTreeMap::<u32, split::Sums>::new();
+        for (scores, gradient) in scores.chunks(2).zip(&gradients) {
+            assert_eq!(scores[0], 0.0);
+            let sums = leaves.entry(scores[1].to_bits()).or_default();
+            *sums = split::add(*sums, &gradient.map(f64::from));
+        }
+        assert!(leaf_counts.contains(&leaves.len()), "{count}: {leaves:?}");
+        for (value, [gradient, curvature]) in leaves {
+            let step = -0.1 * gradient / (curvature + split::LAMBDA);
+            assert!((f64::from(f32::from_bits(value)) - step).abs() < 1e-6, "{count}: {step}");
+        }
+    }
+}

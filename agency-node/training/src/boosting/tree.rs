@@ -1,20 +1,22 @@
 //! A single regression tree, grown from per-record gradients.
+//!
+//! A record's side of a split is unpredictable, so the loops over records compute with it instead of branching on it.
+
+use std::hint::select_unpredictable;
 
 use super::columns::{Bins, Column};
+use super::split::{LAMBDA, Split, Sums, add, find_best_split};
 
 /// Maximum tree depth.
 const MAX_DEPTH: usize = 5;
-/// L2 regularisation, added to a leaf's sum of second derivatives.
-const LAMBDA: f64 = 5.0;
-/// Minimum sum of second derivatives in a leaf.
-const MIN_CHILD_WEIGHT: f64 = 1.0;
-/// Extra regularisation for categorical splits, which overfit more easily than thresholds do.
-const CATEGORY_SMOOTHING: f64 = 10.0;
+/// Number of leaves of a complete tree.
+const LEAVES: usize = 1 << MAX_DEPTH;
+/// Number of the root. The children of node `n` are `2 n` and `2 n + 1`, so leaf `i` is node `LEAVES + i`.
+const ROOT: usize = 1;
+/// Number of records that descend a tree, or enter a histogram, together. The processor overlaps their memory accesses.
+const GROUP: usize = 8;
 /// A bin's sum of second derivatives below this value is treated as rounding error.
 const CURVATURE_TOLERANCE: f64 = 1e-7;
-
-/// Sums of first and second derivatives.
-type Sums = [f64; 2];
 
 /// The inputs for growing a tree.
 #[derive(Debug, Clone, Copy)]
@@ -27,22 +29,24 @@ pub(super) struct TreeBuilder<'a> {
     pub(super) learning_rate: f64,
 }
 
-/// A tree or subtree.
+/// A complete binary tree. Below a node without a split, all leaves have the same value, and the nodes repeat the root's split.
 #[derive(Debug)]
-pub(super) enum Tree {
-    Leaf(f32),
-    Split {
-        column: usize,
-        /// For each bin whether it goes to the first child.
-        first: Vec<bool>,
-        children: Box<[Tree; 2]>,
-    },
+pub(super) struct Tree {
+    /// Each inner node's column, and where its split starts in `goes_second`.
+    splits: [(u32, u32); LEAVES],
+    /// For each bin of each split, whether it goes to the second child.
+    goes_second: Vec<bool>,
+    leaves: [f32; LEAVES],
 }
 
 impl Tree {
     /// Grows a tree on `records`, and reorders them.
     pub(super) fn grow(builder: TreeBuilder<'_>, records: &mut [u32]) -> Self {
-        builder.grow_subtree(records, builder.histogram(records), MAX_DEPTH)
+        let mut tree =
+            Self { splits: [(0, 0); LEAVES], goes_second: Vec::new(), leaves: [0.0; LEAVES] };
+        builder.grow_node(&mut tree, ROOT, records, builder.histogram(records, builder.columns));
+        tree.goes_second.shrink_to_fit();
+        tree
     }
 
     /// Adds the tree's prediction for each record to `scores[record * outputs + output]`.
@@ -52,137 +56,112 @@ impl Tree {
         scores: &mut [f32],
         (output, outputs): (usize, usize),
     ) {
-        for (row, scores) in scores.chunks_exact_mut(outputs).enumerate() {
-            let (mut node, row) = (self, bins.row(row));
-            while let Self::Split { column, first, children } = node {
-                node = &children[usize::from(!first[usize::from(row[*column])])];
+        let levels = if self.goes_second.is_empty() { 0 } else { MAX_DEPTH };
+        for (group, scores) in scores.chunks_mut(GROUP * outputs).enumerate() {
+            // A short group repeats its last record.
+            let last = scores.len() / outputs - 1;
+            let rows: [&[u16]; GROUP] =
+                std::array::from_fn(|at| bins.row(group * GROUP + at.min(last)));
+            let mut nodes = [ROOT; GROUP];
+            for _ in 0..levels {
+                for (node, row) in nodes.iter_mut().zip(&rows) {
+                    let (column, start) = self.splits[*node % LEAVES];
+                    let bin = usize::from(row[column as usize]);
+                    *node = 2 * *node + usize::from(self.goes_second[start as usize + bin]);
+                }
             }
-            if let Self::Leaf(leaf_value) = node {
-                scores[output] += leaf_value;
+            for (at, node) in nodes.iter().enumerate().take(last + 1) {
+                scores[at * outputs + output] += self.leaves[node % LEAVES];
             }
+        }
+    }
+
+    /// Makes `node` and its descendants predict `value`.
+    fn set_leaf(&mut self, node: usize, value: f32) {
+        if node >= LEAVES {
+            self.leaves[node - LEAVES] = value;
+        } else {
+            self.splits[node] = self.splits[ROOT];
+            self.set_leaf(2 * node, value);
+            self.set_leaf(2 * node + 1, value);
         }
     }
 }
 
 impl TreeBuilder<'_> {
-    /// Grows a subtree with at most `depth` levels of splits. `sums` is the gradient histogram of `records`.
-    fn grow_subtree(self, records: &mut [u32], sums: Vec<Sums>, depth: usize) -> Tree {
-        let split = if depth > 0 { self.best_split(&sums) } else { None };
-        let Some((column, first)) = split else {
-            let [gradient, curvature] =
-                self.columns.first().map_or([0.0; 2], |column| total(&sums[column.bins.clone()]));
-            return Tree::Leaf((-self.learning_rate * gradient / (curvature + LAMBDA)) as f32);
+    /// Grows the subtree at `node`. `sums` is the gradient histogram of `records`.
+    fn grow_node(self, tree: &mut Tree, node: usize, records: &mut [u32], mut sums: Vec<Sums>) {
+        let split = if node < LEAVES { find_best_split(self.columns, &sums) } else { None };
+        let Some(split) = split else {
+            let bins = self.columns.first().map_or(0..0, |column| column.bins.clone());
+            let [gradient, curvature] = sums[bins].iter().fold([0.0; 2], add);
+            tree.set_leaf(node, (-self.learning_rate * gradient / (curvature + LAMBDA)) as f32);
+            return;
         };
-        let mut first_row_count = 0;
-        for at in 0..records.len() {
-            if first[usize::from(self.bins.row(records[at] as usize)[column])] {
-                records.swap(at, first_row_count);
-                first_row_count += 1;
-            }
-        }
-        let (first_rows, second_rows) = records.split_at_mut(first_row_count);
+        tree.splits[node] = (split.column as u32, tree.goes_second.len() as u32);
+        tree.goes_second.extend(&split.goes_second);
+        let (first_rows, second_rows) = self.partition(records, &split);
+        // A leaf needs only its totals, which any one column gives.
+        let columns = if 2 * node < LEAVES { self.columns } else { &self.columns[..1] };
         // The larger child's histogram is the parent's minus the smaller child's.
         let first_is_smaller = first_rows.len() < second_rows.len();
-        let smaller = self.histogram(if first_is_smaller { first_rows } else { second_rows });
-        let subtract = |(sum, subtracted): (&Sums, &Sums)| match sum[1] - subtracted[1] {
-            curvature @ CURVATURE_TOLERANCE.. => [sum[0] - subtracted[0], curvature],
-            _ => [0.0; 2],
-        };
-        let larger: Vec<Sums> = sums.iter().zip(&smaller).map(subtract).collect();
-        let (first_histogram, second_histogram) =
-            if first_is_smaller { (smaller, larger) } else { (larger, smaller) };
-        let children = [
-            self.grow_subtree(first_rows, first_histogram, depth - 1),
-            self.grow_subtree(second_rows, second_histogram, depth - 1),
-        ];
-        Tree::Split { column, first, children: Box::new(children) }
+        let smaller =
+            self.histogram(if first_is_smaller { first_rows } else { second_rows }, columns);
+        for (sum, subtracted) in sums.iter_mut().zip(&smaller) {
+            let rest = [sum[0] - subtracted[0], sum[1] - subtracted[1]];
+            *sum = select_unpredictable(rest[1] >= CURVATURE_TOLERANCE, rest, [0.0; 2]);
+        }
+        let (first_sums, second_sums) =
+            if first_is_smaller { (smaller, sums) } else { (sums, smaller) };
+        self.grow_node(tree, 2 * node, first_rows, first_sums);
+        self.grow_node(tree, 2 * node + 1, second_rows, second_sums);
     }
 
-    /// Returns the gradient histogram of `records` over the bins of all columns.
-    fn histogram(self, records: &[u32]) -> Vec<Sums> {
-        let starts: Vec<usize> = self.columns.iter().map(|column| column.bins.start).collect();
-        let mut sums = vec![[0.0; 2]; self.columns.last().map_or(0, |column| column.bins.end)];
-        for record in records {
-            let [gradient, curvature] = self.gradients[*record as usize].map(f64::from);
-            for (start, bin) in starts.iter().zip(self.bins.row(*record as usize)) {
-                let sum = &mut sums[start + usize::from(*bin)];
-                sum[0] += gradient;
-                sum[1] += curvature;
-            }
+    /// Reorders `records`, and returns those of the first and of the second child.
+    fn partition<'r>(
+        self,
+        records: &'r mut [u32],
+        split: &Split,
+    ) -> (&'r mut [u32], &'r mut [u32]) {
+        let goes_second = |record: &u32| {
+            split.goes_second[usize::from(self.bins.cell(*record as usize, split.column))]
+        };
+        let sides: Vec<bool> = records.iter().map(goes_second).collect();
+        let mut first_count = 0;
+        for (at, is_second) in sides.into_iter().enumerate() {
+            records.swap(at, select_unpredictable(is_second, at, first_count));
+            first_count += usize::from(!is_second);
         }
+        records.split_at_mut(first_count)
+    }
+
+    /// Returns the gradient histogram of `records` over the bins of `columns`, which are the table's first columns.
+    fn histogram(self, records: &[u32], columns: &[Column]) -> Vec<Sums> {
+        let mut sums = vec![[0.0; 2]; columns.last().map_or(0, |column| column.bins.end)];
+        let (groups, rest) = records.as_chunks::<GROUP>();
+        groups.iter().for_each(|group| self.add_records(group, columns, &mut sums));
+        rest.iter().for_each(|record| self.add_records(&[*record], columns, &mut sums));
         sums
     }
 
-    /// Returns the split that reduces the loss most, if any: its column, and for each bin whether it goes to the first
-    /// child.
-    fn best_split(self, sums: &[Sums]) -> Option<(usize, Vec<bool>)> {
-        let (mut best_gain, mut found) = (0.0, None);
-        for (column_index, column) in self.columns.iter().enumerate() {
-            let (sums, ordered) = (&sums[column.bins.clone()], column.is_ordered());
-            let (total_sums, mean) =
-                (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING));
-            // Two categories (three bins, with the missing-value bin) leave no subset to choose, so they need no extra
-            // regularisation.
-            let child_smoothing = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
-            let gain = |[g, h]: Sums, smoothing: f64| g * g / (h + LAMBDA + smoothing);
-            let mut order: Vec<usize> = (0..sums.len()).filter(|bin| sums[*bin][1] > 0.0).collect();
-            if !ordered {
-                // The best subset of categories is a prefix of this order (Fisher 1958).
-                order.sort_by(|a, b| mean(a).total_cmp(&mean(b)));
-            }
-            // Try sending missing values to either side of the threshold.
-            let missing = sums.len() - 1;
-            let extra_missing_placements = usize::from(ordered && order.last() == Some(&missing));
-            for _ in 0..=extra_missing_placements {
-                let mut first_sums = [0.0; 2];
-                for (count, bin) in order.iter().enumerate().take(order.len().saturating_sub(1)) {
-                    first_sums = [first_sums[0] + sums[*bin][0], first_sums[1] + sums[*bin][1]];
-                    let second_sums =
-                        [total_sums[0] - first_sums[0], total_sums[1] - first_sums[1]];
-                    let split_gain = gain(first_sums, child_smoothing)
-                        + gain(second_sums, child_smoothing)
-                        - gain(total_sums, 0.0);
-                    if first_sums[1] >= MIN_CHILD_WEIGHT
-                        && second_sums[1] >= MIN_CHILD_WEIGHT
-                        && split_gain > best_gain
-                    {
-                        (best_gain, found) = (
-                            split_gain,
-                            Some((
-                                column_index,
-                                order[..=count].to_vec(),
-                                first_sums[1] > second_sums[1],
-                            )),
-                        );
-                    }
-                }
-                order.rotate_right(extra_missing_placements);
+    fn add_records<const COUNT: usize>(
+        self,
+        records: &[u32; COUNT],
+        columns: &[Column],
+        sums: &mut [Sums],
+    ) {
+        let (mut rows, mut gradients) = ([&[][..]; COUNT], [[0.0; 2]; COUNT]);
+        for (at, record) in records.iter().enumerate() {
+            let [gradient, curvature] = self.gradients[*record as usize];
+            gradients[at] = [f64::from(gradient), f64::from(curvature)];
+            rows[at] = &self.bins.row(*record as usize)[..columns.len()];
+        }
+        for (index, column) in columns.iter().enumerate() {
+            let sums = &mut sums[column.bins.start..column.bins.end];
+            for at in 0..COUNT {
+                let sum = &mut sums[usize::from(rows[at][index])];
+                *sum = add(*sum, &gradients[at]);
             }
         }
-        let (column_index, first_bins, first_is_larger) = found?;
-        let (sums, ordered) = (
-            &sums[self.columns[column_index].bins.clone()],
-            self.columns[column_index].is_ordered(),
-        );
-        let missing = sums.len() - 1;
-        let threshold_bin = first_bins.iter().copied().filter(|bin| *bin != missing).max();
-        // An empty bin of an ordered column goes to its side of the split's threshold. An empty category or
-        // missing-value bin goes to the child with the larger sum of second derivatives.
-        let goes_first = |bin: usize| {
-            if sums[bin][1] > 0.0 {
-                first_bins.contains(&bin)
-            } else {
-                if ordered && bin != missing {
-                    threshold_bin.is_some_and(|threshold_bin| bin < threshold_bin)
-                } else {
-                    first_is_larger
-                }
-            }
-        };
-        Some((column_index, (0..sums.len()).map(goes_first).collect()))
     }
-}
-
-fn total(sums: &[Sums]) -> Sums {
-    sums.iter().fold([0.0; 2], |total_sums, sum| [total_sums[0] + sum[0], total_sums[1] + sum[1]])
 }

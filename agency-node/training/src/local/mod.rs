@@ -4,6 +4,7 @@
 //! Nothing here clips or adds noise, so the caller must apply the protection that the job requires before a result
 //! leaves an agency. Training is deterministic for a given seed and trainer.
 
+mod encoded;
 mod steps;
 pub mod validated;
 
@@ -84,7 +85,7 @@ pub fn train_corrected(
     trainer: &mut dyn Trainer,
     sources: &[Source<'_>],
     norm: &Normalisation,
-    initial: Vec<f32>,
+    mut initial: Vec<f32>,
     settings: &LocalTraining,
     correction: Option<Correction<'_>>,
 ) -> Result<Vec<f32>, TrainerError> {
@@ -94,6 +95,42 @@ pub fn train_corrected(
     for (i, source) in (0..).zip(sources) {
         order.extend(source.rows.iter().map(|row| (i, *row)));
     }
+    let has_proximal_term = settings.proximal > 0.0;
+    if let (Optimiser::Sgd { learning_rate, momentum: 0.0 }, None, false) =
+        (settings.optimiser, correction, has_proximal_term)
+    {
+        let mut rng = ChaCha20Rng::seed_from_u64(settings.seed);
+        let sizes = (settings.epochs, settings.batch_size.max(1));
+        let mut steps = ShuffledBatches::new((sources, norm), &mut order, &mut rng, sizes);
+        if trainer.try_local_sgd(&mut initial, learning_rate, &mut steps)? {
+            return Ok(initial);
+        }
+    }
+    let mut rows = Vec::new();
+    let mut read = |records: &[(u32, u32)], inputs: &mut Vec<f32>, labels: &mut Vec<f32>| {
+        gather(sources, norm, records, (&mut rows, inputs, labels));
+    };
+    let reader = (&mut read as &mut Reader<'_, _>, rows_in_memory(sources));
+    descend(trainer, &mut order, reader, initial, settings, correction)
+}
+
+/// Overwrites two buffers with the inputs and the labels of some records.
+type Reader<'a, Record> = dyn FnMut(&[Record], &mut Vec<f32>, &mut Vec<f32>) + 'a;
+
+/// Returns the number of rows whose features are copied into the trainer's input buffer at once.
+fn rows_in_memory(sources: &[Source<'_>]) -> usize {
+    sources.iter().map(|source| source.dataset.rows_per_call()).fold(MAX_ROWS_IN_MEMORY, usize::min)
+}
+
+/// As [`train_corrected`], on the records in `order`, of which `read` is given at most `rows_in_memory` at a time.
+fn descend<Record>(
+    trainer: &mut dyn Trainer,
+    order: &mut [Record],
+    (read, rows_in_memory): (&mut Reader<'_, Record>, usize),
+    initial: Vec<f32>,
+    settings: &LocalTraining,
+    correction: Option<Correction<'_>>,
+) -> Result<Vec<f32>, TrainerError> {
     let mut rng = ChaCha20Rng::seed_from_u64(settings.seed);
     let has_proximal_term = settings.proximal > 0.0;
     let (mut parameters, initial) =
@@ -104,28 +141,15 @@ pub fn train_corrected(
     let epochs = correction.map_or(settings.epochs, |correction| {
         correction.steps.div_ceil(u32::try_from(order.len().div_ceil(batch)).unwrap_or(1).max(1))
     });
-    if let (Optimiser::Sgd { learning_rate, momentum: 0.0 }, None, false) =
-        (settings.optimiser, correction, has_proximal_term)
-    {
-        let (order, rng) = (&mut order[..], &mut rng);
-        let mut steps = ShuffledBatches::new((sources, norm), order, rng, (epochs, batch));
-        if trainer.try_local_sgd(&mut parameters, learning_rate, &mut steps)? {
-            return Ok(parameters);
-        }
-    }
     let mut state = OptimiserState::new(settings.optimiser, parameters.len());
-    let rows_in_memory = sources
-        .iter()
-        .map(|source| source.dataset.rows_per_call())
-        .fold(MAX_ROWS_IN_MEMORY, usize::min);
-    let (mut inputs, mut rows, mut labels) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut inputs, mut labels) = (Vec::new(), Vec::new());
     for _ in 0..epochs {
-        shuffle(&mut order, &mut rng);
+        shuffle(order, &mut rng);
         for step in order.chunks(batch).take(steps_left.unwrap_or(usize::MAX)) {
             let mut total = vec![0.0; parameters.len()];
             // A large batch is copied into the input buffer in parts.
             for group in step.chunks(rows_in_memory) {
-                gather(sources, norm, group, (&mut rows, &mut inputs, &mut labels));
+                read(group, &mut inputs, &mut labels);
                 let batch = Batch::new(Rows::new(&inputs, inputs.len() / group.len())?, &labels)?;
                 let sum = trainer.gradient_sum(&parameters, &batch)?;
                 total.iter_mut().zip(&sum).for_each(|(t, s)| *t += s);
@@ -261,6 +285,8 @@ mod tests {
             let trained = run(1);
             assert_eq!(trained, run(1));
             assert_ne!(trained, run(2));
+            let encoded = encoded::EncodedRecords::new(&sources, &norm).unwrap();
+            assert_eq!(encoded.train(&mut trainer, initial.clone(), &settings).unwrap(), trained);
             let mut auc =
                 |p: &[f32]| evaluate(&mut trainer, p, &data, held_out, &norm).unwrap().auc.unwrap();
             let (before, after) = (auc(&initial), auc(&trained));

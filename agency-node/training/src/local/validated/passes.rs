@@ -1,6 +1,7 @@
 //! The schedule for networks that learn from scratch on tables, arrays or pictures, whose records are many and cheap.
 
 use super::{Records, Schedule};
+use crate::local::encoded::EncodedRecords;
 use crate::local::{self, LocalTraining, Optimiser};
 use crate::trainer::{Trainer, TrainerError};
 
@@ -30,6 +31,8 @@ const CONVERGENCE_PATIENCE: u32 = 5;
 /// Large batches, with a validation after each pass.
 pub(crate) struct WholePasses<'a> {
     records: Records<'a>,
+    /// The training records, unless they are too many or each pass visits their sources in turn.
+    encoded: Option<EncodedRecords>,
     parameters: Vec<f32>,
     /// Whether the training stops after a few passes, instead of converging.
     is_brief: bool,
@@ -39,7 +42,9 @@ pub(crate) struct WholePasses<'a> {
 
 impl<'a> WholePasses<'a> {
     pub(crate) fn new(records: Records<'a>, initial: &[f32], is_brief: bool) -> Self {
-        Self { records, parameters: initial.to_vec(), is_brief, passes: 0, stalls: 0 }
+        let Records { training, normalisation, is_cyclic, .. } = records;
+        let encoded = if is_cyclic { None } else { EncodedRecords::new(training, normalisation) };
+        Self { records, encoded, parameters: initial.to_vec(), is_brief, passes: 0, stalls: 0 }
     }
 
     fn optimiser(&self) -> Optimiser {
@@ -82,7 +87,10 @@ impl Schedule for WholePasses<'_> {
                 proximal: 0.0,
             };
             let start = std::mem::take(&mut self.parameters);
-            self.parameters = local::train(trainer, sources, normalisation, start, &settings)?;
+            self.parameters = match &self.encoded {
+                Some(encoded) => encoded.train(trainer, start, &settings)?,
+                None => local::train(trainer, sources, normalisation, start, &settings)?,
+            };
         }
         self.passes += 1;
         on_step(self.passes.into());
