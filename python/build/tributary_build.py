@@ -7,7 +7,7 @@ A build backend is not told about extras, so every wheel has `tributary-trainer`
 `LIBTORCH`, or else against a libtorch that the build downloads into the user's cache. The wheel contains no libtorch: the
 trainer uses that of the installed `torch`. `TRIBUTARY_NO_TRAINER=1` omits the program and the download.
 
-`TRIBUTARY_PROFILE` names another profile of cargo than `release`.
+`TRIBUTARY_PROFILE` names another profile of cargo than `release`, such as `dist`, which the distributed packages use.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def build_wheel(
     import fcntl  # Windows lacks it, and would fail before the message above.
 
     profile = os.environ.get("TRIBUTARY_PROFILE", "release")
-    if profile == "release":
+    if profile in ("release", "dist"):
         # No path of this machine in the trainer: see agency-node/torch/build.rs.
         os.environ["TRIBUTARY_NO_RPATH"] = "1"
     arguments = os.environ.get("MATURIN_PEP517_ARGS", "")

@@ -8,6 +8,7 @@ mod features;
 mod graph;
 mod layout;
 mod meaning;
+mod profiles;
 mod rules;
 mod samples;
 mod sensitivity;

@@ -89,8 +89,11 @@ pub enum Demo {
 pub enum Profile {
     /// The profile of tests and plain `cargo build`, so nothing is built twice. Training code is still optimised.
     Dev,
-    /// Optimised throughout; takes several times as long to build.
+    /// The profile of an installation from source, which optimises each crate as far as its work needs. It takes several
+    /// times as long to build.
     Release,
+    /// The profile of the distributed packages, which optimises all code fully. It takes longest to build.
+    Dist,
 }
 
 impl Profile {
@@ -99,6 +102,7 @@ impl Profile {
         match self {
             Self::Dev => "dev",
             Self::Release => "release",
+            Self::Dist => "dist",
         }
     }
 }

@@ -37,8 +37,8 @@ pub struct PackageArgs {
     /// The C library to build for. The default is `portable` for optimised programs if micromamba is installed.
     #[arg(long, value_enum, conflicts_with = "fips")]
     libc: Option<Libc>,
-    /// Build profile of the programs; `dev` is only for testing the packaging.
-    #[arg(long, value_enum, default_value_t = Profile::Release)]
+    /// Build profile of the programs. `release` builds faster and runs slower, and `dev` is only for testing the packaging.
+    #[arg(long, value_enum, default_value_t = Profile::Dist)]
     profile: Profile,
     /// Folder for the packages, relative to the repository.
     #[arg(long, default_value = "target/package", value_name = "DIR")]
@@ -59,7 +59,7 @@ pub fn run(repo: &Repo, args: &PackageArgs) -> Result<()> {
     let out = repo.root().join(&args.out);
     files::make_folder(&out)?;
     // Packages for distribution always have the trainer, on the processors for which libtorch can be downloaded.
-    if args.profile == Profile::Release && cfg!(target_arch = "x86_64") {
+    if args.profile != Profile::Dev && cfg!(target_arch = "x86_64") {
         setup::run(repo, &setup::Plan { libtorch: true, data: false })?;
     }
     ui::heading("Programs");

@@ -105,9 +105,9 @@ fn command(repo: &Repo, profile: Profile, trainer: bool) -> Command {
     }
     args.push("--message-format=json-render-diagnostics");
     let mut command = cargo(repo, args);
-    // Only packages built with the release profile omit this machine's libtorch path. Other packages are not
+    // Only optimised packages omit this machine's libtorch path. Development packages are not
     // distributed, so they keep the path, which avoids relinking the trainer.
-    if profile == Profile::Release {
+    if profile != Profile::Dev {
         command.env(NO_RPATH, "1");
     }
     command
@@ -137,11 +137,13 @@ mod tests {
     use crate::support::command::describe;
 
     #[test]
-    fn only_release_builds_omit_the_libtorch_rpath() {
+    fn only_optimised_builds_omit_the_libtorch_rpath() {
         let repo = Repo::at("/r".as_ref(), "/c".as_ref());
         let line = |profile, trainer| describe(&command(&repo, profile, trainer));
         let release = line(Profile::Release, true);
         assert!(release.contains(NO_RPATH) && release.contains("-p tributary-torch"), "{release}");
+        let dist = line(Profile::Dist, true);
+        assert!(dist.contains(NO_RPATH) && dist.contains("--profile dist"), "{dist}");
         let dev = line(Profile::Dev, false);
         assert!(!dev.contains(NO_RPATH) && !dev.contains("torch"), "{dev}");
     }

@@ -35,7 +35,7 @@ pub fn make(
     let arguments = match (toolchain, profile) {
         (Some(_), _) => format!("--compatibility manylinux_{}", GLIBC.replace('.', "_")),
         (None, Profile::Dev) => "--compression-method stored".to_owned(),
-        (None, Profile::Release) => "--compatibility pypi".to_owned(),
+        (None, Profile::Release | Profile::Dist) => "--compatibility pypi".to_owned(),
     };
     pip.env("MATURIN_PEP517_ARGS", arguments);
     if let Some(toolchain) = toolchain {
