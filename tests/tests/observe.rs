@@ -98,6 +98,10 @@ fn metrics_health_and_readiness_follow_a_job() {
 
     let (_, node) = get(node_metrics, "/metrics");
     assert_eq!(metric_value(&node, "tributary_node_charges_total"), 5.0);
+    // The three nodes send equally much, including their uploads.
+    let sent = 3.0 * metric_value(&node, "tributary_node_sent_bytes_total");
+    let received = metric_value(&text, "tributary_aggregator_received_bytes_total");
+    assert!((sent / received - 1.0).abs() < 0.05, "{sent} {received}");
     let budget = federation.nodes[0].budget("toy");
     let remaining_epsilon =
         metric_value(&node, "tributary_node_budget_epsilon_left{dataset=\"toy\"}");

@@ -308,6 +308,11 @@ impl Metrics {
         for output in outputs {
             match output {
                 Output::Send(FromNode::Report(_)) => drop(self.given_up.inc()),
+                Output::Upload { upload, .. } => {
+                    // A clone shares the frames' memory.
+                    let frames = upload.clone().into_frames();
+                    self.sent.inc_by(frames.map(|frame| frame.len() as u64).sum());
+                }
                 Output::Send(FromNode::Secagg(frame)) => {
                     self.sent.inc_by(frame.frame.len() as u64);
                 }
@@ -323,11 +328,6 @@ impl Metrics {
                 _ => {}
             }
         }
-    }
-
-    /// Counts the bytes of an upload message that was passed to the connection.
-    pub fn uploaded(&self, bytes: usize) {
-        self.sent.inc_by(bytes as u64);
     }
 
     /// Updates the job and budget metrics from the engine.
