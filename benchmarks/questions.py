@@ -200,6 +200,8 @@ class Federation:
         self.ports = dict(zip(["aggregator", *self.names], free_ports()))
         self.address = f"127.0.0.1:{self.ports['aggregator']}"
         self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self.card = CARD
+        self.dataset_options: tuple[object, ...] = ()
         # Those name other daemons of the person at this machine.
         others = ("TRIBUTARY_AGGREGATOR_DIR", "TRIBUTARY_NODE_DIR")
         self.environment = {key: value for key, value in os.environ.items() if key not in others}
@@ -212,7 +214,7 @@ class Federation:
         self.serve("aggregator", "aggregator")
         log = self.folder / "aggregator.log"
         self.wait("the aggregator serves", lambda: "aggregator serves" in log.read_text())
-        (self.folder / "card.toml").write_text(CARD)
+        (self.folder / "card.toml").write_text(self.card)
         with ThreadPoolExecutor(os.cpu_count()) as pool:
             list(pool.map(lambda name: self.set_up(name, data), self.names))
         for name in self.names:
@@ -231,7 +233,7 @@ class Federation:
         settings = self.folder / name / "node.toml"
         metrics = f'metrics = "127.0.0.1:{self.ports[name]}"\n'
         settings.write_text(metrics + settings.read_text())
-        self.call("agency-node", "dataset", "add", *here, *dataset, "--path", data, "--epsilon-limit", 20)
+        self.call("agency-node", "dataset", "add", *here, *dataset, "--path", data, "--epsilon-limit", 20, *self.dataset_options)
         self.call("agency-node", "dataset", "card", *here, *dataset, "--set", "card.toml")
 
     def towards(self, token: Path) -> tuple[object, ...]:
@@ -291,7 +293,7 @@ class Federation:
                 command, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
-    def wait(self, what: str, is_so: Callable[[], bool], seconds: float = 300) -> None:
+    def wait(self, what: str, is_so: Callable[[], bool], seconds: float = 300, pause: float = 0.1) -> None:
         """Waits until something is so."""
         start = time.monotonic()
         while not is_so():
@@ -300,7 +302,7 @@ class Federation:
                     raise Failure(f"{name} has ended with {process.returncode}")
             if time.monotonic() - start > seconds:
                 raise Failure(f"after {seconds} s still not: {what}")
-            time.sleep(0.1)
+            time.sleep(pause)
 
     def peak(self, name: str) -> int:
         """Most memory that a daemon has had, bytes."""
@@ -309,11 +311,15 @@ class Federation:
 
     def sent(self, name: str) -> int:
         """Bytes that a node has handed to its connection."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.ports[name], timeout=10)
+        return number(r"^tributary_node_sent_bytes_total (\d+)", self.metrics(name))
+
+    def metrics(self, name: str) -> str:
+        """A daemon's page of metrics."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.ports[name], timeout=120)
         connection.request("GET", "/metrics")
         page = connection.getresponse().read().decode()
         connection.close()
-        return number(r"^tributary_node_sent_bytes_total (\d+)", page)
+        return page
 
     def stop(self) -> None:
         """Ends every daemon."""

@@ -35,7 +35,15 @@ TITLES = {
     "plain": "plain PyTorch",
 }
 
+# The systems that run a private cell.
+PRIVATE_SYSTEMS = (OURS, "pfl", "pfl-cores")
+
 Results = dict[tuple[str, str], list[dict[str, Any]]]
+
+
+def select_systems(cell: Cell, systems: list[str]) -> list[str]:
+    """Those of the systems that run a cell."""
+    return [system for system in systems if system in PRIVATE_SYSTEMS or not cell.is_private]
 
 
 def prepare(options: argparse.Namespace) -> None:
@@ -70,7 +78,7 @@ def measure_all(options: argparse.Namespace) -> Results:
     with (options.out / "results.jsonl").open("a") as lines:
         for cell in options.cells:
             for repeat in range(1, options.repeats + 1):
-                for system in options.systems:
+                for system in select_systems(cell, options.systems):
                     name = f"{cell.name:14} {TITLES[system]:38}"
                     try:
                         found = measure(options, cell, system, repeat)
@@ -102,7 +110,7 @@ def report(cells: list[Cell], systems: list[str], results: Results) -> Iterator[
     def seconds(cell: Cell, system: str) -> str:
         took, own = median(cell, system, "round_s"), median(cell, OURS, "round_s")
         if took is None:
-            return "failed"
+            return "failed" if select_systems(cell, [system]) else "-"
         return f"{took:.3f} s" + (f" ({took / own:.1f} times)" if own and system != OURS else "")
 
     def accuracy(cell: Cell, system: str) -> str:
@@ -113,7 +121,7 @@ def report(cells: list[Cell], systems: list[str], results: Results) -> Iterator[
         yield f"| {title} | {' | '.join(TITLES[system] for system in systems)} |"
         yield "|---" * (1 + len(systems)) + "|"
         for cell in cells:
-            name = f"{cell.model}, {cell.cohort} of {cell.agencies:,}"
+            name = f"{cell.model}, {cell.cohort} of {cell.agencies:,}" + ", private" * cell.is_private
             yield f"| {name} | {' | '.join(figure(cell, system) for system in systems)} |"
         yield ""
 
@@ -165,7 +173,8 @@ def main() -> None:
         sys.exit(f"error: {failure}")
     print(*report(options.cells, options.systems, results), sep="\n")
     say(f"every run is in {options.out / 'results.jsonl'}")
-    if sum(map(len, results.values())) < len(options.cells) * len(options.systems) * options.repeats:
+    pairs = sum(len(select_systems(cell, options.systems)) for cell in options.cells)
+    if sum(map(len, results.values())) < pairs * options.repeats:
         sys.exit("error: some runs failed, see above")
 
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
-from large_model import NODE_HEAP, ONE_HEAP
 from questions import Failure, Federation
+from rounds.federation import NODE_HEAP, ONE_HEAP
 
 from . import inputs
 

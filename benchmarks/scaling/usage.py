@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import re
 import threading
@@ -14,8 +15,17 @@ SAMPLE_SECONDS = 0.1
 
 def read_processor_seconds(process: int) -> float:
     """Returns the user and system time of a process and its descendants, including those that have ended."""
+    return add_seconds(list_family(process))
+
+
+def read_trainer_seconds(process: int) -> float:
+    """Returns the part of that time that belongs to the running descendants."""
+    return add_seconds(itertools.islice(list_family(process), 1, None))
+
+
+def add_seconds(folders: Iterator[Path]) -> float:
     ticks = 0
-    for folder in list_family(process):
+    for folder in folders:
         after_name = read_if_running(folder / "stat").rpartition(")")[2].split()
         ticks += sum(map(int, after_name[11:15]))
     return ticks / os.sysconf("SC_CLK_TCK")

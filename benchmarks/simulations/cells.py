@@ -11,6 +11,10 @@ from dataclasses import dataclass
 BATCH = 10
 LEARNING_RATE = 0.1
 
+# A private round clips each agency's update to this norm. The sum's noise has so many times that standard deviation.
+CLIP_NORM = 0.3
+NOISE_MULTIPLIER = 1.5
+
 # Images: those of MNIST.
 SIDE = 28
 PIXELS = SIDE * SIDE
@@ -48,11 +52,13 @@ class Cell:
     model: str
     agencies: int
     cohort: int
+    #: Whether the rounds have agency-level (client-level) differential privacy.
+    is_private: bool = False
 
     @property
     def name(self) -> str:
         """As the command line has it."""
-        return f"{self.model}-{self.agencies}"
+        return f"{'private-' * self.is_private}{self.model}-{self.agencies}"
 
     @property
     def data(self) -> str:
@@ -61,8 +67,7 @@ class Cell:
 
 
 COHORTS = {10: 10, 100: 50, 1000: 50}
-CELLS = {
-    cell.name: cell
-    for model in ("mlp", "cnn", "adapters")
-    for cell in (Cell(model, agencies, cohort) for agencies, cohort in COHORTS.items())
-}
+PLAIN_CELLS = [Cell(model, *sizes) for model in ("mlp", "cnn", "adapters") for sizes in COHORTS.items()]
+# In Tributary, a private sum must include more than half of all agencies.
+PRIVATE_CELL = Cell("mlp", 50, 50, is_private=True)
+CELLS = {cell.name: cell for cell in [*PLAIN_CELLS, PRIVATE_CELL]}

@@ -13,6 +13,9 @@ from typing import Any, Iterable
 from . import cells, children, tables
 from .cells import Cell
 
+# The share of the agencies that a private job assumes to collude with the aggregator.
+COLLUDING = 0.2
+
 JOB = """
 name = "bench"
 description = "The same rounds as other simulators."
@@ -29,11 +32,24 @@ seed = {seed}
 epochs = 1
 batch_size = {batch}
 learning_rate = {rate}
+{privacy}"""
 
+NO_PRIVACY = """
 [privacy]
 mode = "none"
 # Far above what a model changes in a round, so that nothing is cut.
 clip_norm = 100.0
+"""
+
+PRIVACY = """
+[privacy]
+mode = "silo"
+clip_norm = {clip_norm}
+noise_multiplier = {multiplier}
+delta = 1e-5
+
+[secure_aggregation]
+corrupt_fraction = {colluding}
 """
 
 IMAGES = """
@@ -82,6 +98,14 @@ def model(cell: Cell, data: Path) -> str:
         f"positions = {cells.CONTEXT}\n\n[model.lora]\nrank = {cells.RANK}\nalpha = {cells.ALPHA}\n"
         f"targets = {json.dumps(cells.TARGETS)}\n"
     )
+
+
+def privacy(cell: Cell) -> str:
+    """The job's `[privacy]`. Its multiplier counts only the noise of agencies that do not collude, but all add theirs."""
+    if not cell.is_private:
+        return NO_PRIVACY
+    multiplier = cells.NOISE_MULTIPLIER * (1 - COLLUDING) ** 0.5
+    return PRIVACY.format(clip_norm=cells.CLIP_NORM, multiplier=multiplier, colluding=COLLUDING)
 
 
 def write_images(data: Path) -> None:
@@ -135,6 +159,7 @@ def write_scenario(cell: Cell, rounds: int, seed: int, data: Path, folder: Path)
         seed=seed,
         batch=cells.BATCH,
         rate=cells.LEARNING_RATE,
+        privacy=privacy(cell),
     )
     (folder / "job.toml").write_text(job)
     scenario = f'job = "job.toml"\nseed = {seed}\n'

@@ -19,6 +19,7 @@ from pfl.data.sampling import get_user_sampler
 from pfl.hyperparam.base import NNEvalHyperParams, NNTrainHyperParams
 from pfl.metrics import Metrics, Weighted
 from pfl.model.pytorch import PyTorchModel
+from pfl.privacy import CentrallyAppliedPrivacyMechanism, GaussianMechanism
 from torch import nn
 from torch.nn import functional as F
 
@@ -76,6 +77,7 @@ def main() -> None:
     learner = Learner(task.model())
     travels = [parameter for parameter in learner.parameters() if parameter.requires_grad]
     clock = Clock()
+    mechanism = CentrallyAppliedPrivacyMechanism(GaussianMechanism(cells.CLIP_NORM, cells.NOISE_MULTIPLIER))
     FederatedAveraging().run(
         algorithm_params=NNAlgorithmParams(
             central_num_iterations=task.rounds,
@@ -86,6 +88,7 @@ def main() -> None:
         backend=SimulatedBackend(
             training_data=FederatedDataset(shuffled, get_user_sampler("minimize_reuse", list(range(cell.agencies)))),
             val_data=None,
+            postprocessors=[mechanism] if cell.is_private else [],
         ),
         model=PyTorchModel(learner, torch.optim.SGD, torch.optim.SGD(travels, lr=1.0)),
         model_train_params=NNTrainHyperParams(

@@ -48,8 +48,8 @@ def read_mnist(folder: Path) -> list[bytes]:
     return [labels[i : i + 1] + pixels[i * PIXELS : (i + 1) * PIXELS] for i in range(len(labels))]
 
 
-def make_images() -> list[bytes]:
-    """As many images of ten random patterns under noise."""
+def make_images(count: int = TRAIN + TEST) -> list[bytes]:
+    """Images of ten random patterns under noise."""
     dice = random.Random(1)
     squares = SIDE // SQUARE
     moves = range(-MOVED, MOVED + 1)
@@ -59,7 +59,7 @@ def make_images() -> list[bytes]:
         patterns.append([moved(levels, down, right) for down in moves for right in moves])
     noise = bytes(value * (255 - BRIGHT) // 255 for value in range(256))
     rows = []
-    for number in range(TRAIN + TEST):
+    for number in range(count):
         label = number % DIGITS
         grains = dice.randbytes(PIXELS).translate(noise)
         rows.append(bytes([label, *map(int.__add__, dice.choice(patterns[label]), grains)]))

@@ -19,8 +19,8 @@ from pathlib import Path
 import numpy
 import torch
 import tributary
-from large_model import POLICY, Trainers
 from questions import CARD, Failure
+from rounds.federation import Trainers
 
 COLUMNS = """
 [columns]
@@ -29,10 +29,6 @@ score.number = {{ min = 0, max = 1 }}
 """
 
 JOB = """
-name = "arrays"
-description = "A small network on large pictures."
-agencies = {agencies}
-dataset = "stays"
 {model}
 [data]
 features = [
@@ -46,8 +42,6 @@ mode = "record"
 epsilon = 4.0
 delta = 1e-6
 sampling_rate = 0.1
-[secure_aggregation]
-min_survivors = 3
 """
 
 
@@ -65,18 +59,8 @@ class Network(torch.nn.Module):
 class Agencies(Trainers):
     """The first agency has the table, and the others a small one beside it."""
 
-    #: The card's description of the columns.
-    columns: str
-
     def set_up(self, name: str, data: Path) -> None:
-        (self.folder / "card.toml").write_text(CARD.split("[columns")[0] + self.columns)
         super().set_up(name, data if name == self.names[0] else data.with_stem("small"))
-        policy = POLICY.replace('"mlp"', '"graph"').replace('"training"]', '"training", "evaluation"]')
-        (self.folder / name / "policy.toml").write_text(policy)
-
-    def serve(self, name: str, program: str, *args: str) -> None:
-        """Starts a daemon with its default trainers."""
-        super().serve(name, program)
 
 
 def write_pictures(path: Path, records: int, shape: list[int], dtype: str) -> int:
@@ -115,14 +99,15 @@ def measure(options: argparse.Namespace, folder: Path) -> dict[str, object]:
     example = {"scan": numpy.zeros(shape, "float32"), "score": numpy.zeros((), "float32")}
     model = tributary.export(Network(), example, target="score", loss_bounds=(0, 1)).to_toml()
     federation, done = Agencies(options.programs, folder, 3), threading.Event()
-    federation.columns = COLUMNS.format(shape=shape)
+    federation.card = CARD.split("[columns")[0] + COLUMNS.format(shape=shape)
     peaks: dict[str, dict[int, int]] = {name: {} for name in federation.names[:2]}
     try:
         federation.start(table)
         nodes = {name: federation.running[name].pid for name in peaks}
         for name, node in nodes.items():
             threading.Thread(target=watch, args=(node, peaks[name], done)).start()
-        federation.train(JOB.format(agencies=json.dumps(federation.names), model=model, shape=shape))
+        federation.submit(JOB.format(model=model, shape=shape))
+        federation.finish()
     except Failure as failure:
         raise SystemExit("\n".join([str(failure), *federation.last_words()])) from None
     finally:

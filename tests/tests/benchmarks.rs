@@ -119,7 +119,8 @@ fn count_lines(path: &Path) -> usize {
 #[test]
 fn every_benchmark_has_a_tiny_run() {
     // Other scripts, or the program itself, start these.
-    let started_elsewhere = ["simulations/", "data/inventory.py", "data/shakespeare.py"];
+    let started_elsewhere =
+        ["simulations/", "rounds/package_calls.py", "data/inventory.py", "data/shakespeare.py"];
     let sources = ["benchmarks.rs", "oracles/hard_designs.rs", "oracles/notebook.rs"];
     let tests =
         sources.map(|name| fs::read_to_string(root().join("tests/tests").join(name)).unwrap());
@@ -233,12 +234,29 @@ fn default_passes_are_compared_with_more_passes() {
 
 #[test]
 #[ignore = "a benchmark"]
-fn queries_and_large_models_are_timed_at_real_daemons() {
+fn queries_are_timed_at_real_daemons() {
     let scripts = Scripts::for_statistics();
     let line = "questions.py PROGRAMS --rows 5000 --agencies 3 --format parquet --also-duckdb --out q.json";
     scripts.run(line, "until the answer");
-    scripts.run("large_model.py PROGRAMS --parameters 10000 --agencies 3 --rounds 1", "node");
     scripts.run("postgres.py PROGRAMS --rows 5000", "indexed");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn a_private_round_is_measured_at_each_party() {
+    let line = "rounds/sizes.py PROGRAMS --parameters 1e4 1e5 --agencies 3 --rounds 10";
+    Scripts::new("python3".into()).run(line, "| 99,853 | 3 |");
+}
+
+#[test]
+#[ignore = "a benchmark"]
+fn processor_times_are_compared_with_an_earlier_release() {
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let line = format!(
+        "rounds/ratios.py PROGRAMS PROGRAMS --scale 0.01 --repeats 1 --earlier-package {}",
+        root().join("python/src").display()
+    );
+    scripts.run(&line, r#"differs by 0.0000 for "pooled", and at most 0.0000 for "alone""#);
 }
 
 #[test]
@@ -253,10 +271,13 @@ fn nodes_with_many_records_are_measured() {
 fn simulated_rounds_are_compared_with_flower_and_pfl() {
     let peers = root().join("target/bench/simulations/peers");
     let line = format!(
-        "simulations.py PROGRAMS --peers {} --cells mlp-10 --rounds 2 --repeats 1 --out out",
+        "simulations.py PROGRAMS --peers {} --rounds 2 --repeats 1 --out out",
         peers.display()
     );
-    Scripts::for_statistics().run(&line, "accuracy after the last");
+    Scripts::for_statistics().run(&format!("{line} --cells mlp-10"), "accuracy after the last");
+    let Some(scripts) = Scripts::with_pytorch() else { return };
+    let cells = "--cells cnn-1000 adapters-1000 private-mlp-50 --systems tributary pfl";
+    scripts.run(&format!("{line} {cells}"), "| mlp, 50 of 50, private | 0.");
 }
 
 #[test]

@@ -57,19 +57,19 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
     }
 }
 
-/// `large_model.py` must use the allocator settings of both units, the launcher those of the aggregator's unit, and
-/// `cargo xtask bench` those of simulations.
+/// The benchmarks of real rounds must use the allocator settings of both units, the launcher those of the aggregator's
+/// unit, and `cargo xtask bench` those of simulations.
 #[test]
 fn units_and_benchmarks_use_matching_allocator_settings() {
     let (name, value) = tributary_process::ALLOCATOR;
     let root = tributary_tests::root();
-    let script = fs::read_to_string(root.join("benchmarks/large_model.py")).unwrap();
+    let script = fs::read_to_string(root.join("benchmarks/rounds/federation.py")).unwrap();
     let [_, aggregator] = UNITS.map(|(unit, ..)| {
         let text = fs::read_to_string(root.join("deploy/systemd").join(unit)).unwrap();
         let (_, rest) = text.split_once(&format!("\nEnvironment={name}=")).expect(unit);
         let settings = rest.lines().next().unwrap();
         let joined: String = script.split("\"\n    \"").collect();
-        assert!(joined.contains(&format!("\"{settings}\"")), "large_model.py differs from {unit}");
+        assert!(joined.contains(&format!("\"{settings}\"")), "the benchmarks differ from {unit}");
         settings.to_owned()
     });
     assert_eq!(aggregator, tributary_launcher::AGGREGATOR_ALLOCATOR.1);

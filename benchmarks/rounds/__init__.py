@@ -1,0 +1,1 @@
+"""Measures private training rounds at real daemons, by model size and beside an earlier release."""
