@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use aws_lc_rs::hmac;
 use serde::{Deserialize, Serialize};
-use tributary_data::records::Records;
+use tributary_data::records::SelectedRecords;
 use tributary_data::source::{Number, Row, Table as _};
 use tributary_files::{if_exists, save};
 use tributary_value::matching::fold;
@@ -82,7 +82,7 @@ impl Basis {
     pub fn count_lost_records(
         &self,
         (folder, index): (&Path, usize),
-        records: &Records,
+        records: &SelectedRecords,
         secret: &[u8],
     ) -> anyhow::Result<usize> {
         anyhow::ensure!(self.is_made_with(secret), "the node's secret has changed");
@@ -114,7 +114,7 @@ impl NewBasis {
     pub fn add(
         &mut self,
         (dataset, version): (&str, Option<String>),
-        records: Option<&Records>,
+        records: Option<&SelectedRecords>,
         wanted: &[String],
     ) {
         let mut columns = wanted.to_vec();
@@ -144,7 +144,7 @@ impl NewBasis {
 
 /// Returns the sorted digests of all readable records. A number has the same digest however it is written.
 fn digest_records(
-    records: &Records,
+    records: &SelectedRecords,
     columns: &[String],
     key: &hmac::Key,
 ) -> anyhow::Result<Vec<u64>> {

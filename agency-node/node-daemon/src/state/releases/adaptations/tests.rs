@@ -60,7 +60,7 @@ fn only_deleted_and_changed_records_count_as_lost() {
     let (folder, path) = (dir.path(), dir.path().join("table.csv"));
     let open = |text: &str| {
         fs::write(&path, text).unwrap();
-        Records::new(path.clone(), Source::File, None).unwrap()
+        Records::new(path.clone(), Source::File, None).unwrap().last_versions().unwrap()
     };
     let records = open("x,y,exported\n1.5,a,May\n1.5,a,May\n2,b,May\n");
     let mut basis = NewBasis::new("2026-01-02".into(), "stays", SECRET);
