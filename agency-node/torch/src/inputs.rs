@@ -3,6 +3,8 @@
 //!
 //! This module is independent of the networks and of the values' meaning.
 
+use std::ops::Range;
+
 use tch::{Device, TchError, Tensor};
 use tributary_training::Batch;
 use tributary_training::positions::{arrange_rows, draws_of};
@@ -89,17 +91,29 @@ impl Inputs {
         self.units.as_deref()
     }
 
+    /// Returns the rows of each unit, if the rows are grouped.
+    pub(crate) fn unit_ranges(&self) -> Vec<Range<usize>> {
+        let mut end = 0;
+        let next_rows = |length: &usize| {
+            end += length;
+            end - length..end
+        };
+        self.units().unwrap_or_default().iter().map(next_rows).collect()
+    }
+
     /// Whether a unit only hides the sample's size, and must not count.
     pub(crate) fn is_padding(&self, unit: usize) -> bool {
         unit + self.padding >= self.units().map_or(self.len(), <[usize]>::len)
     }
 
-    /// Returns the row at each position of each microbatch, or `None` for a gap.
-    pub(crate) fn microbatches(&self, width: usize) -> Vec<Vec<Option<usize>>> {
-        match &self.draws {
-            Some(draws) => arrange_rows(draws, width),
-            None => arrange_rows(&Vec::from_iter(0..self.len() as u32), width),
-        }
+    /// Arranges `rows` in microbatches, and returns the row at each position, or `None` for a gap.
+    pub(crate) fn microbatches(&self, rows: Range<usize>, width: usize) -> Vec<Vec<Option<usize>>> {
+        let mut microbatches = match &self.draws {
+            Some(draws) => arrange_rows(&draws[rows.clone()], width),
+            None => arrange_rows(&Vec::from_iter(0..rows.len() as u32), width),
+        };
+        microbatches.iter_mut().flatten().flatten().for_each(|row| *row += rows.start);
+        microbatches
     }
 
     /// Whether a row is invalid.

@@ -3,6 +3,8 @@
 //! At a node, the rows of a clipped sum have the [positions](tributary_training::positions) that they have drawn, in
 //! microbatches whose width depends only on the job and the settings. Evaluations compute one row at a time.
 
+use std::sync::OnceLock;
+
 use tch::{Device, Tensor, no_grad};
 use tributary_job::ParameterLayout;
 use tributary_training::numerics::clipping::ClipNorm;
@@ -11,7 +13,8 @@ use tributary_training::{ClippedSum, TrainerError};
 use crate::frozen_cache::FrozenCache;
 use crate::inputs::Inputs;
 use crate::private::kernels::add_row;
-use crate::private::step::{clipped_sum, read_gradient};
+use crate::private::row_factors::RowFactors;
+use crate::private::step::{clipped_sum, clipped_sum_of_shared_passes, read_gradient};
 use crate::private::{Network, Parameters, PerSampleError, Tape, plain_gradient};
 use crate::subnormals::Flushing;
 use crate::workers::{fold, sum_vectors};
@@ -46,6 +49,9 @@ pub struct TrainerCore<N> {
     pub(crate) row_activations: Option<usize>,
     /// Whether rows with few activations may have more positions than `microbatch`.
     pub(crate) may_widen: bool,
+    /// The room that lets persons share passes, or `None` if each has its own. The first sum over persons decides that,
+    /// unless the family has already set `None`.
+    pub(crate) row_factors: OnceLock<Option<RowFactors>>,
 }
 
 impl<N: Network> TrainerCore<N> {
@@ -76,6 +82,7 @@ impl<N: Network> TrainerCore<N> {
             may_batch: false,
             row_activations: None,
             may_widen: false,
+            row_factors: OnceLock::from(None),
         })
     }
 
@@ -153,15 +160,16 @@ impl<N: Network> TrainerCore<N> {
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
         let clip_norm = ClipNorm::new(clip_norm)?;
-        // If `inputs` groups its rows into privacy units, such as persons, no microbatch mixes two units.
-        let microbatch = match inputs.units() {
-            Some(_) => self.microbatch,
-            None if self.may_batch => self.batched_rows(inputs),
-            None if self.may_pack => self.microbatch,
-            None => self.position_count(),
+        let (network, parameters) = (&self.network, &self.parameters);
+        let width = self.shared_pass_width(inputs);
+        let sum = if inputs.units().is_none() {
+            clipped_sum(network, parameters, inputs, clip_norm, width)
+        } else if let Some(factors) = self.row_factors(inputs)? {
+            clipped_sum_of_shared_passes(network, parameters, inputs, clip_norm, (factors, width))
+        } else {
+            clipped_sum(network, parameters, inputs, clip_norm, self.microbatch)
         };
-        clipped_sum(&self.network, &self.parameters, inputs, clip_norm, microbatch)
-            .map_err(crate::backend_error)
+        sum.map_err(crate::backend_error)
     }
 
     /// Returns the sum of the unclipped gradients.
@@ -216,6 +224,27 @@ impl<N: Network> TrainerCore<N> {
             added.map_err(crate::backend_error)?;
         }
         no_grad(|| self.parameters.add_scaled(&mut sums, factor)).map_err(crate::backend_error)
+    }
+
+    /// Returns the room for persons that share passes, if they do.
+    fn row_factors(&self, inputs: &Inputs) -> Result<Option<&RowFactors>, TrainerError> {
+        if let Some(factors) = self.row_factors.get() {
+            return Ok(factors.as_ref());
+        }
+        let factors = RowFactors::new(&self.network, &self.parameters, inputs);
+        let factors = factors.map_err(crate::backend_error)?;
+        Ok(self.row_factors.get_or_init(|| factors).as_ref())
+    }
+
+    /// Returns the width of a pass that several privacy units share.
+    fn shared_pass_width(&self, inputs: &Inputs) -> usize {
+        if self.may_batch {
+            self.batched_rows(inputs)
+        } else if self.may_pack {
+            self.microbatch
+        } else {
+            self.position_count()
+        }
     }
 
     /// Returns the rows per pass if batching is allowed. The passes are of about equal size, so that little padding is needed.

@@ -267,8 +267,10 @@ fn a_network_that_magnifies_rounding_stays_within_its_sensitivity() {
     if !trainers::trainer_is_built() {
         return;
     }
-    for mode in ["record", "person"] {
-        let mut job = job(mode, [MAGNIFIER, ""]);
+    // With a microbatch of 32, persons share their passes.
+    for (mode, microbatch) in [("record", 7), ("person", 7), ("person", 32)] {
+        let network = MAGNIFIER.replace("microbatch = 7", &format!("microbatch = {microbatch}"));
+        let mut job = job(mode, [&network, ""]);
         job.data.max_records_per_person = (mode == "person").then_some(3);
         let subject = Subject::new(&job, &DECLARED, TrainerKind::Auto).unwrap();
         let shifts = measure_rounds(job, &subject, 1).unwrap();

@@ -2,8 +2,8 @@
 //! hardware or data.
 //!
 //! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary
-//! backward pass of its own. The second method is also used for privacy units with several records, with one pass per
-//! unit.
+//! backward pass of its own. Privacy units with several records follow the same choice, unless their factors are too large
+//! to keep: see `private/row_factors.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,6 +15,8 @@ mod shape_ops;
 mod spatial;
 mod survival;
 
+use std::sync::OnceLock;
+
 use tch::Kind;
 use tributary_data::Assets;
 use tributary_data::language::masking::Salt;
@@ -115,6 +117,9 @@ impl GraphTrainer {
         core.may_widen = model.microbatch >= MIN_WIDENED_MICROBATCH
             && model.base.is_none()
             && compute::settings().microbatch.is_none();
+        if core.may_widen && !family.separate_passes {
+            core.row_factors = OnceLock::new();
+        }
         Ok(Self { core, family })
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn gradients(
 
 /// Returns the per-row gradients in factored form, with one entry for each use of a parameter, in the order of the
 /// forward pass.
-fn row_forms(
+pub(super) fn row_forms(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],

@@ -96,6 +96,40 @@ pub(crate) fn outer_sums(
     );
 }
 
+/// As [`outer_sums`], but adds the result to one unit's matrix of `columns` columns, row major.
+pub(crate) fn add_unit_outer_sums(
+    left: &[[f32; ROWS]],
+    right: &[[f32; COLUMNS]],
+    terms: usize,
+    sum: &mut [f32],
+    columns: usize,
+) {
+    let (terms, columns) = (terms.max(1), columns.max(1));
+    dispatch_simd(
+        #[inline(always)]
+        |multiply_add| {
+            for (left, sum) in left.chunks_exact(terms).zip(sum.chunks_mut(ROWS * columns)) {
+                let rows = sum.len() / columns;
+                for (panel, right) in right.chunks_exact(terms).enumerate() {
+                    let tile: Tile = outer_product_tile(left, right, multiply_add);
+                    for row in 0..rows.min(ROWS) {
+                        let sum = &mut sum[row * columns + panel * COLUMNS..(row + 1) * columns];
+                        if let Some(sum) = sum.first_chunk_mut::<COLUMNS>() {
+                            for at in 0..COLUMNS {
+                                sum[at] += tile[row][at];
+                            }
+                        } else {
+                            for at in 0..sum.len() {
+                                sum[at] += tile[row][at];
+                            }
+                        }
+                    }
+                }
+            }
+        },
+    );
+}
+
 /// As [`outer_sums`], where element `i` of `left_t` is `image[starts[t] + elements[i]]`.
 pub(crate) fn window_sums(
     image: &[f32],

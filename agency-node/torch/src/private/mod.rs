@@ -15,6 +15,7 @@
 //! * Sums within a unit use f32 and depend on that unit alone.
 //! * Sums over units use f64, and [`float_error`] bounds the sensitivity that rounding adds.
 //! * Memory depends on the microbatch size and not on the batch size; a few units' gradients are held at a time.
+//!   Units that share passes also need the fixed room of `row_factors.rs`.
 //!
 //! There is no batch normalisation, because it mixes records. Dropout seeds arrive with the rows, so this module draws
 //! no random numbers. This module must not depend on code that handles noise, privacy budgets, files or peers.
@@ -31,6 +32,7 @@ pub mod nn;
 mod ops;
 mod parameters;
 pub mod pretrained;
+pub(crate) mod row_factors;
 pub mod step;
 mod sums;
 mod tape;

@@ -7,8 +7,9 @@
 //! [position](tributary_training::positions) that it has drawn, so its gradient may depend on that position. It must not
 //! depend on the other rows' values, which is a tested property of the kernels.
 //!
-//! If **each person is a unit**, each person's gradient is computed separately, so that no tensor holds two persons'
-//! rows. This uses ordinary backward passes and takes as much computation as non-private training.
+//! If **each person is a unit**, each person's gradient is formed separately and then clipped. In a small custom network,
+//! the rows of all persons share such microbatches (`row_factors.rs`). Otherwise each person has ordinary backward passes of
+//! its own, which take as much computation as non-private training.
 
 use std::ops::Range;
 
@@ -17,6 +18,7 @@ use tributary_training::ClippedSum;
 use tributary_training::numerics::clipping::{ClipNorm, Weighting};
 
 use super::gradient::{backward, gradients};
+use super::row_factors::{Buffers, RowFactors};
 use super::sums::Sums;
 use super::unit_gradient::UnitGradient;
 use super::{Network, Parameters, PerSampleError, Tape};
@@ -40,12 +42,41 @@ pub fn clipped_sum(
         return Err(PerSampleError::Examples("the microbatch size is zero".into()));
     }
     let sum_method = if inputs.units().is_some() { sum_by_person } else { sum_by_row };
-    let parts = sum_method(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
-    let non_finite = parts.iter().map(|part| part.non_finite).sum();
-    let unclipped = parts.iter().map(|part| part.unclipped).sum();
-    let zero = parts.iter().map(|part| part.zero).sum();
-    let sum = sum_vectors(parts.into_iter().map(|part| part.sum).collect());
-    Ok(ClippedSum { sum, non_finite, unclipped, zero })
+    sum_method(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch).map(add_parts)
+}
+
+/// As [`clipped_sum`], for persons whose rows share microbatches of `width` positions.
+///
+/// The persons are computed in groups that fit into `factors`. An added person may move others to another group, but their
+/// rows keep their positions, in microbatches of the same shape.
+pub(crate) fn clipped_sum_of_shared_passes(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &Inputs,
+    clip_norm: ClipNorm,
+    (factors, width): (&RowFactors, usize),
+) -> Result<ClippedSum, PerSampleError> {
+    let (dimension, persons) = (parameters.dimension(), inputs.unit_ranges());
+    let (mut total, mut first_unit) = (None, 0);
+    while let Some(&Range { start, .. }) = persons.get(first_unit) {
+        let rest = &persons[first_unit..];
+        let group = &rest[..rest.partition_point(|rows| rows.end - start <= factors.capacity())];
+        let Some(last) = group.last() else {
+            return Err(PerSampleError::Examples("a privacy unit has too many rows".into()));
+        };
+        factors.compute(network, parameters, (inputs, start..last.end), width)?;
+        let add_person =
+            |buffers: &mut Buffers, rows: Range<usize>, gradient: &mut UnitGradient| {
+                factors.add_unit(rows.start - start..rows.end - start, gradient, buffers);
+                Ok(())
+            };
+        let (weighting, source) = (Weighting::Clip(clip_norm), (Buffers::default, add_person));
+        let mut parts = clip_persons(dimension, inputs, (first_unit, group), weighting, source)?;
+        parts.extend(total.take());
+        total = Some(add_parts(parts));
+        first_unit += group.len();
+    }
+    Ok(total.unwrap_or_else(|| ClippedSum::zeros(dimension)))
 }
 
 /// Returns each thread's sum with per-row clipping. Every microbatch is padded to the same shape, so that no kernel
@@ -58,7 +89,7 @@ fn sum_by_row(
     microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
     let new_thread_state = || (parameters.shared(), Sums::zeros(parameters), ClippedSum::zeros(0));
-    let microbatches = inputs.microbatches(microbatch);
+    let microbatches = inputs.microbatches(0..inputs.len(), microbatch);
     let parts = fold(
         parameters.dimension(),
         microbatches.len(),
@@ -82,10 +113,7 @@ fn sum_by_row(
     Ok(parts.into_iter().map(part).collect())
 }
 
-/// Returns each thread's sum with per-person clipping. Each person's gradient is computed separately and summed in f64.
-///
-/// The sum over units has one term per unit, each rounded once from a gradient that depends on that unit alone, so
-/// `tributary_training::numerics::float_error` bounds the sum's rounding error.
+/// Returns each thread's sum with per-person clipping, where each person has passes of its own.
 fn sum_by_person(
     network: &dyn Network,
     parameters: &Parameters,
@@ -93,39 +121,61 @@ fn sum_by_person(
     weighting: Weighting,
     microbatch: usize,
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
-    let dimension = parameters.dimension();
+    let add_person =
+        |parameters: &mut Parameters, rows: Range<usize>, gradient: &mut UnitGradient| {
+            rows.clone().step_by(microbatch).try_for_each(|first| {
+                let rows = first..rows.end.min(first + microbatch);
+                read_gradient(network, parameters, inputs, rows, |first, values| {
+                    gradient.add(first, values);
+                })
+            })
+        };
+    let (persons, shared) = (inputs.unit_ranges(), || parameters.shared());
+    clip_persons(parameters.dimension(), inputs, (0, &persons), weighting, (shared, add_person))
+}
+
+/// Returns each thread's sum of the clipped gradients of `persons`, who are the units from `first_unit` on. `add_person`
+/// adds the gradients of a person's rows, with the state that `new_state` has created for its thread.
+///
+/// The sum over units is in f64 and has one term per unit, each rounded once from a gradient that depends on that unit
+/// alone, so `tributary_training::numerics::float_error` bounds the sum's rounding error.
+fn clip_persons<S: Send>(
+    dimension: usize,
+    inputs: &Inputs,
+    (first_unit, persons): (usize, &[Range<usize>]),
+    weighting: Weighting,
+    (new_state, add_person): (
+        impl Fn() -> S,
+        impl Fn(&mut S, Range<usize>, &mut UnitGradient) -> Result<(), PerSampleError> + Sync,
+    ),
+) -> Result<Vec<ClippedSum>, PerSampleError> {
     // Allow for the rounding error of summing `dimension` squares in f64, with slack for 64 further roundings.
     let rounding_margin = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
-    let mut end = 0;
-    let next_person_rows = |length: &usize| {
-        end += length;
-        end - length..end
-    };
-    let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(next_person_rows).collect();
     let new_thread_state =
-        || (parameters.shared(), ClippedSum::zeros(dimension), UnitGradient::zeros(dimension));
-    let parts = fold(
-        dimension,
-        persons.len(),
-        new_thread_state,
-        |(parameters, out, person_gradient), index| {
+        || (new_state(), ClippedSum::zeros(dimension), UnitGradient::zeros(dimension));
+    let parts =
+        fold(dimension, persons.len(), new_thread_state, |(state, out, gradient), index| {
             let rows = persons[index].clone();
             // An invalid unit is computed too, so that a failure does not show whether a valid one exists.
             let is_bad = rows.clone().any(|row| inputs.is_bad(row));
-            for first in rows.clone().step_by(microbatch) {
-                let rows = first..rows.end.min(first + microbatch);
-                read_gradient(network, parameters, inputs, rows, |first, values| {
-                    person_gradient.add(first, values);
-                })?;
-            }
+            add_person(state, rows, gradient)?;
             let norm_squared =
-                if is_bad { f64::NAN } else { person_gradient.squared_norm() * rounding_margin };
-            let factor = weigh_unit(out, weighting, norm_squared, inputs.is_padding(index));
-            person_gradient.move_to(&mut out.sum, factor);
+                if is_bad { f64::NAN } else { gradient.squared_norm() * rounding_margin };
+            let is_padding = inputs.is_padding(first_unit + index);
+            let factor = weigh_unit(out, weighting, norm_squared, is_padding);
+            gradient.move_to(&mut out.sum, factor);
             Ok::<_, PerSampleError>(())
-        },
-    )?;
+        })?;
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
+}
+
+/// Adds sums and their counts in order.
+fn add_parts(parts: Vec<ClippedSum>) -> ClippedSum {
+    let non_finite = parts.iter().map(|part| part.non_finite).sum();
+    let unclipped = parts.iter().map(|part| part.unclipped).sum();
+    let zero = parts.iter().map(|part| part.zero).sum();
+    let sum = sum_vectors(parts.into_iter().map(|part| part.sum).collect());
+    ClippedSum { sum, non_finite, unclipped, zero }
 }
 
 /// Counts a unit, and returns the factor of its gradient, or `None` if the gradient is not finite.

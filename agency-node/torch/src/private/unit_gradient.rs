@@ -1,4 +1,4 @@
-//! The gradient of one privacy unit that has backward passes of its own.
+//! The gradient of one privacy unit that is summed from several rows, or has a backward pass of its own.
 //!
 //! It remembers which coordinates were written, so that a unit costs only the rows that it reads of an embedding table.
 
@@ -20,9 +20,14 @@ impl UnitGradient {
     /// Adds `values` to the coordinates from `first` on. A row that is read several times is thus summed before the norm
     /// is taken.
     pub(super) fn add(&mut self, first: usize, values: &[f32]) {
-        let range = first..first + values.len();
-        self.values[range.clone()].iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
-        self.written.push(range);
+        let part = self.part_mut(first, values.len());
+        part.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
+    }
+
+    /// Returns `length` coordinates from `first` on, for the caller to add to.
+    pub(super) fn part_mut(&mut self, first: usize, length: usize) -> &mut [f32] {
+        self.written.push(first..first + length);
+        &mut self.values[first..first + length]
     }
 
     /// Returns the squared L2 norm.

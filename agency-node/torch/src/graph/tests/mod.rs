@@ -4,6 +4,7 @@ mod base;
 mod dropout;
 mod lookups;
 mod own_loss;
+mod persons;
 mod samples;
 mod suite;
 

@@ -119,6 +119,31 @@ fn outputs_and_gradients_match_pytorch() {
 }
 
 #[test]
+fn persons_that_share_passes_match_pytorch() {
+    let mut sharing = 0;
+    for mut sample in samples() {
+        sample.model.microbatch = 32;
+        let (mut trainer, values) = (sample.trainer(), sample.rows.concat());
+        let (first, others) = (&sample.gradients[0], &sample.gradients[1..]);
+        let second: Vec<f64> =
+            (0..first.len()).map(|at| others.iter().map(|row| row[at]).sum()).collect();
+        let clip = (norm(&second) / 2.0).max(1e-3);
+        let [a, b] = [first, &second].map(|gradient| (clip / norm(gradient)).min(1.0));
+        let expected: Vec<f64> = first.iter().zip(&second).map(|(x, y)| a * x + b * y).collect();
+        let (rows, lengths) = (Rows::new(&values, sample.rows[0].len()), [1, others.len() as u32]);
+        let batch = Batch::with_units(rows.unwrap(), &sample.labels, &lengths).unwrap();
+        for is_simulated in [false, true] {
+            trainer.allow_batching(is_simulated);
+            let found = trainer.clipped_gradient_sum(&sample.parameters, &batch, clip).unwrap();
+            let error = distance(&found.sum, &expected);
+            assert!(error < 2e-4 * clip + 1e-6, "{}: off by {error}", sample.name);
+        }
+        sharing += usize::from(trainer.core.row_factors.get().is_some_and(Option::is_some));
+    }
+    assert!(2 * sharing > samples().len(), "{sharing}");
+}
+
+#[test]
 fn batching_changes_only_the_rounding() {
     for sample in samples() {
         let (mut trainer, rows) = (sample.trainer(), sample.rows.concat());
