@@ -46,13 +46,14 @@ impl ComputedRows {
     }
 }
 
-/// Returns the number of rows to which a training round is padded on this table, for which the agency has `declared` records.
-pub(crate) fn padded_training_rows(
+/// Returns [`OperationPlan::rounded_sample_rows`] of this table, for which the agency has `declared` records.
+pub(crate) fn rounded_training_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
     declared: u64,
     data: &Dataset,
 ) -> usize {
-    operation.padded_rows(spec, declared, drawable_rows((spec, operation), data, &(0..data.len())))
+    let rows = drawable_rows((spec, operation), data, &(0..data.len()));
+    operation.rounded_sample_rows(spec, declared, rows)
 }
 
 /// Returns each stratum's row range and the number of padding rows that it needs in addition to `computed`. The counts
@@ -66,16 +67,19 @@ pub(crate) fn missing_rows(
     let split = cached_rows.min(data.len());
     let strata = [0..split, split..data.len()];
     let drawable = |rows: &Range<usize>| drawable_rows((spec, operation), data, rows);
-    let total = padded_training_rows((spec, operation), declared, data);
+    let rows = drawable(&(0..data.len()));
+    let total = operation.rounded_sample_rows(spec, declared, rows);
     let bound = |stratum| operation.max_sampled_rows(spec, declared, drawable(stratum)).min(total);
     // The total is rounded up to whole microbatches. The rows that this rounding adds come from the cached stratum,
     // which is faster to compute.
     let uncached = if split == 0 { total } else { bound(&strata[1]) };
     let cached = bound(&strata[0]).max(total - uncached);
+    // Each stratum has the whole limit. A share of it would show the stratum's size, and be exceeded more often.
+    let limit = operation.padding_limit(spec, declared, rows);
     let [first, second] = strata;
     [
-        (first, cached.saturating_sub(computed.cached)),
-        (second, uncached.saturating_sub(computed.uncached)),
+        (first, cached.min(limit).saturating_sub(computed.cached)),
+        (second, uncached.min(limit).saturating_sub(computed.uncached)),
     ]
 }
 
@@ -221,7 +225,7 @@ mod tests {
     use tributary_job::Plan;
 
     use super::*;
-    use crate::fixtures::read_texts;
+    use crate::fixtures::{JOB, read_texts};
 
     /// Returns a job with the text settings `text`.
     fn job(text: &str, max_windows: Option<u32>) -> JobSpec {
@@ -295,6 +299,41 @@ mod tests {
         let mut lengths = [1; 10_000];
         lengths[17] = 5000;
         assert_eq!(padding_rows(PLAIN, Some(1), &lengths), 149);
+    }
+
+    /// Returns a job on a table with a sampling rate of 0.1, and its plan for 600 declared records.
+    fn small_job(text: &str) -> (JobSpec, Plan) {
+        let text = text.replace("sampling_rate = 0.5", "sampling_rate = 0.1");
+        let spec = tributary_job::WrittenJob::from_toml(&text).unwrap().resolve(&[600; 5]);
+        let plan = Plan::expected(&spec, &[600; 5], false).unwrap();
+        (spec, plan)
+    }
+
+    #[test]
+    fn tables_within_the_declared_count_are_padded_alike() {
+        let (spec, plan) = small_job(JOB);
+        let padded = |rows: usize, cached_rows: usize| {
+            let table = format!("x,y\n{}", "1,1\n".repeat(rows));
+            let data = Dataset::read_csv(table.as_bytes(), &spec.data).unwrap();
+            missing_rows((&spec, plan.main()), 600, (&data, cached_rows), ComputedRows::default())
+                .map(|(_, rows)| rows)
+        };
+        for rows in [1, 100, 364, 545, 600] {
+            assert_eq!([padded(rows, rows), padded(rows, 0)], [[108, 0], [0, 108]], "{rows}");
+        }
+        assert_eq!([padded(601, 601), padded(1000, 0)], [[256, 0], [0, 256]]);
+        assert_eq!([padded(600, 512), padded(601, 512)], [[108, 23], [233, 23]]);
+    }
+
+    #[test]
+    fn the_limit_has_room_for_persons_of_many_rows() {
+        let padded = |limit: u32| {
+            let data = format!("[data]\nperson_column = 'who'\nmax_records_per_person = {limit}");
+            let text = JOB.replace("mode = \"record\"", "mode = \"person\"");
+            let (spec, plan) = small_job(&text.replace("[data]", &data));
+            plan.main().padded_rows(&spec, 600, 600)
+        };
+        assert_eq!([1, 2, 16, 256].map(padded), [108, 136, 256, 600]);
     }
 
     #[test]

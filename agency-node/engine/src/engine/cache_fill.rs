@@ -3,9 +3,9 @@
 //!
 //! If sampled records were cached when they are first drawn, a round's duration would show how many of them earlier
 //! rounds have drawn. Filling the whole cache before the first round could take longer than the aggregator waits for a
-//! job to be accepted. So each round that samples records first caches the next rows of the table, as many as the
-//! padded sample size, until the table ends or the cache is full. The module [`padding`](crate::contribution::padding)
-//! pads the numbers of cached and uncached rows separately.
+//! job to be accepted. So each round that samples records first caches the next rows of the table, as many as
+//! [`OperationPlan::rounded_sample_rows`], until the table ends or the cache is full. Smaller steps would show the table's size
+//! more exactly. The module [`padding`](crate::contribution::padding) pads the numbers of cached and uncached rows separately.
 
 use tributary_data::Dataset;
 use tributary_job::{ModelState, OperationPlan};

@@ -15,6 +15,7 @@ mod needs;
 mod operation;
 pub mod recount;
 pub mod row_counts;
+mod sample_bound;
 pub(crate) mod slot;
 mod split;
 mod time;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use tributary_dp::{Part, Unit};
 
 use super::OperationPlan;
+use super::sample_bound::bound_sample;
 use crate::spec::{JobSpec, MAX_RECORDS_PER_PERSON};
 
 /// The padding bound, in standard deviations above the mean sample size. Under the normal approximation, one sample in
@@ -59,6 +60,26 @@ impl OperationPlan {
     /// reveals nothing about a sample.
     #[must_use]
     pub fn padded_rows(&self, spec: &JobSpec, declared: u64, rows: usize) -> usize {
+        self.rounded_sample_rows(spec, declared, rows).min(self.padding_limit(spec, declared, rows))
+    }
+
+    /// Returns the number of rows beyond which no sample needs padding, because it exceeds them with a probability of at most
+    /// 1e-9. It is the same for all tables within the `declared` count, and so shows nothing of their size. A larger table has no limit.
+    #[must_use]
+    pub fn padding_limit(&self, spec: &JobSpec, declared: u64, rows: usize) -> usize {
+        let declared_rows = self.drawable_rows(spec, &TableSize::upper_bound(declared));
+        if rows as u64 > declared_rows {
+            return usize::MAX;
+        }
+        let rate = self.gradient_rate(spec, declared);
+        let limit = bound_sample(declared_rows, self.rows_per_unit(spec), rate);
+        usize::try_from(limit).unwrap_or(usize::MAX)
+    }
+
+    /// Like [`Self::padded_rows`], without the [limit](Self::padding_limit). The number follows from the table's true size,
+    /// which its rounding to whole microbatches blurs.
+    #[must_use]
+    pub fn rounded_sample_rows(&self, spec: &JobSpec, declared: u64, rows: usize) -> usize {
         // A job with a `[repair]` section drops records at random, so it uses a sample even at a sampling rate of 1.
         let uses_all_records = self.gradient_rate(spec, declared) >= 1.0 && spec.repair.is_none();
         let sums_sample = self.operation.is_training() && self.local.is_none() && !uses_all_records;

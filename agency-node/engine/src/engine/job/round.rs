@@ -457,16 +457,16 @@ impl ActiveJob {
                 let spec = self.job.spec();
                 let entry = self.job.manifest().roster.get(usize::from(self.own_index.0));
                 let declared = entry.map_or(0, |entry| entry.declared_records);
-                // If the round is padded to constant time, add up to `padded_rows` rows to the trainer's cache.
+                // If the round is padded to constant time, add up to `rounded_rows` rows to the trainer's cache.
                 // `cached_rows` counts the leading rows that are cached, or all rows if the round is not padded or
                 // there is no cache.
-                let cached_rows = match contribution::padding::padded_training_rows(
+                let cached_rows = match contribution::padding::rounded_training_rows(
                     (spec, operation),
                     declared,
                     data,
                 ) {
-                    padded_rows @ 1.. if setup.constant_time => cache
-                        .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
+                    rounded_rows @ 1.. if setup.constant_time => cache
+                        .advance(rounded_rows, (operation, &self.state), data, trainer.as_mut())
                         .map_err(training_failed)?,
                     _ => data.len(),
                 };

@@ -17,6 +17,9 @@ use crate::fixtures::{Federation, JOB};
 
 const TABLE_ROWS: usize = 992;
 
+/// The rows that a tenth of the 1,000 declared records exceeds with a probability of at most 1e-9.
+const PADDED_ROWS: u64 = 161;
+
 /// A trainer's cache, in which each record counts as one byte, and the number of lookups.
 type SharedCache = Arc<Mutex<(RecordCache<u32, ()>, u64)>>;
 
@@ -130,10 +133,9 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
                 "{capacity} {training_settings}"
             );
         }
-        // Without a cache, a round computes a padded sample of 256 rows. Filling the cache adds at most as many rows
-        // again, and the bound allows a margin of 32 rows.
+        // A round pads each of two strata to at most `PADDED_ROWS`, and filling the cache adds at most 256 rows.
         assert!(
-            first_run.iter().all(|(rows, _)| (256..=2 * 256 + 32).contains(rows)),
+            first_run.iter().all(|(rows, _)| (PADDED_ROWS..=2 * PADDED_ROWS + 256).contains(rows)),
             "{first_run:?}"
         );
         // By the last round, the cache holds as many records as it can.
@@ -143,9 +145,20 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
             // The padding bound: five standard deviations above the expected sample size of 48, which is a tenth of the
             // 480 uncached rows.
             512 => assert_eq!(last_misses, 82),
-            _ => assert_eq!(last_misses, 256),
+            _ => assert_eq!(last_misses, PADDED_ROWS),
         }
     }
+}
+
+#[test]
+fn a_round_computes_as_many_rows_for_every_table_within_the_declared_count() {
+    let job = JOB
+        .replace("rounds = 3", "rounds = 6")
+        .replace("sampling_rate = 0.5", "sampling_rate = 0.1");
+    // The cache has no room, which the first training round finds out.
+    let computed = |rows| measure_job(&job, &"1,1\n".repeat(rows), 0, None)[5].0;
+    assert_eq!([1, 700, 1000].map(computed), [PADDED_ROWS; 3]);
+    assert_eq!(computed(1001), 256);
 }
 
 #[test]

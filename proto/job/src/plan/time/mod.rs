@@ -92,6 +92,11 @@ impl<'a> JobTime<'a> {
     /// Returns the seconds of one round of an operation, including its padding.
     #[must_use]
     pub fn round_seconds(&self, operation: &OperationPlan, table: &TableSize) -> f64 {
+        self.seconds_with_rows(operation, table, operation.computed_rows(self.spec, table))
+    }
+
+    /// Like [`Self::round_seconds`], for a round that computes `rows` rows.
+    fn seconds_with_rows(&self, operation: &OperationPlan, table: &TableSize, rows: u64) -> f64 {
         let cost = match operation.per_record {
             _ if operation.operation.is_training() => 1.0,
             Some(ScoredModels::ModelAndBase) => 2.0 * SCORING_COST,
@@ -102,18 +107,21 @@ impl<'a> JobTime<'a> {
                 None => SCORING_COST,
             },
         };
-        let (rows, row) = (operation.computed_rows(self.spec, table) as f64, self.row(table));
+        let (rows, row) = (rows as f64, self.row(table));
         let recomputed = (1.0 - self.kept_share(table)) * row.frozen;
         Self::overhead_seconds(operation, table)
             + rows * (cost * row.gradient + row.handling + recomputed)
     }
 
-    /// Like [`Self::round_seconds`], for a node that keeps no frozen features. Time limits must allow for such a node.
+    /// Like [`Self::round_seconds`], for a node that keeps no frozen features and does not limit its padding. Time limits
+    /// must allow for such a node.
     #[must_use]
     pub fn unprepared_round_seconds(&self, operation: &OperationPlan, table: &TableSize) -> f64 {
+        let drawable = operation.drawable_rows(self.spec, table) as usize;
+        let rounded = operation.rounded_sample_rows(self.spec, table.declared(), drawable);
+        let rows = operation.computed_rows(self.spec, table).max(rounded as u64);
         // Such a node may compute as many rows again to fill its cache.
-        let rows = 2.0 * operation.computed_rows(self.spec, table) as f64;
-        self.round_seconds(operation, table) + rows * self.row(table).frozen
+        self.seconds_with_rows(operation, table, rows) + 2.0 * rows as f64 * self.row(table).frozen
     }
 
     /// Returns the part of a round's seconds that does not depend on its sample.
