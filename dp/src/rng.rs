@@ -1,4 +1,5 @@
-//! The only source of randomness for sampling, rounding and noise: ChaCha20 with a 256-bit seed.
+//! The only source of randomness for sampling, rounding and noise: ChaCha20 with a 256-bit seed. Rounding and noise need so
+//! many bytes that a node expands a fresh key from it with AES-256-CTR.
 //!
 //! Trainers, which compute the gradients, never use this generator, and its seed never leaves the process.
 
@@ -15,6 +16,7 @@ use crate::error::DpError;
 pub struct SecretRng {
     // Boxed, so that moving the generator leaves no copy of its state behind.
     inner: Box<ChaCha20Rng>,
+    is_deterministic: bool,
 }
 
 impl SecretRng {
@@ -26,13 +28,18 @@ impl SecretRng {
     pub fn from_os() -> Result<Self, DpError> {
         let mut seed = Zeroizing::new([0_u8; 32]);
         getrandom::fill(&mut *seed).map_err(|e| DpError::Randomness(e.to_string()))?;
-        Ok(Self { inner: Box::new(ChaCha20Rng::from_seed(*seed)) })
+        Ok(Self { inner: Box::new(ChaCha20Rng::from_seed(*seed)), is_deterministic: false })
     }
 
     /// Creates a generator with a known seed. Its noise gives no privacy, so use it only in tests, in simulations and
     /// in rounds without noise.
     pub fn danger_deterministic(seed: [u8; 32]) -> Self {
-        Self { inner: Box::new(ChaCha20Rng::from_seed(seed)) }
+        Self { inner: Box::new(ChaCha20Rng::from_seed(seed)), is_deterministic: true }
+    }
+
+    /// Whether the seed is known, so that someone may expect the same results again.
+    pub fn is_deterministic(&self) -> bool {
+        self.is_deterministic
     }
 }
 

@@ -13,6 +13,7 @@ use tributary_job::{Job, JobSpec, ModelState, OperationPlan, Plan};
 use tributary_secagg::Lanes;
 use tributary_training::Trainer;
 
+use super::job::noise_pool::draw_noise_as_node;
 use crate::contribution::ContributionError;
 use crate::contribution::{self, AttemptContext};
 
@@ -115,8 +116,8 @@ fn prepare_noise(
     noise: Option<&DiscreteGaussian>,
     seed: [u8; 32],
 ) -> Option<PreparedNoise> {
-    let mut noise_rng = SecretRng::danger_deterministic(noise_seed(seed));
-    noise.map(|noise| noise.prepare(operation.vector_len as usize, &mut noise_rng))
+    let noise_rng = SecretRng::danger_deterministic(noise_seed(seed));
+    noise.map(|noise| draw_noise_as_node(noise, operation, noise_rng))
 }
 
 /// Derives the seed of the noise generator.

@@ -10,6 +10,7 @@ use tributary_secagg::{Digest, Identity};
 use tributary_training::Trainer;
 
 use super::exact;
+use super::job::noise_pool::draw_noise;
 use super::job::samplers::samplers;
 use crate::contribution::ContributionError;
 use crate::contribution::{self, AttemptContext};
@@ -107,8 +108,7 @@ impl UnmaskedJob {
         }
         let sampler = operation.release().map(Release::sampler).transpose();
         let sampler = sampler?.zip(noise);
-        let noise = sampler
-            .map(|(sampler, mut rng)| sampler.prepare(operation.vector_len as usize, &mut rng));
+        let noise = sampler.map(|(sampler, rng)| draw_noise(&sampler, operation, rng));
         let training_rounds_before = plan.schedule.training_rounds_in(state.completed);
         let attempt = AttemptContext {
             job: Some((&self.job, agency.roster_index)),

@@ -18,6 +18,13 @@ impl Version {
         self >= Self::EIGHTEEN
     }
 
+    /// Whether a seeded simulation draws its noise from AES, as a node does in every version. Earlier versions use ChaCha20,
+    /// so that a seed keeps its results.
+    #[must_use]
+    pub fn simulates_noise_with_aes(self) -> bool {
+        self >= Self::EIGHTEEN
+    }
+
     /// Whether a job may have `privacy.least_noise`.
     #[must_use]
     pub fn finds_least_noise(self) -> bool {

@@ -7,6 +7,7 @@
 //!
 //! ```text
 //! tile      applies many masks in one pass, in cache-sized tiles and on several threads
+//! keystream reads the stream of a fresh key as a random generator
 //! stream    applies the mask of one key to any range of lanes
 //! kernel    selects a kernel (an AES-CTR implementation) that the CPU supports
 //! vaes512, vaes, aesni, neon, module (for FIPS mode), portable: the six kernels, whose output is identical
@@ -16,6 +17,7 @@
 mod aesni;
 mod group;
 mod kernel;
+mod keystream;
 mod lane;
 mod module;
 #[cfg(target_arch = "aarch64")]
@@ -34,6 +36,7 @@ mod vaes512;
 
 pub use crate::secret::MaskKey;
 pub use kernel::{Kernel, kernel};
+pub use keystream::Keystream;
 pub use lane::Lane;
 pub use tile::{apply_all, apply_all_then, apply_all_with};
 

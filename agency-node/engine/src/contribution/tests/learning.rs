@@ -98,21 +98,28 @@ pub(super) fn trainer(job: &Job) -> Box<dyn Trainer> {
 
 /// Runs a job on tables of `records` records each. `watch` receives the state before every round.
 fn run(job: &Job, records: usize, watch: impl FnMut(&ModelState)) -> ModelState {
-    let tables: Vec<Dataset> =
-        (0..AGENCIES).map(|index| table(job, &rows(records, index as u8))).collect();
-    run_on(job, &tables, watch)
+    run_on(job, &tables(job, records), watch)
+}
+
+fn tables(job: &Job, records: usize) -> Vec<Dataset> {
+    (0..AGENCIES).map(|index| table(job, &rows(records, index as u8))).collect()
 }
 
 /// Runs a job on the agencies' tables.
-pub(super) fn run_on(
+pub(super) fn run_on(job: &Job, tables: &[Dataset], watch: impl FnMut(&ModelState)) -> ModelState {
+    run_with_seed(job, tables, 9, watch)
+}
+
+fn run_with_seed(
     job: &Job,
     tables: &[Dataset],
+    seed: u8,
     mut watch: impl FnMut(&ModelState),
 ) -> ModelState {
     let (unmasked, identity) =
         (UnmaskedJob::new(job.clone()).unwrap(), crate::fixtures::identity(0));
     let (mut trainer, mut state, mut seeds) =
-        (trainer(job), job.initial_state(), SecretRng::danger_deterministic([9; 32]));
+        (trainer(job), job.initial_state(), SecretRng::danger_deterministic([seed; 32]));
     let mut rng =
         || SecretRng::danger_deterministic(std::array::from_fn(|_| seeds.next_u32() as u8));
     while let Some(operation) = job.plan().next(&state) {
@@ -185,8 +192,12 @@ fn tasks() -> Vec<(String, &'static str)> {
 fn private_models_predict_the_right_mean() {
     for (model, label) in tasks() {
         let job = job(&model, label, RECORD_PRIVACY, "", 3000);
-        let ratio = mean_ratio(&job, &run(&job, 3000, |_| {}));
-        assert!((0.88..1.12).contains(&ratio), "{model}, {label}: {ratio}");
+        // The noise of a single run can move the mean by more than the tolerance.
+        let tables = tables(&job, 3000);
+        let ratios =
+            [9, 10, 11].map(|seed| mean_ratio(&job, &run_with_seed(&job, &tables, seed, |_| {})));
+        let ratio = ratios.iter().sum::<f64>() / 3.0;
+        assert!((0.88..1.12).contains(&ratio), "{model}, {label}: {ratios:?}");
     }
 }
 

@@ -4,7 +4,7 @@ mod cached_vector;
 pub(super) mod checkpoints;
 pub(super) mod client_state;
 mod epoch;
-mod noise_pool;
+pub(super) mod noise_pool;
 mod noisy_vector;
 mod round;
 pub(super) mod sample_seeds;
