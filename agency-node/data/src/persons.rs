@@ -1,7 +1,7 @@
 //! Grouping of records by person.
 //!
-//! While a table is read, persons are distinguished by the exact text of their identifier. Only indices stay in memory
-//! afterwards. The grouping is independent of features and labels, and must never be sent or logged.
+//! While a table is read, persons are distinguished by [their identifier](crate::identifier). Only indices and hashes stay in
+//! memory afterwards. The grouping is independent of features and labels, and must never be sent or logged.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -10,7 +10,8 @@ use std::ops::Range;
 use tributary_job::spec::DataSpec;
 
 use crate::chunked::ChunkedRows;
-use crate::person_key::PersonKey;
+use crate::holdout::Spellings;
+use crate::identifier::{IdentifierRule, PersonKey};
 use crate::person_sample::{
     MAX_ROWS, move_fixed_sample_to_front, move_sample_to_front, replaced_position,
 };
@@ -24,6 +25,7 @@ pub struct Persons {
     /// The number of records that a training round draws from a person who has more, at most `MAX_ROWS`. It is `None`
     /// before manifest version 14, when a long text contributes its first `MAX_ROWS` windows instead.
     sample_size: Option<usize>,
+    pub(crate) spellings: Spellings,
 }
 
 impl Persons {
@@ -35,6 +37,11 @@ impl Persons {
     /// Whether there are no persons.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Returns the number of persons whose rows write the identifier in several ways.
+    pub fn count_respelled(&self) -> usize {
+        self.spellings.count_respelled()
     }
 
     /// Returns all of a person's records, of which there is at least one.
@@ -118,7 +125,9 @@ pub(crate) struct Grouping {
     limit: u32,
     /// Whether a person's retained rows are a uniform sample. Before manifest version 14, they are the first ones.
     samples: bool,
+    rule: IdentifierRule,
     indices: HashMap<PersonKey, u32>,
+    spellings: Spellings,
     /// The person index of each admitted record.
     record_persons: ChunkedRows<u32>,
     /// The admitted records that replace an earlier one, each with the position in its person's sample that it takes.
@@ -140,17 +149,20 @@ pub(crate) struct Groups {
 
 impl Grouping {
     /// Creates the grouping of a job, or returns `None` if the job has no person column.
-    pub(crate) fn from_spec(spec: &DataSpec) -> Option<Self> {
+    pub(crate) fn from_spec(spec: &DataSpec, rule: IdentifierRule) -> Option<Self> {
         let limit = spec.person_limit().unwrap_or(u32::MAX);
-        spec.person_column.as_ref().map(|_| Self { samples: spec.row_account, ..Self::new(limit) })
+        let (samples, spellings) = (spec.row_account, Spellings::from_spec(spec));
+        spec.person_column.as_ref().map(|_| Self { samples, spellings, ..Self::new(limit, rule) })
     }
 
     /// Creates a grouping that keeps the first `limit` records of each person.
-    pub(crate) fn new(limit: u32) -> Self {
+    pub(crate) fn new(limit: u32, rule: IdentifierRule) -> Self {
         Self {
             limit,
             samples: false,
+            rule,
             indices: HashMap::new(),
+            spellings: Spellings::default(),
             record_persons: ChunkedRows::new(1),
             replacements: Vec::new(),
             counts: Vec::new(),
@@ -161,11 +173,7 @@ impl Grouping {
     /// Registers the next row, whose person identifier is `cell`, and returns whether it is admitted. Beyond the limit, an
     /// admitted row replaces an earlier one.
     pub(crate) fn admit(&mut self, cell: &[u8]) -> bool {
-        let next = self.counts.len() as u32;
-        let person = *self.indices.entry(PersonKey::new(cell)).or_insert(next);
-        if person == next {
-            self.counts.push(0);
-        }
+        let person = self.register(cell);
         let count = &mut self.counts[person as usize];
         *count = count.saturating_add(1);
         if *count > self.limit {
@@ -180,6 +188,17 @@ impl Grouping {
         true
     }
 
+    /// Takes note of a spelling of an identifier, and returns the index of its person, who must get a row.
+    pub(crate) fn register(&mut self, cell: &[u8]) -> u32 {
+        let next = self.counts.len() as u32;
+        let person = *self.indices.entry(self.rule.key(cell)).or_insert(next);
+        if person == next {
+            self.counts.push(0);
+        }
+        self.spellings.observe(person, cell);
+        person
+    }
+
     /// Returns the index of a person who has a row.
     pub(crate) fn index_of(&self, person: &PersonKey) -> Option<u32> {
         self.indices.get(person).copied()
@@ -192,9 +211,12 @@ impl Grouping {
 
     /// Builds the groups after the last row.
     pub(crate) fn finish(self) -> Groups {
-        let Self { limit, indices, record_persons, replacements, counts, admitted, .. } = self;
+        let Self {
+            limit, indices, record_persons, replacements, counts, admitted, spellings, ..
+        } = self;
         // Free the largest structure before allocating more.
         drop(indices);
+        let spellings = spellings.finish();
         let mut starts = vec![0];
         counts.iter().fold(0, |start, count| {
             starts.push(start + limit.min(*count));
@@ -216,7 +238,8 @@ impl Grouping {
                 .for_each(|ends| rows[ends[0] as usize..ends[1] as usize].sort_unstable());
         }
         let excess = counts.into_iter().map(|count| count.saturating_sub(limit)).collect();
-        Groups { persons: Persons { rows, starts, sample_size: None }, is_retained, excess }
+        let persons = Persons { rows, starts, sample_size: None, spellings };
+        Groups { persons, is_retained, excess }
     }
 }
 
@@ -251,7 +274,8 @@ impl WindowGrouping {
     /// Builds the groups after the last window. Each text counts as one person in the result.
     pub(crate) fn finish(mut self) -> Persons {
         self.starts.push(self.windows);
-        Persons { rows: (0..self.windows).collect(), starts: self.starts, sample_size: None }
+        let (rows, spellings) = ((0..self.windows).collect(), Spellings::default());
+        Persons { rows, starts: self.starts, sample_size: None, spellings }
     }
 }
 
@@ -264,7 +288,7 @@ mod tests {
 
     #[test]
     fn records_are_grouped_in_file_order_and_capped() {
-        let mut grouping = Grouping::new(2);
+        let mut grouping = Grouping::new(2, IdentifierRule::Exact);
         let kept: Vec<bool> = ["b", "a", "b", "B", "b", "a", "a"]
             .iter()
             .map(|cell| grouping.admit(cell.as_bytes()))
@@ -274,7 +298,7 @@ mod tests {
         let all: Vec<&[u32]> = (0..persons.len() as u32).map(|i| persons.rows_of(i)).collect();
         assert_eq!(all, [&[0, 2][..], &[1, 4], &[3]]);
         assert_eq!(format!("{persons:?}"), "Persons { .. }");
-        assert!(Grouping::new(3).finish().persons.is_empty());
+        assert!(Grouping::new(3, IdentifierRule::Exact).finish().persons.is_empty());
     }
 
     #[test]
@@ -282,7 +306,7 @@ mod tests {
         let long = "a name that is longer than what is kept of it";
         let mut names: Vec<String> = (0..long.len()).map(|end| long[..end].to_owned()).collect();
         names.extend(["a\0".into(), "a\0\0".into(), format!("{long}."), format!("{long},")]);
-        let mut grouping = Grouping::new(9);
+        let mut grouping = Grouping::new(9, IdentifierRule::Exact);
         for _ in 0..2 {
             assert!(names.iter().all(|name| grouping.admit(name.as_bytes())));
         }
@@ -316,7 +340,7 @@ mod tests {
         fn a_persons_retained_rows_are_independent_of_other_persons(cells in
             proptest::collection::vec(0u8..5, 0..60), other in 0u8..5) {
             let run = |cells: &[u8]| {
-                let mut grouping = Grouping { samples: true, ..Grouping::new(3) };
+                let mut grouping = Grouping { samples: true, ..Grouping::new(3, IdentifierRule::Canonical) };
                 cells.iter().map(|c| grouping.admit(&[*c])).collect::<Vec<_>>()
             };
             let rest: Vec<u8> = cells.iter().copied().filter(|c| *c != other).collect();

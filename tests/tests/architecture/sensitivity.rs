@@ -19,16 +19,28 @@ fn code(file: &Path) -> Vec<String> {
     lines.filter(|line| !line.is_empty() && !line.starts_with("//")).map(str::to_owned).collect()
 }
 
-#[test]
-fn the_files_to_review_have_at_most_3000_lines() {
+/// Counts the lines of the files that a section of the page links to.
+fn count_lines(heading: &str) -> usize {
     let page = std::fs::read_to_string(root().join("docs/trust/sensitivity.md")).unwrap();
-    let section = page.split("\n## ").find(|section| section.starts_with("Files to read")).unwrap();
+    let section = page.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
     let paths =
         section.split("](../../").skip(1).map(|link| root().join(link.split(')').next().unwrap()));
     let listed = paths.flat_map(|path| if path.is_dir() { files(&path, "rs") } else { vec![path] });
-    let lines: usize = listed.map(|file| code(&file).len()).sum();
+    listed.map(|file| code(&file).len()).sum()
+}
+
+#[test]
+fn the_files_to_review_have_at_most_3000_lines() {
+    let lines = count_lines("Files to read");
     println!("{lines} lines");
     assert!((1000..=3000).contains(&lines), "{lines}");
+}
+
+#[test]
+fn the_further_files_to_review_have_at_most_1500_lines() {
+    let lines = count_lines("Further files to read");
+    println!("{lines} lines");
+    assert!((500..=1500).contains(&lines), "{lines}");
 }
 
 #[test]

@@ -15,7 +15,9 @@ const NEW: &str = "tributary";
 
 /// The newest manifest version of each program.
 const OLD_MANIFEST: u32 = 16;
-const NEW_MANIFEST: u32 = 17;
+const NEW_MANIFEST: u32 = 18;
+/// The version of a job that states `training.min_weight_share`, and was submitted while an agency was older.
+const AWAITED_MANIFEST: u32 = 17;
 
 const CODEBOOK: &str = "key = 'stay'\ncolumns.x.number = { min = 0, max = 9 }\ncolumns.y.category.values = ['yes', 'no']\n";
 
@@ -236,7 +238,7 @@ fn a_job_with_a_newer_setting_waits_until_a_released_node_is_upgraded() {
     });
     mixed.daemons.pop().unwrap().terminate(SHORT_TIMEOUT);
     mixed.serve_node(NEW, "c");
-    mixed.finish(&id, NEW, NEW, NEW_MANIFEST);
+    mixed.finish(&id, NEW, NEW, AWAITED_MANIFEST);
 }
 
 #[test]

@@ -214,3 +214,19 @@ fn a_simulation_takes_its_key_from_the_card_and_never_as_a_feature() {
     fixture.run("tributary new visits.csv --target y --keep line --out draft").ok();
     assert!(!fixture.read("draft/job.toml").contains("column = \"x\""));
 }
+
+#[test]
+fn a_local_run_warns_of_keys_that_count_as_one_record() {
+    let fixture = fixture_with("stay");
+    let rows: String =
+        (0..300).map(|row| format!("s{row},{},{}\n", row % 9, ["yes", "no"][row % 2])).collect();
+    fixture.write("visits.csv", &format!("stay,x,y\n{rows}S7,1,yes\n"));
+    fixture.write(
+        "scenario.toml",
+        "job = 'job.toml'\nseed = 1\npartition = { table = 'visits.csv', by = 'iid' }\n\
+         tables.key = { column = 'stay', repeats = 'versions' }",
+    );
+    let run = fixture.run("tributary run scenario.toml --out run");
+    expect_words("run", &run.stderr, &["count as one record", "such records is 1."]);
+    run.ok();
+}

@@ -20,7 +20,8 @@ use super::tasks::TaskLabels;
 use super::words::pack_words;
 use super::{CategoryCoverage, Dataset, Feature, TableId};
 use crate::chunked::ChunkedRows;
-use crate::holdout::{ContentHash, SplitSecret};
+use crate::holdout::{IdentityHash, SplitSecret};
+use crate::identifier::IdentifierRule;
 use crate::persons::{Grouping, Groups, WindowGrouping};
 use crate::table::cells::TypedRow;
 use crate::table::classes::UNLISTED_INDICES;
@@ -31,6 +32,7 @@ pub(super) struct Builder {
     dataset: Dataset,
     /// Groups the records by person, if there is a person column.
     grouping: Option<Grouping>,
+    identity_hash: IdentityHash,
     /// Groups the token windows by source text, for a language model without a person column.
     texts: Option<WindowGrouping>,
     /// The index of each distinct origin in the row log.
@@ -56,8 +58,8 @@ pub(super) struct Built {
 }
 
 impl Builder {
-    /// Creates an empty builder.
-    pub(super) fn new(spec: &DataSpec) -> Self {
+    /// Creates an empty builder for a table whose persons are compared by `rule`.
+    pub(super) fn new(spec: &DataSpec, rule: IdentifierRule) -> Self {
         let feature = |f: &FeatureSpec| match f {
             FeatureSpec::Numeric { scaling: Scaling::Standard, .. } => Feature::Numeric,
             FeatureSpec::Numeric { scaling: Scaling::Unit, .. } => Feature::Plain(1),
@@ -154,13 +156,14 @@ impl Builder {
                 MAX_RECORDS_PER_NODE
             },
         };
-        let grouping = Grouping::from_spec(spec);
+        let grouping = Grouping::from_spec(spec, rule);
         let texts = (spec.is_language_model() && grouping.is_none()).then(WindowGrouping::default);
         let indexed = (0..).zip(&spec.features);
         let categories = indexed.filter(|(_, f)| matches!(f, FeatureSpec::Category { .. }));
         Self {
             dataset,
             grouping,
+            identity_hash: IdentityHash::from_spec(spec),
             texts,
             origin_indices: BTreeMap::new(),
             category_features: categories.map(|(index, _)| index).collect(),
@@ -193,9 +196,10 @@ impl Builder {
             if !grouping.admit(&cells.person) {
                 return false;
             }
-            let digest =
-                if self.dataset.has_key { ContentHash::digest_key } else { ContentHash::digest };
-            self.dataset.cell_hashes.push([digest(&cells.person)]);
+            for spelling in &cells.other_spellings {
+                grouping.register(spelling);
+            }
+            self.dataset.cell_hashes.push([self.identity_hash.digest(&cells.person)]);
         } else {
             self.dataset.cell_hashes.push([cells.cell_hash]);
         }

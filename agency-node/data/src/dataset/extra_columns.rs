@@ -36,11 +36,12 @@ impl Dataset {
             full_row: Row::default(),
             extra_cells: &extra_cells,
         };
-        let mut builder = Builder::new(spec);
+        let rule = split_table.identifier_rule();
+        let mut builder = Builder::new(spec, rule);
         let mode_and_limit = (ReadMode::Tolerant, MAX_RECORDS_PER_NODE as usize);
         // A sample of a person's rows is known only after the last row, so the extra cells have to wait.
         let waits = spec.row_account && spec.person_limit().is_some();
-        let (mut omissions, mut waiting) = (Omissions::default(), Vec::new());
+        let (mut omissions, mut waiting) = (Omissions::new(rule), Vec::new());
         let skipped =
             table::read_table(&mut split_table, spec, mode_and_limit, &mut omissions, |cells| {
                 let is_kept = builder.push(cells);

@@ -122,13 +122,14 @@ impl Dataset {
         (mode, stores): (ReadMode, Option<StoreFactory<'_>>),
         on_record: &mut dyn FnMut(),
     ) -> Result<(Built, Skipped), DataError> {
-        let mut builder = Builder::new(spec);
+        let rule = table.identifier_rule();
+        let mut builder = Builder::new(spec, rule);
         if let Some(stores) = stores {
             builder.use_stores(stores).map_err(DataError::from_store)?;
         }
         let push = |cells: &TypedRow| builder.push(cells).then(&mut *on_record).is_some();
         let table = &mut OptionalColumnsTable::new(table, spec);
-        let mut omissions = Omissions::default();
+        let mut omissions = Omissions::new(rule);
         let skipped = match &spec.text {
             Some(text) => {
                 let mode_and_limit = (mode, MAX_WINDOWS_PER_NODE as usize);

@@ -76,7 +76,14 @@ impl Dataset {
             let key = |identity: u32| {
                 secret.map_or(identity, |secret| secret.key(&identity.to_le_bytes(), 0))
             };
-            return self.cell_hashes.values().map(key).collect();
+            let mut keys: Vec<u32> = self.cell_hashes.values().map(key).collect();
+            if let Some(persons) = &self.persons {
+                for person in 0..persons.len() as u32 {
+                    let rows = persons.all_rows_of(person);
+                    persons.spellings.keep_together((person, rows), &mut keys, key);
+                }
+            }
+            return keys;
         }
         let key = |unit, content: &[u8; 16], copy: u32| match (secret, self.cell_hash(unit)) {
             (None, _) => public_key(content, copy),
@@ -353,6 +360,65 @@ mod tests {
                 sides(rows, &spec, b"one").into_iter().rev().step_by(2).take(100).collect()
             };
             assert_eq!(cut(&rows), cut(&format!("a?,ok ok,1\n{rows}")));
+        }
+    }
+
+    fn persons_and_keys(canonical_split: Option<bool>) -> [DataSpec; 3] {
+        let numeric = FeatureSpec::numeric("a", 0.0, 400.0, Transform::Identity);
+        let records = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
+        let records = DataSpec { canonical_split, secret_split: true, ..records };
+        let persons = DataSpec { person_column: Some("who".into()), ..records.clone() };
+        let keyed = |spec| DataSpec { key_column: Some("who".into()), ..spec };
+        [persons.clone(), keyed(persons), keyed(records)]
+    }
+
+    fn rows_of(spell: impl Fn(u32) -> String) -> String {
+        (100..300).map(|i| format!("\"{}\",7,1\n", spell(i))).collect()
+    }
+
+    #[test]
+    fn a_canonical_split_puts_every_spelling_on_one_side() {
+        let (plain, grouped) = (rows_of(|i| format!("1{i}")), rows_of(|i| format!("1,{i}")));
+        for (new, old) in persons_and_keys(Some(true)).iter().zip(persons_and_keys(None)) {
+            assert_eq!(sides(&plain, new, b"one"), sides(&grouped, new, b"one"));
+            assert_ne!(sides(&plain, &old, b"one"), sides(&grouped, &old, b"one"));
+        }
+    }
+
+    #[test]
+    fn an_older_split_keeps_its_hashes() {
+        let secret = SplitSecret::new(b"one");
+        let expected = |hashed: &dyn Fn(u32) -> String| {
+            let hashes = (100..300).map(|i| ContentHash::digest(hashed(i).as_bytes()));
+            Vec::from_iter(hashes.map(|hash| is_held_out(secret.key(&hash.to_le_bytes(), 0), 0.5)))
+        };
+        let [persons, keyed_persons, keyed] = persons_and_keys(None);
+        let rows = rows_of(|i| format!("0P{i}.00"));
+        assert_eq!(sides(&rows, &persons, b"one"), expected(&|i| format!("0P{i}.00")));
+        for spec in [keyed_persons, keyed] {
+            assert_eq!(sides(&rows, &spec, b"one"), expected(&|i| format!("p{i}")));
+        }
+    }
+
+    #[test]
+    fn an_older_split_holds_out_a_merged_person_only_if_it_held_out_every_spelling() {
+        let (plain, grouped) = (rows_of(|i| format!("1{i}")), rows_of(|i| format!("1,{i}")));
+        let [persons, keyed_persons, _] = persons_and_keys(None);
+        let first_row = DataSpec { max_records_per_person: Some(1), ..persons.clone() };
+        let text =
+            serde_json::json!({ "column": "a", "context": 16, "tokenizer": { "kind": "bytes" } });
+        let joined_texts = DataSpec {
+            text: Some(serde_json::from_value(text).unwrap()),
+            person_column: Some("who".into()),
+            ..DataSpec::default()
+        };
+        for (spec, records) in [(persons, 2), (keyed_persons, 2), (first_row, 1), (joined_texts, 1)]
+        {
+            let sides = |rows: &str| sides(rows, &spec, b"one");
+            let both =
+                Vec::from_iter(sides(&plain).into_iter().zip(sides(&grouped)).map(|(a, b)| a && b));
+            assert_eq!(sides(&format!("{plain}{grouped}")), both.repeat(records));
+            assert_eq!(sides(&format!("{grouped}{plain}")), both.repeat(records));
         }
     }
 }

@@ -77,6 +77,10 @@ pub(super) struct File {
     /// then not reported as copies.
     #[serde(default)]
     pub equal_records_are_separate: bool,
+    /// States that identifiers which differ in case, leading zeros, commas between thousands or a final `.0` name different
+    /// persons or records. `dataset key --exact-identifiers` sets it, and a later mapping without it keeps it. It cannot change once
+    /// a job has read the dataset in periods.
+    pub exact_identifiers: Option<bool>,
     /// The quoting convention of a CSV file; inferred at registration if left out.
     pub quoting: Option<Quoting>,
     /// The column names of a dataset that is a folder of Parquet files. By default, a column is included if, at

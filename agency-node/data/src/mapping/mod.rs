@@ -66,6 +66,7 @@ pub struct Mapping {
     quoting: Option<Quoting>,
     folder_columns: Option<Vec<String>>,
     equal_records_are_separate: bool,
+    exact_identifiers: Option<bool>,
     infer_formats: Option<bool>,
     detected: DetectedFormat,
     /// The encoding that was detected at registration (`found.encoding`). The field `encoding` below holds the encoding
@@ -181,6 +182,7 @@ impl Mapping {
             quoting: fields.file.quoting,
             folder_columns: fields.file.columns,
             equal_records_are_separate: fields.file.equal_records_are_separate,
+            exact_identifiers: fields.file.exact_identifiers,
             infer_formats: fields.file.infer_formats,
             types: ColumnTypes::default(),
             stored_encoding,

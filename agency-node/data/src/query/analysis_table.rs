@@ -18,7 +18,7 @@ use super::cells::CellDecoder;
 use super::condition::{Condition, column_index};
 use super::person_index::{PersonIndex, key_of_cell};
 use crate::error::DataError;
-use crate::person_key::PersonKey;
+use crate::identifier::PersonKey;
 use crate::person_sample::rank;
 use crate::source::{Row, Table};
 
@@ -65,6 +65,7 @@ pub fn read_analysis_table(
         spec.person.as_ref().map(|person| PersonRows::new(person.records, width, rng.next_u64()));
     let (mut row, mut scratch, mut values) = (Row::default(), Vec::new(), Vec::new());
     let (mut rows, mut skipped_rows) = (0, 0);
+    let rule = table.identifier_rule();
     while table.next(&mut row)? {
         rows += 1;
         let omission = match &spec.person {
@@ -86,7 +87,7 @@ pub fn read_analysis_table(
         let cause = counts.filter_cause(cells.changes());
         if let Some(persons) = &mut persons {
             persons.add(
-                key_of_cell(row.cell(person_position), &mut scratch),
+                key_of_cell(rule, row.cell(person_position), &mut scratch),
                 matches,
                 status,
                 cause,

@@ -14,7 +14,7 @@ use super::person_index::key_of_cell;
 use super::persons::{PersonRow, Persons};
 use super::sums::{BatchAccumulator, BatchMatches, Columns, Sums};
 use crate::error::DataError;
-use crate::person_key::PersonKey;
+use crate::identifier::{IdentifierRule, PersonKey};
 use crate::source::batch::EncodedColumn;
 use crate::source::{Batch, Table};
 
@@ -29,6 +29,7 @@ struct DecodedColumns {
     changes: Vec<Vec<u64>>,
     /// For each dictionary code of the person column, the person's key, or `None` if the cell has no identifier.
     person_keys: Vec<Option<PersonKey>>,
+    rule: IdentifierRule,
 }
 
 /// Adds the rows of all batches to the query's sums. The table's columns must already be selected.
@@ -46,6 +47,7 @@ pub(super) fn scan_batches(
         counts: Vec::new(),
         changes: vec![Vec::new(); cells.len()],
         person_keys: Vec::new(),
+        rule: table.identifier_rule(),
     };
     let (mut batch, mut accumulator) = (Batch::default(), BatchAccumulator::new(sums));
     let (mut read, mut changes) = (RowsRead::default(), Vec::new());
@@ -97,7 +99,8 @@ impl DecodedColumns {
                 None => {
                     let mut scratch = Vec::new();
                     column.update(&mut self.person_keys, |at| {
-                        let person_key = || key_of_cell(new_cells.cell(at), &mut scratch);
+                        let person_key =
+                            || key_of_cell(self.rule, new_cells.cell(at), &mut scratch);
                         new_cells.is_valid_identifier(at).then(person_key)
                     });
                     column.update(counts, |_| Counts::NONE);

@@ -144,6 +144,7 @@ fn scan(
         RowsRead::default()
     };
     let (mut row, mut scratch) = (Row::default(), Vec::new());
+    let rule = table.identifier_rule();
     let (mut row_matches, mut found) = (Vec::new(), Vec::new());
     while table.next(&mut row)? {
         read.all += 1;
@@ -159,7 +160,7 @@ fn scan(
         };
         let is_identified = row.is_valid_identifier(person_column);
         read.unidentified += u64::from(!is_identified);
-        let key = is_identified.then(|| key_of_cell(row.cell(person_column), &mut scratch));
+        let key = is_identified.then(|| key_of_cell(rule, row.cell(person_column), &mut scratch));
         persons.find(std::iter::once(key), &mut found);
         row_matches.clear();
         sums.for_each_match(values, |row_match| row_matches.push(row_match));

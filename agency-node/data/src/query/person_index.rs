@@ -5,7 +5,7 @@
 
 use std::hint::select_unpredictable;
 
-use crate::person_key::PersonKey;
+use crate::identifier::{IdentifierRule, PersonKey};
 use crate::person_sample::splitmix;
 use crate::prefetch::prefetch;
 use crate::source::Cell;
@@ -103,8 +103,12 @@ impl PersonIndex {
 
 /// Returns the key of a cell's text. Whole numbers, which are common identifiers, bypass the general formatting code.
 #[inline]
-pub(super) fn key_of_cell(cell: Cell<'_>, scratch: &mut Vec<u8>) -> PersonKey {
-    let Cell::Integer(mut number @ 1..) = cell else { return PersonKey::new(cell.text(scratch)) };
+pub(super) fn key_of_cell(
+    rule: IdentifierRule,
+    cell: Cell<'_>,
+    scratch: &mut Vec<u8>,
+) -> PersonKey {
+    let Cell::Integer(mut number @ 1..) = cell else { return rule.key(cell.text(scratch)) };
     let (mut digits, mut length) = ([0; 19], 0);
     for digit in digits.iter_mut().rev() {
         (*digit, number, length) = (b'0' + (number % 10) as u8, number / 10, length + 1);
@@ -112,7 +116,7 @@ pub(super) fn key_of_cell(cell: Cell<'_>, scratch: &mut Vec<u8>) -> PersonKey {
             break;
         }
     }
-    PersonKey::new(digits.get(digits.len() - length..).unwrap_or_default())
+    rule.key(digits.get(digits.len() - length..).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -124,7 +128,8 @@ mod tests {
         let mut index = PersonIndex::new(7);
         for _ in 0..2 {
             for person in 0..20_000 {
-                let identity = index.identify(PersonKey::new(format!("p{person}").as_bytes()));
+                let identity =
+                    index.identify(IdentifierRule::Canonical.key(format!("p{person}").as_bytes()));
                 index.prefetch(&[identity]);
                 assert_eq!(index.number(identity), person);
             }
@@ -134,8 +139,12 @@ mod tests {
     #[test]
     fn a_whole_number_has_the_key_of_its_text() {
         for number in [i64::MIN, -1, 0, 7, 10, 1_000_203, i64::MAX] {
-            let key = key_of_cell(Cell::Integer(number), &mut Vec::new());
-            assert!(key == PersonKey::new(number.to_string().as_bytes()), "{number}");
+            let key =
+                key_of_cell(IdentifierRule::Canonical, Cell::Integer(number), &mut Vec::new());
+            assert!(
+                key == IdentifierRule::Canonical.key(number.to_string().as_bytes()),
+                "{number}"
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ use super::cell_value::CellValue;
 use super::person_index::{Identity, PersonIndex};
 use super::sampling::{PersonRef, RowSampler};
 use super::sums::{RowMatch, Sums};
-use crate::person_key::PersonKey;
+use crate::identifier::PersonKey;
 
 /// Bits in a result cell's index. There are at most [`MAX_SUMS`] cells.
 pub(super) const CELL_BITS: u32 = usize::BITS - MAX_SUMS.leading_zeros();
@@ -71,9 +71,8 @@ impl Persons {
         found: &mut Vec<PersonRef>,
     ) {
         let Self { index, limit, identities } = self;
-        let placeholder = PersonKey::new(b"");
         identities.clear();
-        identities.extend(keys.clone().map(|key| index.identify(key.unwrap_or(placeholder))));
+        identities.extend(keys.clone().map(|key| index.identify(key.unwrap_or(PersonKey::NOBODY))));
         index.prefetch(identities);
         found.clear();
         found.extend(identities.iter().zip(keys).map(|(identity, key)| PersonRef {

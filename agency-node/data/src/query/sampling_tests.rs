@@ -164,3 +164,11 @@ fn distinct_person_count_is_weighted_when_rows_are_also_counted() {
     assert_eq!(found, [4 * 16, 4 * 8]);
     assert_eq!(squared_distance(&found, &[0, 0]), 16 * spec.norm_squared(Version::NEWEST));
 }
+
+#[test]
+fn the_spellings_of_an_identifier_share_one_limit_on_rows() {
+    let spec = person_level_query(1, vec![row_count_tally()]);
+    let count = |table: &[&str]| sums_with_key(&spec, table, 1).iter().sum::<i64>() / 4;
+    assert_eq!(count(&["0700,a,1,0", "700,a,1,0", "700.0,a,1,0", "P,a,1,0", "p,a,1,0"]), 2);
+    assert_eq!(count(&[",a,1,0", "2.025E+11,a,1,0", "0,a,1,0"]), 1);
+}

@@ -50,19 +50,25 @@ impl Records {
         Ok(self.count_units(Some(filter))?.1.periods)
     }
 
-    /// Counts the values of `identifier` that also occur in `other`, or that the node remembers of it.
+    /// Counts the values of `identifier` that the `list` of another dataset has, or its table `other` if that may be read.
     ///
     /// # Errors
     /// If this table cannot be read, or lacks the column.
     pub fn count_known_units(
         &self,
         identifier: &Identifier,
-        other: &Self,
+        list: &dyn FirstMonths,
+        other: Option<&Self>,
     ) -> Result<u64, DataError> {
-        self.read_units(|own| {
-            other.read_units(|theirs| {
-                self.mapping.count_known_units((identifier, own), (&other.mapping, theirs))
-            })
+        self.read_units(|own| match other {
+            Some(other) => other.read_units(|theirs| {
+                self.mapping.count_known_units(
+                    (identifier, own),
+                    list,
+                    Some((&other.mapping, theirs)),
+                )
+            }),
+            None => self.mapping.count_known_units((identifier, own), list, None),
         })
     }
 

@@ -158,7 +158,8 @@ impl Report {
         features.extend(feature_counters(label.as_slice(), 0));
         // A random sample of a person's rows has as many rows as the first ones, which are easier to count.
         let limit = spec.person_limit().unwrap_or(u32::MAX);
-        let mut grouping = spec.person_column.as_ref().map(|_| Grouping::new(limit));
+        let mut grouping =
+            spec.person_column.as_ref().map(|_| Grouping::new(limit, table.identifier_rule()));
         let (mut row, mut cells, mut scratch) = (Row::default(), TypedRow::default(), Vec::new());
         while table.next(&mut row)? {
             report.rows += 1;

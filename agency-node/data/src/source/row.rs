@@ -428,13 +428,13 @@ impl<'a> Cell<'a> {
         matches!(self, Self::Real(value) if !value.is_finite())
     }
 
-    /// Returns whether the cell is usable as a person identifier. NaN and floats that may have been rounded are not.
+    /// Returns whether the cell is usable as a person identifier. NaN and numbers that may have been rounded are not.
     fn is_valid_identifier(self) -> bool {
         /// An f64 represents every integer up to this value exactly.
         const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
         match self {
             Self::Missing => false,
-            Self::Text(text) => !matching::is_missing(text),
+            Self::Text(text) => !matching::is_missing(text) && !crate::identifier::is_rounded(text),
             Self::Integer(_) => true,
             Self::Real(value) => value.abs() < MAX_EXACT_INTEGER,
         }

@@ -7,6 +7,7 @@ use super::batch::Batch;
 use super::row::Row;
 use super::zone::Zone;
 use crate::error::DataError;
+use crate::identifier::IdentifierRule;
 use crate::source::format::csv::{CsvDialect, QuoteEvidence};
 
 /// A table that is read once, from the first row to the last.
@@ -76,6 +77,11 @@ pub trait Table {
     /// Returns the time zone to which timestamps with a UTC offset are converted.
     fn zone(&self) -> Zone {
         self.wrapped().map(Table::zone).unwrap_or_default()
+    }
+
+    /// Returns the rule by which the identifiers of persons and records are compared.
+    fn identifier_rule(&self) -> IdentifierRule {
+        self.wrapped().map(Table::identifier_rule).unwrap_or_default()
     }
 
     /// Returns the observations made while reading, for the local data report.

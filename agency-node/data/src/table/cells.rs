@@ -1,5 +1,7 @@
 //! A row after validation and conversion according to the job's specification.
 
+use std::collections::BTreeSet;
+
 use tributary_job::spec::{HashedText, RowOutcome};
 
 /// The typed values of a validated row.
@@ -20,8 +22,10 @@ pub(crate) struct TypedRow {
     pub unclamped_label: Option<f32>,
     /// The follow-up time, or 0 if the job has no duration column.
     pub duration: f32,
-    /// The person identifier. It is empty only if the job has no person column.
+    /// The person identifier as it is written. It is empty only if the job has no person column.
     pub person: Vec<u8>,
+    /// For a window of a person's joined texts, the other ways in which their rows write the identifier.
+    pub other_spellings: BTreeSet<Vec<u8>>,
     /// A hash of the record's key or, for a text without one under a secret split, of its row's cells as they were read.
     pub cell_hash: u32,
     /// For text data, whether this token window continues the text of the previous one.

@@ -11,7 +11,7 @@ use tributary_job::spec::{
 };
 
 use crate::error::DataError;
-use crate::holdout::ContentHash;
+use crate::holdout::{ContentHash, IdentityHash};
 use crate::source::names::{push_column, push_unique_column};
 use crate::source::{ArrayProblem, Number, Row, Table};
 use crate::table::bad_rows::RowProblem;
@@ -295,7 +295,9 @@ impl<'a> Columns<'a> {
             }
         }
         if let Some(at) = self.key {
-            out.cell_hash = ContentHash::digest_key_at(row, at).ok_or(RowProblem::MissingKey)?;
+            out.cell_hash = IdentityHash::from_spec(self.spec)
+                .digest_at(row, at)
+                .ok_or(RowProblem::MissingKey)?;
         }
         out.person.clear();
         if let Some(at) = self.person {

@@ -7,7 +7,7 @@ use tributary_job::account::Omission;
 use tributary_job::spec::{DataSpec, RowCause, RowOutcome};
 use tributary_value::matching::is_missing;
 
-use crate::person_key::PersonKey;
+use crate::identifier::{IdentifierRule, PersonKey};
 use crate::source::{ArrayProblem, Defect, Row, is_stray};
 use crate::table::bad_rows::RowProblem;
 
@@ -23,6 +23,7 @@ pub(crate) struct KeyColumns {
 /// A reader's counts. Rows that were read, but neither passed on nor counted here, appear as unexplained in the account.
 #[derive(Default)]
 pub(crate) struct Omissions {
+    rule: IdentifierRule,
     /// Number of rows read.
     pub read: u64,
     /// Number of rows that have a label, and were left out for lack of a text.
@@ -32,6 +33,11 @@ pub(crate) struct Omissions {
 }
 
 impl Omissions {
+    /// Creates empty counts for a table whose persons are compared by `rule`.
+    pub(crate) fn new(rule: IdentifierRule) -> Self {
+        Self { rule, ..Self::default() }
+    }
+
     /// Counts a row that is left out because of a problem.
     pub(crate) fn add_problem(
         &mut self,
@@ -87,7 +93,7 @@ impl Omissions {
     /// Counts a readable row, whose person identifier is at position `person`.
     pub(crate) fn add_row(&mut self, outcome: RowOutcome, row: &Row, person: Option<usize>) {
         let person = person.filter(|at| row.is_valid_identifier(*at));
-        self.add(outcome, person.map(|at| PersonKey::new(row.cell(at).text(&mut Vec::new()))), 1);
+        self.add(outcome, person.map(|at| self.rule.key(row.cell(at).text(&mut Vec::new()))), 1);
     }
 
     /// Counts rows beyond the limit on records per node.

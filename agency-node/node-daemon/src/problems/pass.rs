@@ -80,9 +80,8 @@ fn read_rows(
     findings.problems.extend(database::find(row));
     findings.problems.extend(copies::find(row, records, has_identity));
     let (data_dir, ledger) = (inputs.dir.path(), &inputs.ledger);
-    let mut others = inputs.datasets.clone();
-    others.retain(|other| !inputs.withdrawn.contains(&other.name));
-    findings.problems.extend(units::find_known(data_dir, (row, records), &others, ledger));
+    let others = (inputs.datasets.as_slice(), &inputs.withdrawn);
+    findings.problems.extend(units::find_known(data_dir, (row, records), others, ledger));
     findings.problems.extend(source::find_row_effects(row));
     source::find_misread_rows(name, records, findings);
 

@@ -1,5 +1,6 @@
 //! Finds the problems of a dataset's keys and periods: records that count several times, and rows that no job gets.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use time::OffsetDateTime;
@@ -99,32 +100,26 @@ impl Examined {
     }
 }
 
-/// Finds the identifiers that a dataset with `--new-records` shares with the datasets of other budgets.
+/// Finds the identifiers that a dataset with `--new-records` shares with the datasets of other budgets. The table of a
+/// `withdrawn` dataset may not be read, but its budget is still spent, so its stored list counts.
 pub fn find_known(
     data_dir: &Path,
     (row, records): (&DatasetRow, &Records),
-    registered: &[DatasetRow],
+    (registered, withdrawn): (&[DatasetRow], &BTreeSet<String>),
     ledger: &BudgetLedger,
 ) -> Vec<Problem> {
     let name = &row.name;
     let list = FirstMonthList::new(data_dir, name);
-    if !ledger.is_stated_separate(name) {
-        return Vec::new();
-    }
     let compare = |other: &DatasetRow| {
-        let theirs = other.records().ok()?;
-        let person = other.source.person.as_ref().or(row.source.person.as_ref());
-        let person =
-            person.map(|column| Identifier { column: column.clone(), meaning: Meaning::Person });
-        let identifier = person
-            .or_else(|| theirs.mapping().identifier(None))
-            .or_else(|| records.mapping().identifier(None))?;
-        // A table without that column shares no identifier.
-        let known =
-            records.count_known_units(&identifier, &theirs).ok().filter(|known| *known > 0)?;
-        let (known, column, other) = (format_thousands(known), identifier.column, &other.name);
+        let is_withdrawn = withdrawn.contains(&other.name);
+        // A withdrawn dataset has no problems of its own, so the remaining one reports what they share.
+        let new = [Some(name), is_withdrawn.then_some(&other.name)];
+        let new = new.into_iter().flatten().find(|name| ledger.is_stated_separate(name))?;
+        let (known, column) = count_known(data_dir, (row, records), other, is_withdrawn)?;
+        let (known, other) = (format_thousands(known), &other.name);
+        let earlier = if new == name { other } else { name };
         let message = format!(
-            "{name} has its own budget for new records, but {known} of its values of {column} are known from {other}, so these \
+            "{new} has its own budget for new records, but {known} of its values of {column} are known from {earlier}, so these \
              would have two budgets"
         );
         let remedy = format!(
@@ -141,6 +136,41 @@ pub fn find_known(
         .filter(|other| list.is_unrelated_to(&other.name).ok() != Some(true))
         .filter_map(compare)
         .collect()
+}
+
+/// Returns the number of a dataset's identifiers that `other` has or had, and their column, if there are any.
+fn count_known(
+    data_dir: &Path,
+    (row, records): (&DatasetRow, &Records),
+    other: &DatasetRow,
+    is_withdrawn: bool,
+) -> Option<(u64, String)> {
+    let list = FirstMonthList::new(data_dir, &other.name);
+    let table = other.records().ok().filter(|_| !is_withdrawn);
+    let of_table = table.as_ref().and_then(|theirs| {
+        let rule = theirs.mapping().identifier_rule();
+        let person = other.source.person.as_ref().or(row.source.person.as_ref());
+        person
+            .map(|column| Identifier { column: column.clone(), meaning: Meaning::Person, rule })
+            .or_else(|| theirs.mapping().identifier(None))
+            .or_else(|| Some(Identifier { rule, ..records.mapping().identifier(None)? }))
+    });
+    // The list names its own columns, because it outlives the card that named them.
+    let mut stored = list.identifiers().unwrap_or_default();
+    stored.retain(|stored| of_table.as_ref().is_none_or(|other| other.scope() != stored.scope()));
+    of_table.into_iter().chain(stored).find_map(|identifier| {
+        // A table without that column shares no identifier.
+        let known = records.count_known_units(&identifier, &list, table.as_ref()).ok()?;
+        (known > 0).then_some((known, identifier.column))
+    })
+}
+
+/// Returns the remedy for identifiers of the dataset `name` that differ only in spelling.
+pub fn describe_spelling_remedy(name: &str) -> String {
+    format!(
+        "export the table with one spelling for each identifier. If the spelling tells them apart, run `tributary node dataset key \
+         {name} --exact-identifiers`"
+    )
 }
 
 impl Judge<'_> {
@@ -177,12 +207,21 @@ impl Judge<'_> {
             let effect = Effect::of_loss(counts.unordered, self.total());
             self.problems.push(Problem::new("unordered_versions", name, effect, message, remedy));
         }
-        self.add_loss(
-            "respelled_keys",
-            counts.respelled,
-            &format!("values of {column} occur in several spellings, such as upper and lower case, and count as one record each"),
-            "write each key alike in all rows. If the spelling tells records apart, export another key".to_owned(),
-        );
+        if counts.respelled > 0 {
+            let message = format!(
+                "{} values of {column} occur in several spellings, such as upper and lower case, and count as one record each. If \
+                 they are different records, one replaces the other, and their stated epsilon does not hold",
+                self.describe_share(counts.respelled)
+            );
+            let remedy = describe_spelling_remedy(name);
+            self.problems.push(Problem::new(
+                "respelled_keys",
+                name,
+                Effect::FalseEpsilon,
+                message,
+                remedy,
+            ));
+        }
         self.add_loss(
             "placeholder_keys",
             counts.placeholders,
@@ -197,7 +236,7 @@ impl Judge<'_> {
         );
     }
 
-    fn judge_watched_key(&mut self, Identifier { column, meaning }: &Identifier) {
+    fn judge_watched_key(&mut self, Identifier { column, meaning, .. }: &Identifier) {
         let (name, counts) = (self.name, self.counts);
         let command = format!("tributary node dataset key {name} --repeats");
         let confirm = if self.is_unconfirmed { " --confirm" } else { "" };

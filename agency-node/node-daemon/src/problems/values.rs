@@ -43,7 +43,8 @@ pub(super) fn to_problem(
         }
         FindingKind::NoRows => ("no_rows", loss, new_export()),
         FindingKind::IdentifierVariants => {
-            ("identifier_variants", Effect::FalseEpsilon, new_export())
+            let remedy = super::units::describe_spelling_remedy(name);
+            ("identifier_variants", Effect::FalseEpsilon, (remedy, Fix::ReplaceExport))
         }
         FindingKind::AbsentColumn => (MISSING_COLUMN, Effect::Unreadable, propose_mapping(name)),
         FindingKind::Values => {

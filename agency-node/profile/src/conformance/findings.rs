@@ -160,21 +160,30 @@ impl Conformance {
 }
 
 impl PersonCounts {
-    /// Returns a finding if identifiers in the column `person` differ only in spelling. A few are not serious, because
-    /// random identifiers can coincide but for their case.
+    /// Returns a finding if identifiers in the column `person` differ only in spelling. One is serious, because a unit that
+    /// holds two persons, or a person with two units, is protected less than epsilon says.
     #[must_use]
     pub fn find_variants(&self, person: &str) -> Option<Finding> {
-        (self.variants > 0).then(|| Finding {
+        let merged = (self.variants > 0).then(|| {
+            format!(
+                "{} of the identifiers differ from another only in spelling, such as leading zeros or case, and count as the \
+                 same person. If they are different persons, each is protected less than epsilon says",
+                describe_part(self.variants, self.identifiers)
+            )
+        });
+        let apart = (self.lookalikes > 0).then(|| {
+            format!(
+                "{} of the identifiers differ from another only in spelling, such as spaces or decimals, and count as \
+                 different persons. If they are one person, that person is protected less than epsilon says",
+                describe_part(self.lookalikes, self.identifiers)
+            )
+        });
+        let texts = Vec::from_iter(merged.into_iter().chain(apart));
+        (!texts.is_empty()).then(|| Finding {
             kind: FindingKind::IdentifierVariants,
             column: None,
-            is_serious: reaches(self.variants, self.identifiers, SERIOUS_SHARE),
-            text: format!(
-                "{person}: {} of the identifiers differ from another only in spelling, such as leading zeros, case or \
-                 spaces. Each spelling counts as a person, so a person with several is protected less than epsilon \
-                 says. Export the table with one spelling for each person, or, if these are different persons, with \
-                 identifiers that differ in more than spelling",
-                describe_part(self.variants, self.identifiers)
-            ),
+            is_serious: true,
+            text: format!("{person}: {}", texts.join(". ")),
         })
     }
 }

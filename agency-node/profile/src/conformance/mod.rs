@@ -123,7 +123,7 @@ pub fn compare(records: &Records, codebook: &Codebook) -> Result<Conformance, Da
     table.select(&names).map_err(with_file)?;
     let (zone, mut row) = (table.zone(), Row::default());
     let person_at = names.iter().position(|name| Some(name.as_str()) == person);
-    let mut persons = PersonCounter::default();
+    let mut persons = PersonCounter::new(table.identifier_rule());
     while table.next(&mut row).map_err(with_file)? {
         if row.defect().is_some() {
             conformance.unreadable_rows += 1;

@@ -1,11 +1,12 @@
-//! Counts the rows of each person identifier, and the identifiers that differ from another only in spelling.
+//! Counts the rows of each person identifier, and finds the spellings about which the table's rule may be wrong.
 //!
-//! Jobs compare identifiers exactly, so a person with two spellings contributes twice. Only hashes are kept.
+//! The rule may merge two persons, or miss that two spellings name one. Only hashes are kept.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use tributary_data::DataError;
+use tributary_data::identifier::IdentifierRule;
 use tributary_data::mapping::MappedTable;
 use tributary_data::records::Records;
 use tributary_data::source::{Row, Table as _};
@@ -15,10 +16,12 @@ use tributary_value::matching::{canonical_key, exact_number, fold};
 /// Counts of a person column.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PersonCounts {
-    /// Number of identifiers that jobs tell apart.
+    /// Number of identifiers as they are written.
     pub identifiers: u64,
-    /// Number of these that are a further spelling of another one.
+    /// Number of these that jobs take for a further spelling of another one.
     pub variants: u64,
+    /// Number of these that jobs tell apart from another one, although they may be a further spelling of it.
+    pub lookalikes: u64,
     /// Number of rows whose identifier is so frequent that it may be a placeholder.
     pub placeholder_rows: u64,
     /// Number of readable rows without a usable identifier.
@@ -35,7 +38,7 @@ pub fn count_persons(records: &Records, person: &str) -> Result<PersonCounts, Da
     let mut table =
         MappedTable::new(records.open()?, records.mapping()).with_person_column(Some(person));
     table.select(&[person.to_owned()])?;
-    let (mut counter, mut row) = (PersonCounter::default(), Row::default());
+    let (mut counter, mut row) = (PersonCounter::new(table.identifier_rule()), Row::default());
     while table.next(&mut row)? {
         counter.observe(&row, 0);
     }
@@ -44,9 +47,12 @@ pub fn count_persons(records: &Records, person: &str) -> Result<PersonCounts, Da
 
 #[derive(Default)]
 pub(super) struct PersonCounter {
+    rule: IdentifierRule,
     hasher: RandomState,
     /// The number of rows, by the hash of an identifier.
     rows: HashMap<u64, u32>,
+    /// The hashes of the identifiers as they are written.
+    spellings: HashSet<u64>,
     /// The hash of each identifier's [`spelling_key`].
     keys: Vec<u64>,
     missing_rows: u64,
@@ -54,6 +60,10 @@ pub(super) struct PersonCounter {
 }
 
 impl PersonCounter {
+    pub(super) fn new(rule: IdentifierRule) -> Self {
+        Self { rule, ..Self::default() }
+    }
+
     /// Counts the identifier in cell `at` of a row.
     pub(super) fn observe(&mut self, row: &Row, at: usize) {
         if row.defect().is_some() || !row.is_valid_identifier(at) {
@@ -61,22 +71,26 @@ impl PersonCounter {
             return;
         }
         let text = row.cell(at).text(&mut self.scratch);
-        let hash = self.hasher.hash_one(text);
+        self.spellings.insert(self.hasher.hash_one(text));
+        let identifier = self.rule.identify(text);
+        let hash = self.hasher.hash_one(&identifier);
         let rows = self.rows.entry(hash).or_default();
         if *rows == 0 {
-            let key = std::str::from_utf8(text).map(spelling_key);
+            let text = std::str::from_utf8(&identifier).ok();
+            let key = text.filter(|_| self.rule != IdentifierRule::Exact).map(spelling_key);
             self.keys.push(key.map_or(hash, |key| self.hasher.hash_one(key)));
         }
         *rows = rows.saturating_add(1);
     }
 
     pub(super) fn finish(mut self) -> PersonCounts {
-        let identifiers = self.keys.len() as u64;
+        let (identifiers, persons) = (self.spellings.len() as u64, self.rows.len() as u64);
         self.keys.sort_unstable();
         self.keys.dedup();
         PersonCounts {
             identifiers,
-            variants: identifiers - self.keys.len() as u64,
+            variants: identifiers.saturating_sub(persons),
+            lookalikes: persons - self.keys.len() as u64,
             missing_rows: self.missing_rows,
             repeated_rows: self.rows.values().copied().map(u64::from).sum::<u64>()
                 - self.keys.len() as u64,

@@ -231,18 +231,22 @@ fn an_unlisted_code_beside_an_unused_one_suggests_shifted_codes() {
 
 #[test]
 fn identifiers_that_differ_only_in_spelling_are_counted_and_never_quoted() {
-    for (identifiers, variants) in [
-        ("1001|001001|1001|1002", 1),
-        ("1001|1001.0|01001", 2),
-        ("ab 1001|AB 1001|ab  1001", 2),
-        ("12345678901234567890|012345678901234567890", 1),
-        ("12345678901234567890|12345678901234567891", 0),
-        ("001001|001002|001001|NA|NA", 0),
-        ("7.1|7.10|1e3|1000|0a|a|t|1", 0),
+    for (identifiers, variants, lookalikes) in [
+        ("1001|001001|1001|1002", 1, 0),
+        ("1001|1001.0|01001", 2, 0),
+        ("ab 1001|AB 1001|ab  1001", 1, 1),
+        ("12345678901234567890|012345678901234567890", 1, 0),
+        ("12345678901234567890|12345678901234567891", 0, 0),
+        ("001001|001002|001001|NA|NA", 0, 0),
+        ("7.1|7.10|1e3|1000|t|1", 0, 0),
     ] {
         let table = format!("patient\n{}\n", identifiers.replace('|', "\n"));
         let found = compared("t.csv", &table, "");
-        assert_eq!(found.persons.variants, variants, "{identifiers}");
+        assert_eq!(
+            (found.persons.variants, found.persons.lookalikes),
+            (variants, lookalikes),
+            "{identifiers}"
+        );
         let alone =
             with_table("t.csv", &table, "", |records| count_persons(records, "patient").unwrap());
         assert_eq!(alone, found.persons);
@@ -251,7 +255,9 @@ fn identifiers_that_differ_only_in_spelling_are_counted_and_never_quoted() {
         assert!(!text.contains("1001"), "{text}");
     }
     let rare = PersonCounts { identifiers: 1000, variants: 1, ..PersonCounts::default() };
-    assert!(!rare.find_variants("patient").unwrap().is_serious);
+    assert!(rare.find_variants("patient").unwrap().is_serious);
+    let exact = compared("t.csv", "patient\naB3x\nAb3x\n", "file.exact_identifiers = true");
+    assert_eq!(exact.persons.find_variants("patient").map(|finding| finding.text), None);
 }
 
 #[test]

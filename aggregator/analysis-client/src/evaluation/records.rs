@@ -37,6 +37,9 @@ impl<'a> Records<'a> {
         let secret_split = has_secret_split(models);
         let mut trained = models.iter().filter_map(|model| model.trained.as_ref());
         let shared_key = trained.find_map(|own| dataset.key_of(own));
+        let mut trained = models.iter().filter_map(|model| model.trained.as_ref());
+        let first_split =
+            trained.find(|own| own.holdout.is_some() && dataset.may_have_trained(own));
         let with_split = |(model, data): (&'a Candidate, DataSpec)| {
             // A model without held-out records of its own is scored on those of the others.
             let own = model
@@ -46,7 +49,12 @@ impl<'a> Records<'a> {
             let key = own.map_or(shared_key, |own| dataset.key_of(own));
             let key =
                 key.filter(|key| data.person_column.as_ref().is_none_or(|person| person == *key));
-            (model, DataSpec { secret_split, key_column: key.cloned(), refreshable: false, ..data })
+            let canonical_split = own.or(first_split).and_then(|own| own.data.canonical_split);
+            let key_column = key.cloned();
+            (
+                model,
+                DataSpec { secret_split, canonical_split, key_column, refreshable: false, ..data },
+            )
         };
         let models = models.iter().copied().zip(readings).map(with_split).collect();
         let all = Self { dataset, models, share: 1.0 };
@@ -69,6 +77,7 @@ impl<'a> Records<'a> {
             candidate: (*model).clone(),
             data: DataSpec {
                 secret_split: data.secret_split && self.share < 1.0,
+                canonical_split: (data.has_canonical_split() && self.share < 1.0).then_some(true),
                 key_column: data.key_column.clone().filter(|_| self.share < 1.0),
                 ..data.clone()
             },
@@ -124,7 +133,7 @@ impl<'a> Records<'a> {
             ))
         };
         let other_samples = (self.share < 1.0 && !self.select_alike()).then(|| {
-            "the models are evaluated on different samples of the records, because their inputs differ, and these decide \
+            "the models are evaluated on different samples of the records, because their inputs or splits differ, and these decide \
              which records are held out. --holdout 1 evaluates all models on all records"
                 .to_owned()
         });
@@ -200,9 +209,9 @@ impl<'a> Records<'a> {
 #[derive(PartialEq)]
 enum Selection {
     /// The key of the record or its person.
-    Key { column: String, is_secret: bool },
+    Key { column: String, is_secret: bool, is_canonical: bool },
     /// The person's identifier.
-    Person { column: String, is_secret: bool },
+    Person { column: String, is_secret: bool, is_canonical: bool },
     /// In a secret split of texts: the cells of these columns, whatever the tokenizer, the prompt and the context.
     Cells(Vec<String>),
     /// The model's inputs and label, and the record's groups.
@@ -211,11 +220,12 @@ enum Selection {
 
 impl Selection {
     fn new(data: &DataSpec) -> Self {
+        let (is_secret, is_canonical) = (data.secret_split, data.has_canonical_split());
         if let Some(column) = &data.key_column {
-            return Self::Key { column: column.to_lowercase(), is_secret: data.secret_split };
+            return Self::Key { column: column.to_lowercase(), is_secret, is_canonical };
         }
         if let Some(column) = &data.person_column {
-            return Self::Person { column: column.to_lowercase(), is_secret: data.secret_split };
+            return Self::Person { column: column.to_lowercase(), is_secret, is_canonical };
         }
         let DataSpec { label, features, dates, text, groups, secret_split, .. } = data.clone();
         if secret_split && text.is_some() {

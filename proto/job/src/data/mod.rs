@@ -86,7 +86,7 @@ pub struct DataSpec {
     /// For text data: the column and its tokenizer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<TextSpec>,
-    /// The person identifier column. Rows with the same value belong to one person; rows in which this column is empty
+    /// The person identifier column. Rows with the same identifier belong to one person; rows in which this column is empty
     /// are ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub person_column: Option<String>,
@@ -119,6 +119,11 @@ pub struct DataSpec {
     /// evaluation that omits a derived setting. A job that continues a model takes this setting from it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secret_split: bool,
+    /// With a person or key column: whether the held-out records are chosen by the identifier as nodes compare it for persons,
+    /// versions and periods, so that `1,700` and `1700` are on one side. It is the default with `defaults = 3`. A job that
+    /// continues or evaluates a model takes this setting from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canonical_split: Option<bool>,
     /// With `model.target`: whether missing targets add nothing to the loss. Otherwise the network learns their imputed
     /// values. It is on in a job that omits a derived setting. A job that continues an evaluated model takes this
     /// setting from it.
@@ -203,6 +208,18 @@ impl DataSpec {
     /// Creates the specification of a table without a person column.
     pub fn new(label: LabelSpec, features: Vec<FeatureSpec>) -> Self {
         Self { label, features, ..Self::default() }
+    }
+
+    /// Whether a column identifies the job's persons or records, and so decides which of them are held out.
+    #[must_use]
+    pub fn has_identifier(&self) -> bool {
+        self.person_column.is_some() || self.key_column.is_some()
+    }
+
+    /// Whether `data.canonical_split` decides which records are held out.
+    #[must_use]
+    pub fn has_canonical_split(&self) -> bool {
+        self.canonical_split == Some(true) && self.has_identifier()
     }
 
     /// Returns a copy without the groups and the settings of training, which do not affect the model's inputs.

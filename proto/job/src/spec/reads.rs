@@ -156,6 +156,7 @@ impl DataSpec {
             max_windows_per_text: _,
             row_account: _,
             secret_split: _,
+            canonical_split: _,
             skip_missing_targets: _,
             text_marks: _,
             score_unlisted: _,

@@ -18,6 +18,12 @@ impl Version {
         self >= Self::EIGHTEEN
     }
 
+    /// Whether a job may have `data.canonical_split`.
+    #[must_use]
+    pub fn supports_canonical_split(self) -> bool {
+        self >= Self::EIGHTEEN
+    }
+
     /// Whether a job may have `privacy.least_noise`.
     #[must_use]
     pub fn finds_least_noise(self) -> bool {

@@ -7,6 +7,8 @@ use tributary_data::DataError;
 use tributary_data::mapping::CardRules;
 use tributary_data::source::{Batch, Cell, Number, Row, Table};
 
+use crate::tables::spellings::SpellingCounter;
+
 /// A table in which an unreadable row is an error. Batches carry no line numbers, so after reading batches the caller
 /// must call [`StrictTable::finish`] to get that error.
 pub(super) struct StrictTable<'a> {
@@ -15,6 +17,8 @@ pub(super) struct StrictTable<'a> {
     card_rules: Option<&'a CardRules>,
     /// Whether the last selected column identifies the person to whom a row belongs.
     has_person_column: bool,
+    /// The spellings in the person column.
+    pub(super) spellings: SpellingCounter,
     columns: Vec<String>,
     /// Line of the first row without a valid person identifier.
     first_unidentified: Option<u64>,
@@ -36,6 +40,7 @@ impl<'a> StrictTable<'a> {
             table,
             card_rules,
             has_person_column,
+            spellings: SpellingCounter::default(),
             columns,
             first_unidentified,
             had_batches,
@@ -104,6 +109,9 @@ impl Table for StrictTable<'_> {
         if person.is_some_and(|at| !row.is_valid_identifier(at)) {
             self.first_unidentified.get_or_insert(row.line());
         }
+        if let Some(at) = person {
+            self.spellings.observe(self.table.identifier_rule(), row, at);
+        }
         Ok(true)
     }
 
@@ -114,6 +122,10 @@ impl Table for StrictTable<'_> {
         self.had_batches = true;
         self.had_unreadable |= !batch.is_readable();
         batch.new_cells().for_each(|cells| self.apply_number_overrides(cells));
+        if let Some(cells) = batch.new_cells().last().filter(|_| self.has_person_column) {
+            let rule = self.table.identifier_rule();
+            (0..cells.len()).for_each(|at| self.spellings.observe(rule, cells, at));
+        }
         Ok(true)
     }
 }

@@ -16,6 +16,7 @@ use tributary_profile::DistinctLimits;
 use super::rows::StrictTable;
 use super::survey::{TableSurvey, survey_table};
 use crate::error::SimulationError;
+use crate::tables::spellings::respelled_warning;
 use crate::tables::user_tables::{TableFile, TableFormat, with_options};
 
 /// Returns the phrase by which `AgencyTable::remarks` name a column. A column's remarks are found by searching for this
@@ -226,6 +227,17 @@ impl AgencyTable {
         let counted = open().and_then(|mut table| {
             let (result, sums) = read(&mut table)?;
             let blank = table.notes().blank_rows;
+            let respelled = table.spellings.count_respelled();
+            if let Some(text) =
+                person.and_then(|column| respelled_warning(column, "person", respelled))
+            {
+                tributary_messages::warning!(
+                    "identifier_column",
+                    "{}: {text}",
+                    self.file.path().display()
+                )
+                .emit();
+            }
             // Only rows without a person identifier may be skipped. `finish` returns an error if a row was skipped
             // because it is unreadable.
             let unidentified =

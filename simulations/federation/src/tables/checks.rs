@@ -17,6 +17,7 @@ use crate::error::{SimulationError, join_truncated};
 use crate::tables::data::{DataDir, Tables, all_rows};
 use crate::tables::partition::test_table;
 use crate::tables::site_differences;
+use crate::tables::spellings::respelled_warning;
 use crate::tables::text_table::TextTable;
 use crate::tables::user_tables::TableFile;
 
@@ -76,6 +77,7 @@ impl Tables {
         warnings.extend(spec.target_cell_warnings(&account, Some(&self.accounted_labels(spec))));
         warnings.extend(self.text_warnings(spec));
         warnings.extend(self.vector_warning(spec));
+        warnings.extend(self.spelling_warning(spec));
         // The warnings above say more about their rows than the account can, so only its other entries are added.
         // Unlisted labels are left out only if the scenario asks for it.
         let mut others = account.clone();
@@ -105,6 +107,12 @@ impl Tables {
         short_warnings.splice(columns_at..columns_at, short.into_iter().flatten());
         warnings.splice(columns_at..columns_at, of_columns.into_iter().map(|found| found.text));
         Ok(Findings { account, warnings, short_warnings, target_labels })
+    }
+
+    fn spelling_warning(&self, spec: &DataSpec) -> Option<String> {
+        let persons = self.silos.iter().filter_map(|(_, data)| data.persons());
+        let count = persons.map(|persons| persons.count_respelled() as u64).sum();
+        respelled_warning(spec.person_column.as_ref()?, "person", count)
     }
 
     /// Returns the name of each task or target of a custom network, and the number of its labels at all agencies.

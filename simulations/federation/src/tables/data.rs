@@ -243,8 +243,8 @@ impl DataDir {
         let (mut positions, mut scratch) = (Vec::new(), Vec::new());
         while let Some(row) = reader.next()? {
             let (number, has_person) = (positions.len().to_le_bytes(), row.is_valid_identifier(0));
-            let text = row.cell(0).text(&mut scratch);
-            let parts: [&[u8]; 2] = if has_person { [text, b""] } else { [b"", &number] };
+            let person = file.mapping().identifier_rule().identify(row.cell(0).text(&mut scratch));
+            let parts: [&[u8]; 2] = if has_person { [&person, b""] } else { [b"", &number] };
             let [a, b, c, d, ..] =
                 tributary_secagg::hash("tributary/simulations/person/v1", &parts).0;
             positions.push(f64::from(u32::from_le_bytes([a, b, c, d])) / 4_294_967_296.0);

@@ -7,7 +7,7 @@
 mod encoding;
 mod with_features;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use tributary_job::account::{Change, Omission};
 use tributary_job::plan::max_documents_per_node;
@@ -16,7 +16,8 @@ use tributary_job::spec::{DataSpec, RowCause, RowOutcome, TextSpec};
 use self::encoding::{encode_labelled, says_nothing};
 use crate::assets::Assets;
 use crate::error::DataError;
-use crate::holdout::ContentHash;
+use crate::holdout::{ContentHash, IdentityHash};
+use crate::identifier::{IdentifierRule, PersonKey};
 use crate::language::conversation::{Conversation, ConversationEncoder, parse_messages};
 use crate::language::marks::SpecialNames;
 use crate::language::prompts::{AnswerEncoder, untrimmed_cell};
@@ -80,7 +81,7 @@ pub(crate) fn read_table(
     };
     let label = reader.label.as_ref().map(|(at, _)| *at);
     let key_columns = KeyColumns { person: reader.person, label, label_time: None };
-    let (mut row, mut persons) = (Row::default(), PersonTexts::default());
+    let (mut row, mut persons) = (Row::default(), PersonTexts::new(table.identifier_rule()));
     let mut first_malformed = None;
     while table.next(&mut row)? {
         out.omissions.read += 1;
@@ -114,7 +115,8 @@ pub(crate) fn read_table(
             Err(problem) => out.skipped.count(problem),
         }
     }
-    for JoinedTexts { person, rows, unknown_rows, tokens } in persons.texts {
+    for JoinedTexts { person, other_spellings, rows, unknown_rows, tokens } in persons.texts {
+        out.cells.other_spellings = other_spellings;
         (out.cells.person, out.cells.joined_rows) = (person, Some(rows));
         out.cells.changes.clear();
         if spec.person_limit().is_some_and(|limit| reader.count_windows(&tokens) > limit as usize) {
@@ -136,6 +138,7 @@ pub(crate) fn read_table(
 struct Reader<'a> {
     text: &'a TextSpec,
     person: Option<usize>,
+    identity_hash: IdentityHash,
     key: Option<usize>,
     label: Option<(usize, Classes)>,
     groups: GroupColumns<'a>,
@@ -193,6 +196,7 @@ impl<'a> Reader<'a> {
         Ok(Self {
             text,
             person,
+            identity_hash: IdentityHash::from_spec(spec),
             key,
             label,
             targets,
@@ -230,7 +234,7 @@ impl<'a> Reader<'a> {
         }
         if let Some(at) = self.key {
             out.cells.cell_hash =
-                ContentHash::digest_key_at(row, at).ok_or(RowProblem::MissingKey)?;
+                self.identity_hash.digest_at(row, at).ok_or(RowProblem::MissingKey)?;
         }
         let json = row.list(0).unwrap_or(cell.trim().as_bytes());
         if let Some(conversations) = self.conversations.as_ref().filter(|_| !json.is_empty()) {
@@ -426,9 +430,9 @@ impl WindowSink<'_> {
 }
 
 /// The texts of each person, joined in file order with a separator before each.
-#[derive(Default)]
 struct PersonTexts {
-    indices: HashMap<Vec<u8>, usize>,
+    rule: IdentifierRule,
+    indices: HashMap<PersonKey, usize>,
     /// Each person's texts. `indices` maps an identifier to its position in this list.
     texts: Vec<JoinedTexts>,
 }
@@ -437,6 +441,7 @@ struct PersonTexts {
 #[derive(Default)]
 struct JoinedTexts {
     person: Vec<u8>,
+    other_spellings: BTreeSet<Vec<u8>>,
     /// Number of texts.
     rows: u32,
     /// Number of those that became mostly unknown tokens.
@@ -445,12 +450,20 @@ struct JoinedTexts {
 }
 
 impl PersonTexts {
+    fn new(rule: IdentifierRule) -> Self {
+        Self { rule, indices: HashMap::new(), texts: Vec::new() }
+    }
+
     fn push(&mut self, person: &[u8], text: &str, tokenizer: &Tokenizer) {
-        let at = *self.indices.entry(person.to_vec()).or_insert_with(|| {
+        let at = *self.indices.entry(self.rule.key(person)).or_insert_with(|| {
             self.texts.push(JoinedTexts { person: person.to_vec(), ..JoinedTexts::default() });
             self.texts.len() - 1
         });
-        if let Some(JoinedTexts { rows, unknown_rows, tokens, .. }) = self.texts.get_mut(at) {
+        if let Some(texts) = self.texts.get_mut(at) {
+            let JoinedTexts { person: first, other_spellings, rows, unknown_rows, tokens } = texts;
+            if first != person {
+                other_spellings.insert(person.to_vec());
+            }
             *rows = rows.saturating_add(1);
             tokens.push(tokenizer.separator());
             let start = tokens.len();

@@ -8,6 +8,7 @@ use super::scanned::{ScannedColumns, ScannedRow};
 use super::versions::Versions;
 use super::{Identifier, Meaning, UnitSource};
 use crate::error::DataError;
+use crate::identifier::IdentifierRule;
 use crate::mapping::Mapping;
 use crate::mapping::periods::{Month, PeriodFilter};
 
@@ -25,6 +26,7 @@ pub(super) type ShortMonth = (NonZeroU16, u8);
 #[derive(Clone)]
 pub(super) struct Hasher {
     key: Vec<u8>,
+    rule: IdentifierRule,
 }
 
 /// What is known about a row.
@@ -88,10 +90,7 @@ impl Hasher {
     /// from length extension.
     pub(super) fn hash(&self, identifier: &[u8], buffer: &mut Vec<u8>) -> Tagged {
         buffer.clone_from(&self.key);
-        match std::str::from_utf8(identifier) {
-            Ok(text) => buffer.extend(normalise(text).as_bytes()),
-            Err(_) => buffer.extend(identifier),
-        }
+        buffer.extend_from_slice(&self.rule.identify(identifier));
         Tagged::new(digest(&SHA256, buffer).as_ref(), 0)
     }
 }
@@ -106,7 +105,10 @@ impl Census {
         let meaning = identifier.as_ref().map(|identifier| identifier.meaning);
         let secret = source.first_months.map(|list| list.secret()).transpose()?.unwrap_or_default();
         let key = digest(&SHA256, &[b"tributary/identifier/v1", &secret[..]].concat());
-        let hasher = Hasher { key: key.as_ref()[..16].to_vec() };
+        let hasher = Hasher {
+            key: key.as_ref()[..16].to_vec(),
+            rule: identifier.as_ref().map(|identifier| identifier.rule).unwrap_or_default(),
+        };
         let rule = mapping.key_rule().filter(|_| meaning == Some(Meaning::Record));
         let mut versions = rule.map(Versions::new);
         let columns = ScannedColumns {
@@ -167,9 +169,9 @@ impl Census {
         self.remembered(group).or_else(|| self.months(group).min())
     }
 
-    /// Counts the identifiers that the list of another table has, or that table itself if it can still be read.
-    pub(super) fn count_known(mut self, other: &Mapping, source: UnitSource<'_>) -> u64 {
-        let Self { identifier, hasher, identified, rows, .. } = &mut self;
+    /// Marks the identifiers that another table has as known, if it can still be read.
+    pub(super) fn mark_known(&mut self, other: &Mapping, source: UnitSource<'_>) {
+        let Self { identifier, hasher, identified, rows, .. } = self;
         let identifier = identifier.as_ref().map(|identifier| identifier.column.as_str());
         let (columns, mut buffer) =
             (ScannedColumns { identifier, ..ScannedColumns::default() }, Vec::new());
@@ -181,23 +183,12 @@ impl Census {
             }
         };
         _ = (source.open)().and_then(|table| other.scan(table, columns, &mut mark));
+    }
+
+    /// Counts the identifiers that a list or another table has.
+    pub(super) fn count_known(&self) -> u64 {
         self.rows.iter().filter(|row| row.is_stored).count() as u64
     }
-}
-
-/// Removes what exports do to an identifier: `01700`, `1700.0` and `1,700` become `1700`, and `P17` becomes `p17`.
-fn normalise(text: &str) -> String {
-    let text = text.trim();
-    let mut text = text.strip_suffix(".0").unwrap_or(text).to_lowercase();
-    let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
-    let is_grouped = text.split_once(',').is_some_and(|(first, rest)| {
-        (1..=3).contains(&first.len())
-            && is_digits(first)
-            && rest.split(',').all(|group| group.len() == 3 && is_digits(group))
-    });
-    text.retain(|letter| !is_grouped || letter != ',');
-    text.drain(..text.len() - text.trim_start_matches('0').len());
-    text
 }
 
 pub(super) fn shorten((year, month): Month) -> Option<ShortMonth> {

@@ -28,7 +28,11 @@ pub(super) use self::scanned::{ScannedColumns, ScannedRow};
 use super::Mapping;
 use super::periods::PeriodFilter;
 use crate::error::{DataError, MappingError};
+use crate::identifier::IdentifierRule;
 use crate::source::Table;
+
+/// Begins the [scope](Identifier::scope) of exact identifiers, whose hashes cannot be compared with the others.
+const EXACT_SCOPE: &str = "exact ";
 
 /// The agency's statement about the column that identifies records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -61,6 +65,8 @@ pub struct Identifier {
     pub column: String,
     /// What one of its values stands for.
     pub meaning: Meaning,
+    /// How its values are compared.
+    pub rule: IdentifierRule,
 }
 
 /// What an identifier stands for.
@@ -97,7 +103,19 @@ impl Identifier {
     pub fn scope(&self) -> String {
         // A new statement about a key must not lose the periods in which its records were read.
         let kind = if self.meaning == Meaning::Person { "person" } else { "key" };
-        format!("{kind} {}", fold(&self.column))
+        let rule = if self.rule == IdentifierRule::Exact { EXACT_SCOPE } else { "" };
+        format!("{rule}{kind} {}", fold(&self.column))
+    }
+
+    /// Returns the identifier that has a [`Self::scope`]. A scope does not say what the repeats of a key are.
+    pub fn from_scope(scope: &str) -> Option<Self> {
+        let (rule, rest) = match scope.strip_prefix(EXACT_SCOPE) {
+            Some(rest) => (IdentifierRule::Exact, rest),
+            None => (IdentifierRule::Canonical, scope),
+        };
+        let (kind, column) = rest.split_once(' ')?;
+        let meaning = if kind == "person" { Meaning::Person } else { Meaning::Unstated };
+        Some(Self { column: column.to_owned(), meaning, rule })
     }
 }
 
@@ -113,6 +131,20 @@ impl Mapping {
     #[must_use]
     pub fn with_confirmed_key(self, confirmed_key: Option<String>) -> Self {
         Self { confirmed_key, ..self }
+    }
+
+    /// Returns `file.exact_identifiers`, if the mapping states it.
+    pub fn exact_identifiers(&self) -> Option<bool> {
+        self.exact_identifiers
+    }
+
+    /// Returns the rule by which the table's identifiers are compared.
+    pub fn identifier_rule(&self) -> IdentifierRule {
+        if self.exact_identifiers == Some(true) {
+            IdentifierRule::Exact
+        } else {
+            IdentifierRule::Canonical
+        }
     }
 
     /// Returns the statement under `[key]`.
@@ -135,7 +167,7 @@ impl Mapping {
             (None, Some(_)) => (self.confirmed_key.as_ref()?, Meaning::Records),
             (None, None) => (self.confirmed_key.as_ref()?, Meaning::Unstated),
         };
-        Some(Identifier { column: column.trim().to_owned(), meaning })
+        Some(Identifier { column: column.trim().to_owned(), meaning, rule: self.identifier_rule() })
     }
 
     /// Checks that the table can be read by person.
@@ -191,20 +223,22 @@ impl Mapping {
         Ok((self.confine(filter, census), counts))
     }
 
-    /// Counts the values of `identifier` that also occur in another table, or that the node remembers of it.
+    /// Counts the values of `identifier` that the `list` of another dataset has, or that dataset's table if it may be read.
     ///
     /// # Errors
     /// If this table cannot be read. The other one may be gone.
     pub fn count_known_units(
         &self,
         (identifier, source): (&Identifier, UnitSource<'_>),
-        (other, other_source): (&Self, UnitSource<'_>),
+        list: &dyn FirstMonths,
+        other: Option<(&Self, UnitSource<'_>)>,
     ) -> Result<u64, DataError> {
         let mut census = Census::take(self, Some(identifier.clone()), None, source)?;
-        if let Some(list) = other_source.first_months {
-            list.settle(&identifier.scope(), None, &mut Settlement::new(&mut census))?;
+        list.settle(&identifier.scope(), None, &mut Settlement::new(&mut census))?;
+        if let Some((mapping, source)) = other {
+            census.mark_known(mapping, source);
         }
-        Ok(census.count_known(other, other_source))
+        Ok(census.count_known())
     }
 
     /// Whether the mapping passes on only the rows of some periods.

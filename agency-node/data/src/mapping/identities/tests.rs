@@ -3,7 +3,10 @@
 use std::path::Path;
 use std::sync::Mutex;
 
+use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
+
 use super::*;
+use crate::Assets;
 use crate::periods::{Budget, DateRule, DateSource};
 use crate::records::{Origin, Records, Source};
 use crate::source::Row;
@@ -280,4 +283,41 @@ fn the_rows_of_persons_are_never_versions() {
     let error = records.for_job(Some(&filter(Some("who"), "2025")), &[]).unwrap_err();
     assert!(error.to_string().contains("key.repeats"), "{error}");
     assert!(Mapping::parse(&format!("{BY_POSITION}columns.id.values = {{ a = 'b' }}")).is_err());
+}
+
+#[test]
+fn an_added_row_changes_one_person_whatever_its_spelling() {
+    let dir = tempfile::tempdir().unwrap();
+    let numeric = FeatureSpec::numeric("x", 0.0, 9.0, Transform::Identity);
+    let spec = DataSpec {
+        person_column: Some("id".into()),
+        ..DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric])
+    };
+    // Returns the number of rows of each person whom a job on 2025 gets.
+    let persons = |added: &str, mapping: &str| {
+        let text = format!("id,entered,x,y\nq,2025,1,1\n0700,2026,1,1\naB3x,2026,1,1\n{added}");
+        let records = table(dir.path(), &text, mapping);
+        let selected = records.for_job(Some(&filter(Some("id"), "2025")), &[]).unwrap();
+        let (data, _) = selected.load(&spec, &Assets::none()).unwrap();
+        let persons = data.persons().unwrap();
+        Vec::from_iter((0..persons.len() as u32).map(|person| persons.all_rows_of(person).len()))
+    };
+    assert_eq!(persons("", ""), [1]);
+    for spelling in ["700", "700.0", "Ab3x"] {
+        let added = format!("{spelling},2025,1,1\n");
+        assert_eq!(persons(&added, ""), [1, 2], "{spelling}");
+        assert_eq!(persons(&added, "file.exact_identifiers = true"), [1, 1], "{spelling}");
+    }
+}
+
+#[test]
+fn exact_keys_are_no_versions_of_each_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = "text,id\na,aB3x\nb,Ab3x\n";
+    assert_eq!(read(&table(dir.path(), text, BY_POSITION), None), "b");
+    let exact = table(dir.path(), text, &format!("{BY_POSITION}file.exact_identifiers = true"));
+    assert_eq!(read(&exact, None), "ab");
+    let identifier = exact.mapping().identifier(None).unwrap();
+    assert_eq!(identifier.scope(), "exact key id");
+    assert_eq!(Identifier::from_scope("exact key id").unwrap().rule, IdentifierRule::Exact);
 }

@@ -54,16 +54,8 @@ impl IdentifierReader<'_> {
         );
         self.card_rule.into_iter().for_each(|rule| rule.apply_to_person(&mut self.cell, 0));
         let text = self.cell.cell(0).text(&mut self.scratch);
-        (self.cell.is_valid_identifier(0) && !is_rounded(text)).then_some(text)
+        self.cell.is_valid_identifier(0).then_some(text)
     }
-}
-
-/// Whether a spreadsheet has rounded an identifier, as in `2.02500E+11`, which gives many units the same one.
-fn is_rounded(text: &[u8]) -> bool {
-    let [b'1'..=b'9', rest @ .., b'E' | b'e', b'+', b'0'..=b'9', b'0'..=b'9'] = text else {
-        return false;
-    };
-    matches!(rest, [] | [b'.' | b',', ..]) && rest.iter().skip(1).all(u8::is_ascii_digit)
 }
 
 impl Mapping {

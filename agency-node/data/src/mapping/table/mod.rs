@@ -17,6 +17,7 @@ use super::identities::Pass;
 use super::missing::MissingCodes;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
+use crate::identifier::IdentifierRule;
 use crate::source::batch::CellLayout;
 use crate::source::column_format::ColumnFormat;
 use crate::source::{Batch, Cell, Defect, Notes, Row, Table, UnmappedCodes, Zone};
@@ -347,6 +348,10 @@ impl Table for MappedTable<'_> {
 
     fn zone(&self) -> Zone {
         self.zone.clone()
+    }
+
+    fn identifier_rule(&self) -> IdentifierRule {
+        self.mapping.identifier_rule()
     }
 
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {

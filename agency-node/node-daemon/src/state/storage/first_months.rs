@@ -3,13 +3,15 @@
 //!
 //! Tables are read outside the async runtime, so the list has its own connections. Nothing here leaves the agency.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rusqlite::{Connection, OpenFlags, Params};
 use sqlx::sqlite::SqliteConnection;
 use tributary_data::DataError;
-use tributary_data::mapping::identities::{FirstMonths, Settlement};
+use tributary_data::identifier::IdentifierRule;
+use tributary_data::mapping::identities::{FirstMonths, Identifier, Settlement};
 use tributary_data::periods::Budget;
 use tributary_ledger::Entry;
 
@@ -22,9 +24,9 @@ const LOCK_FILE: &str = "first-months.lock";
 
 const BUSY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Selects the blocks of a scope (`?2`) that bind a dataset (`?1`), given the names of its budget (`?3`).
-const SELECT_BLOCKS: &str = "SELECT id, dataset = ?1 AS is_own FROM first_month WHERE scope = ?2 AND (dataset = ?1 \
-    OR budget IN (SELECT value FROM json_each(?3)) AND (?1, dataset) NOT IN unrelated_identifiers) \
+/// Selects the blocks that bind a dataset (`?1`), given the names of its budget (`?2`).
+const SELECT_BLOCKS: &str = "SELECT id, dataset = ?1 AS is_own, dataset, scope FROM first_month WHERE dataset = ?1 \
+    OR budget IN (SELECT value FROM json_each(?2)) AND (?1, dataset) NOT IN unrelated_identifiers \
     ORDER BY is_own DESC, id";
 
 /// The list of one dataset.
@@ -33,6 +35,14 @@ pub struct FirstMonthList {
     data_dir: PathBuf,
     dataset: String,
     is_storing: bool,
+}
+
+/// A stored block, without its entries.
+struct Block {
+    id: i64,
+    is_own: bool,
+    dataset: String,
+    scope: String,
 }
 
 type Failure = Box<dyn std::error::Error>;
@@ -61,6 +71,23 @@ impl FirstMonthList {
         self.ask(select, [&self.dataset])
     }
 
+    /// Returns the identifiers under which the list has been stored.
+    pub(crate) fn identifiers(&self) -> Result<Vec<Identifier>, DataError> {
+        let blocks = self.with_database(|database| self.find_blocks(database, None))?;
+        let scopes = BTreeSet::from_iter(blocks.into_iter().map(|block| block.scope));
+        Ok(scopes.iter().filter_map(|scope| Identifier::from_scope(scope)).collect())
+    }
+
+    /// Returns why the dataset's identifiers cannot be compared by `rule`, if a list of its `budget` was stored under the other.
+    pub fn find_conflict(
+        &self,
+        rule: IdentifierRule,
+        budget: Option<&Budget>,
+    ) -> Result<Option<String>, DataError> {
+        let blocks = self.with_database(|database| self.find_blocks(database, budget))?;
+        Ok(describe_conflict(&blocks, rule))
+    }
+
     /// Whether the identifiers are stated to have nothing to do with those of another dataset.
     pub(crate) fn is_unrelated_to(&self, other: &str) -> Result<bool, DataError> {
         self.ask("SELECT (?1, ?2) IN unrelated_identifiers", (&self.dataset, other))
@@ -80,6 +107,24 @@ impl FirstMonthList {
     /// Deletes all entries.
     pub fn forget(&self) -> Result<(), DataError> {
         self.change("DELETE FROM first_month WHERE dataset = ?1", [&self.dataset])
+    }
+
+    fn find_blocks(
+        &self,
+        database: &Connection,
+        budget: Option<&Budget>,
+    ) -> Result<Vec<Block>, Failure> {
+        let names = serde_json::to_string(budget.map_or(&[][..], |budget| &budget.names))?;
+        let mut select = database.prepare(SELECT_BLOCKS)?;
+        let blocks = select.query_map((&self.dataset, names), |row| {
+            Ok(Block {
+                id: row.get(0)?,
+                is_own: row.get(1)?,
+                dataset: row.get(2)?,
+                scope: row.get(3)?,
+            })
+        })?;
+        Ok(blocks.collect::<Result<_, _>>()?)
     }
 
     fn ask(&self, select: &str, values: impl Params) -> Result<bool, DataError> {
@@ -115,6 +160,7 @@ impl FirstMonthList {
     }
 
     /// Appends a block. An empty one is written too, so that a reading's duration hardly shows whether an identifier is new.
+    /// A scope always keeps a block, so no row decides whether it exists.
     fn append(
         &self,
         database: &mut Connection,
@@ -123,7 +169,9 @@ impl FirstMonthList {
         block: &[u8],
     ) -> rusqlite::Result<()> {
         let transaction = database.transaction()?;
-        transaction.execute("DELETE FROM first_month WHERE length(block) = 0", [])?;
+        let delete =
+            "DELETE FROM first_month WHERE length(block) = 0 AND dataset = ?1 AND scope = ?2";
+        transaction.execute(delete, (&self.dataset, scope))?;
         let insert =
             "INSERT INTO first_month (budget, dataset, scope, block) VALUES (?1, ?2, ?3, ?4)";
         transaction.execute(insert, (budget, &self.dataset, scope, block))?;
@@ -150,22 +198,21 @@ impl FirstMonths for FirstMonthList {
     ) -> Result<(), DataError> {
         self.with_database(|database| {
             let _lock = self.is_storing.then(|| self.lock()).transpose()?;
-            let names = budget.map_or(&[][..], |budget| &budget.names);
             let reading = database.transaction()?;
-            let blocks: Vec<(i64, bool)> = reading
-                .prepare(SELECT_BLOCKS)?
-                .query_map((&self.dataset, scope, serde_json::to_string(names)?), |row| {
-                    Ok((row.get(0)?, row.get(1)?))
-                })?
-                .collect::<Result<_, _>>()?;
-            for (id, is_own) in blocks {
+            let blocks = self.find_blocks(&reading, budget)?;
+            if let Some(conflict) = describe_conflict(&blocks, rule_of(scope)) {
+                return Err(conflict.into());
+            }
+            for Block { id, is_own, .. } in blocks.into_iter().filter(|block| block.scope == scope)
+            {
                 let select = "SELECT block FROM first_month WHERE id = ?1";
                 let block: Vec<u8> = reading.query_row(select, [id], |row| row.get(0))?;
                 settlement.recall(&block, is_own)?;
             }
             reading.finish()?;
             if self.is_storing {
-                let budget = names.first().unwrap_or(&self.dataset);
+                let budget =
+                    budget.and_then(|budget| budget.names.first()).unwrap_or(&self.dataset);
                 settlement
                     .new_blocks()
                     .try_for_each(|block| self.append(database, budget, scope, &block))?;
@@ -173,6 +220,23 @@ impl FirstMonths for FirstMonthList {
             Ok(())
         })
     }
+}
+
+/// Explains why hashes by `rule` would not match those of a block. Empty blocks count, so that no row decides it.
+fn describe_conflict(blocks: &[Block], rule: IdentifierRule) -> Option<String> {
+    let Block { dataset, .. } = blocks.iter().find(|block| rule_of(&block.scope) != rule)?;
+    let (stored, setting) = match rule {
+        IdentifierRule::Exact => ("ignore case and leading zeros", false),
+        IdentifierRule::Canonical => ("are those of exact identifiers", true),
+    };
+    Some(format!(
+        "the node has stored the first period of each identifier of {dataset}, as hashes that {stored}. Under another rule it \
+         would not recognise them, and would give them a second budget. The mapping needs `file.exact_identifiers = {setting}`"
+    ))
+}
+
+fn rule_of(scope: &str) -> IdentifierRule {
+    Identifier::from_scope(scope).map(|identifier| identifier.rule).unwrap_or_default()
 }
 
 /// Notes a gap if a ledger entry that a command appends stands for a job's reading. Only a restore or a recovery appends such

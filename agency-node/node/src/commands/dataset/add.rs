@@ -257,6 +257,7 @@ pub(super) async fn register_dataset(
         BudgetSource::NewAccount(limit) => Some(ledger.register(name, *limit, &at, &identity)?),
         BudgetSource::SharedWith(other) => Some(ledger.share(name, other, &at, &identity)?),
     };
+    super::identifiers::check_rule(dir.path(), &row, &ledger)?;
     storage.add_dataset(&row, entry.as_ref()).await?;
     let event = Event::DatasetAdded {
         dataset: name.to_owned(),
@@ -268,6 +269,7 @@ pub(super) async fn register_dataset(
         by: audit::describe_account(),
     };
     context::record_event(&storage, &event).await?;
+    super::identifiers::audit_rule(&storage, None, &row).await?;
     let account = ledger.account_name(name).unwrap_or(name);
     let status = ledger.status(name).context("the dataset has no budget")?;
     let budget_label = if account == name {

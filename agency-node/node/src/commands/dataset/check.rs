@@ -218,6 +218,8 @@ pub(super) async fn store_mapping(
         .with_context(unchanged_context)?;
     if row.source != before.source {
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+        super::identifiers::check_rule(dir.path(), &row, &ledger)
+            .with_context(unchanged_context)?;
         crate::datasets::sql_settings::check_change(
             before,
             &records,
@@ -248,6 +250,7 @@ pub(super) async fn store_mapping(
         let change = Change::Map { dataset: name, mapping: row.source.mapping.as_deref() };
         let reading = NewReading { before, source: &row.source, content: &content };
         reading.record(&storage, &at, change).await?;
+        super::identifiers::audit_rule(&storage, Some(before), &row).await?;
     }
     println!("{name}: {}, {rows} rows", records.description());
     let earlier = before.records().ok();

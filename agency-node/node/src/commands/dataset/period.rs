@@ -96,12 +96,12 @@ impl PeriodAction {
         // Two budgets with periods can no longer be merged.
         if !opening.is_empty() && trial.periods(name).iter().all(|period| opening.contains(period))
         {
-            let (records, withdrawn) =
-                (row.records().map_err(anyhow::Error::msg)?, storage.withdrawn().await?);
-            let mut others = storage.datasets().await?;
-            others.retain(|other| !withdrawn.contains_key(&other.name));
+            let records = row.records().map_err(anyhow::Error::msg)?;
+            let others = storage.datasets().await?;
+            let withdrawn = storage.withdrawn().await?.into_keys().collect();
             if let Some(problem) =
-                units::find_known(dir.path(), (row, &records), &others, &trial).first()
+                units::find_known(dir.path(), (row, &records), (&others, &withdrawn), &trial)
+                    .first()
             {
                 bail!("{}: {}; nothing was changed", problem.message, problem.remedy);
             }

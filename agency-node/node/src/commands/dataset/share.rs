@@ -32,11 +32,11 @@ pub(super) async fn state_separate(dir: &DataDir, name: &str) -> anyhow::Result<
     }
     println!("{outcome}");
     drop(ledger_lock);
-    let (mut rows, withdrawn) = (storage.datasets().await?, storage.withdrawn().await?);
-    rows.retain(|row| row.name == name || !withdrawn.contains_key(&row.name));
+    let rows = storage.datasets().await?;
+    let withdrawn = storage.withdrawn().await?.into_keys().collect();
     let row = context::find_dataset(&rows, name)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
-    for problem in units::find_known(dir.path(), (row, &records), &rows, &ledger) {
+    for problem in units::find_known(dir.path(), (row, &records), (&rows, &withdrawn), &ledger) {
         warning!("dataset_registration", "{}: {}", problem.message, problem.remedy).emit();
     }
     Ok(())

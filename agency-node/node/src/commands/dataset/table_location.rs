@@ -66,7 +66,7 @@ impl TableLocationArgs {
 /// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless
 /// `new` sets them itself or names a file format. Without these settings, a different table would be read from the
 /// file. If `stored` has any of the three, `lines_above` and `positions` are inherited in the same way.
-/// `skip_rows`, `pattern`, the size of pictures and the section `[key]` are always inherited.
+/// `skip_rows`, `pattern`, the size of pictures, `exact_identifiers` and the section `[key]` are always inherited.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
@@ -83,6 +83,9 @@ pub(super) fn inherit_table_location(
     let picture = |mapping: &Mapping| mapping.read_options(Path::new("")).shape;
     if let (Some(size), None) = (picture(&stored), picture(&parsed)) {
         keys.insert("picture".to_owned(), toml::Value::try_from(size)?);
+    }
+    if let (Some(true), None) = (stored.exact_identifiers(), parsed.exact_identifiers()) {
+        keys.insert("exact_identifiers".to_owned(), true.into());
     }
     let Some(rule) = stored.key_rule().filter(|_| parsed.key_rule().is_none()) else {
         return merge_file_settings(new, keys);

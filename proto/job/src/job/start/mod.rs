@@ -246,10 +246,11 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
         && (current.secret_split || previous.honours_text_marks() == current.honours_text_marks())
         && previous.skip_missing_targets == current.skip_missing_targets
         && has_same_labels;
-    let has_identity = current.person_column.is_some() || current.key_column.is_some();
+    let has_identity = current.has_identifier();
     let same_selection = previous.person_column == current.person_column
         && previous.key_column == current.key_column
         && previous.secret_split == current.secret_split
+        && previous.has_canonical_split() == current.has_canonical_split()
         && (has_identity || by_content);
     let same_groups = has_identity || previous.groups == current.groups;
     let old_holdout = if same_selection { holdout_fraction(&old.spec) } else { 0.0 };
@@ -263,6 +264,12 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
         }
         _ if old.spec.evaluation.is_some() && previous.key_column != current.key_column => {
             "use the same data.key_column, which every agency must have confirmed".to_owned()
+        }
+        _ if old.spec.evaluation.is_some()
+            && previous.person_column == current.person_column
+            && previous.has_canonical_split() != current.has_canonical_split() =>
+        {
+            "copy its data.canonical_split".to_owned()
         }
         (false, _)
             if old.spec.evaluation.is_some()

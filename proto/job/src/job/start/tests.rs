@@ -493,6 +493,18 @@ fn a_continuation_keeps_the_split_of_its_model() {
 }
 
 #[test]
+fn a_continuation_cannot_compare_identifiers_in_another_way() {
+    let file = WrittenJob::from_toml(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n")).unwrap();
+    let mut earlier = Manifest { spec: file.resolve(&[1000; 5]), ..manifest(JOB) };
+    earlier.spec.data.key_column = Some("id".into());
+    let mut next = earlier.spec.clone();
+    check_continuation(&earlier, &next).unwrap();
+    next.data.canonical_split = Some(true);
+    let error = check_continuation(&earlier, &next).unwrap_err();
+    assert!(error.0.contains("data.canonical_split"), "{}", error.0);
+}
+
+#[test]
 fn an_added_target_is_refused_with_the_remedy() {
     use crate::spec::TargetSpec;
     let mut old = predecessor_fixture(JOB).job.manifest().clone();

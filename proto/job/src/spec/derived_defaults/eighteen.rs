@@ -2,6 +2,7 @@
 
 use tributary_dp::JobPrivacy;
 
+use crate::spec::stage::Holdout;
 use crate::spec::{Edition, JobSpec, WrittenJob};
 use crate::version::Version;
 
@@ -29,6 +30,25 @@ pub(super) fn fill(job: &mut JobSpec, written: &WrittenJob) {
     if accounts_by_default(job, written) {
         job.training.account_for_targets = Some(true);
     }
+    if defaults_to_canonical_split(job, written) {
+        job.data.canonical_split.get_or_insert(true);
+    }
+}
+
+/// Whether a job gets `data.canonical_split` without stating it. A job that builds on a model keeps that model's split.
+fn defaults_to_canonical_split(job: &JobSpec, written: &WrittenJob) -> bool {
+    let splits_like_base = || {
+        let own = Holdout::from_spec(job).map(|holdout| holdout.selection);
+        let mut of_base = job.base_stages.iter().filter_map(|stage| stage.holdout.as_ref());
+        of_base.any(|holdout| Some(&holdout.selection) == own.as_ref())
+    };
+    written.edition() >= Edition::Third
+        && written.version_limit().supports_canonical_split()
+        && job.splits_records()
+        && job.data.has_identifier()
+        && !written.inherits_split()
+        && !written.only_evaluates()
+        && !splits_like_base()
 }
 
 /// Whether a job gets `privacy.least_noise` without stating it.
@@ -92,5 +112,29 @@ mod tests {
         assert_eq!(submit(3, 18), (18, true, 0));
         assert_eq!(submit(3, 17), (17, false, 1));
         assert_eq!([submit(2, 18), submit(2, 17)], [(17, false, 0); 2]);
+    }
+
+    #[test]
+    fn only_a_new_split_by_identifiers_is_canonical_and_only_if_no_party_is_older() {
+        let text = format!("defaults = 3\n{JOB}\n[evaluation]\nholdout = 0.2\n");
+        let mut keyed = WrittenJob::from_toml(&text).unwrap();
+        assert_eq!(keyed.resolve(&DECLARED).data.canonical_split, None);
+        keyed.data.key_column = Some("id".into());
+        let new = keyed.resolve(&DECLARED);
+        assert!(new.data.has_canonical_split());
+        assert_eq!(Version::minimum_for(&new), Version::EIGHTEEN);
+
+        let mut limited = keyed.clone();
+        let older = Party { name: "va", version: Some(Version::SEVENTEEN), can_be_awaited: true };
+        limited.downgrade(&[older], |names| names.concat());
+        let old = limited.resolve(&DECLARED);
+        assert!(Version::minimum_for(&old) < Version::EIGHTEEN);
+        assert_ne!(Holdout::from_spec(&old), Holdout::from_spec(&new));
+
+        for earlier in [old, new] {
+            let mut next = keyed.clone();
+            next.inherit_split_from(Some(&earlier.data));
+            assert_eq!(Holdout::from_spec(&next.resolve(&DECLARED)), Holdout::from_spec(&earlier));
+        }
     }
 }

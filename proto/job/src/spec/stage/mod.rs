@@ -139,13 +139,15 @@ impl Holdout {
             None => json!([data.label, data.features, data.dates, data.text, data.groups]),
         };
         // A target that is not read is a missing label in the record's values.
-        let is_by_content = data.key_column.is_none() && data.person_column.is_none();
+        let is_by_content = !data.has_identifier();
         let reads_all = data.absent_targets.is_empty() && data.unoffered_targets.is_empty();
         let settings = if is_by_content && !reads_all {
             json!({ "unread": [data.absent_targets, data.unoffered_targets], "of": settings })
         } else {
             settings
         };
+        let settings =
+            if data.has_canonical_split() { json!({ "canonical": settings }) } else { settings };
         let settings = if data.secret_split { json!({ "secret": settings }) } else { settings };
         let settings = tributary_ledger::canonical_json(&settings).ok()?;
         let selection = tributary_secagg::hash("tributary/holdout/v1", &[settings.as_bytes()]);

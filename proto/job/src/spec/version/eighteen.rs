@@ -37,6 +37,12 @@ pub(super) static ALL: &[Feature] = &[
         name: "the least noise for a large epsilon",
         outdated_message: "the installed version cannot read privacy.least_noise",
     },
+    Feature {
+        is_used_by: |spec| spec.data.canonical_split.is_some(),
+        field: "data.canonical_split",
+        name: "a split by canonical identifiers",
+        outdated_message: "the installed version cannot read data.canonical_split",
+    },
 ];
 
 /// Returns what a job loses without the default of `training.account_for_targets`.

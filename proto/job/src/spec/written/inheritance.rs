@@ -21,6 +21,11 @@ impl WrittenJob {
     pub fn inherit_split_from(&mut self, earlier: Option<&DataSpec>) {
         self.data.secret_split |=
             earlier.is_some_and(|data| data.secret_split) && self.to_incomplete().splits_records();
+        if earlier.is_some_and(DataSpec::has_canonical_split)
+            && self.to_incomplete().splits_records()
+        {
+            self.data.canonical_split.get_or_insert(true);
+        }
         // The split depends on whether a record's missing cells are imputed.
         self.data.skip_missing_targets |= earlier.is_some_and(|data| data.skip_missing_targets);
         self.predecessor.has_split = Some(earlier.is_some());
@@ -53,6 +58,7 @@ impl WrittenJob {
         let (data, training) = (&mut job.data, &mut job.training);
         data.key_column = data.key_column.take().or_else(|| run.data.key_column.clone());
         data.secret_split |= run.data.secret_split;
+        data.canonical_split = data.canonical_split.or(run.data.canonical_split);
         data.refreshable |= run.data.refreshable;
         data.skip_missing_targets |= run.data.skip_missing_targets;
         data.absent_targets.clone_from(&run.data.absent_targets);

@@ -47,11 +47,12 @@ pub(crate) fn hold_out(
         let mut reader = TextTable::open_columns(table, &columns)?;
         let person =
             job.data.person_column.as_ref().map(|name| reader.column_index(name)).transpose()?;
+        let rule = table.mapping().identifier_rule();
         while let Some(row) = reader.next()? {
             let is_drawn_for_test = uniform(&mut rng) < DEFAULT_TEST_SHARE;
             let is_held_out = match person {
                 Some(column) => *held_out_by_person
-                    .entry(row.cell(column).text(&mut scratch).to_owned())
+                    .entry(rule.identify(row.cell(column).text(&mut scratch)).into_owned())
                     .or_insert(is_drawn_for_test),
                 None => is_drawn_for_test,
             };

@@ -453,7 +453,8 @@ impl Partition {
             if person.is_some() {
                 let has_person = row.is_valid_identifier(person_index);
                 let text = row.cell(person_index).text(&mut scratch);
-                rows.set_person(has_person.then_some(text));
+                let identifier = table.mapping().identifier_rule().identify(text);
+                rows.set_person(has_person.then_some(&identifier));
             }
         }
         Ok(rows)

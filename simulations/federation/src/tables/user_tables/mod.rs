@@ -39,6 +39,7 @@ pub(crate) use self::lookup::{has_table_name, tables_named};
 pub use self::model_rules::read_in_any_format;
 pub use self::pictures::PictureReader;
 use crate::error::SimulationError;
+use crate::tables::spellings::respelled_warning;
 
 /// Format settings that cannot be detected from the files: the `[tables]` section, or a command's options.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, clap::Args)]
@@ -384,10 +385,19 @@ impl TableFormat {
         if self.period_filter.is_none() && !file.mapping.has_versions() {
             return Ok(file);
         }
-        let mapping = file
-            .mapping
-            .select_units(self.period_filter.as_deref(), UnitSource::from_file(&|| file.open()))
-            .map_err(|e| file.explain_error(&e))?;
+        let (filter, open) = (self.period_filter.as_deref(), || file.open());
+        let source = UnitSource::from_file(&open);
+        let mapping = match file.mapping.key_rule().filter(|_| file.mapping.has_versions()) {
+            Some(key) => file.mapping.count_units(filter, source).map(|(mapping, counts)| {
+                if let Some(text) = respelled_warning(&key.column, "record", counts.respelled) {
+                    tributary_messages::warning!("identifier_column", "{}: {text}", path.display())
+                        .emit();
+                }
+                mapping
+            }),
+            None => file.mapping.select_units(filter, source),
+        };
+        let mapping = mapping.map_err(|e| file.explain_error(&e))?;
         Ok(file.with_mapping(mapping))
     }
 

@@ -18,7 +18,7 @@ use tributary_messages::say;
 
 pub(crate) use self::repeats::{REPEATS, parse_repeats};
 use super::card::{self, codebook};
-use super::{fit, unit};
+use super::{check, fit, format_detection, table_location, unit};
 use crate::commands::support::context::{self, find_dataset};
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
@@ -45,6 +45,10 @@ pub struct KeyAction {
     /// last file is the last version.
     #[arg(long, value_name = "COLUMN", requires = "repeats")]
     order: Option<String>,
+    /// State that identifiers which differ only in case, leading zeros, commas between thousands or a final `.0` name different
+    /// persons or records. It is refused once a job has read the dataset in periods.
+    #[arg(long)]
+    exact_identifiers: bool,
     /// State that equal identifiers here and in the dataset OTHER are a coincidence, as with two tables that each count from 1.
     /// This cannot be undone.
     #[arg(long, value_name = "OTHER")]
@@ -70,6 +74,10 @@ impl KeyAction {
             dataset
                 .audit("its identifiers are assigned anew, so their first periods are forgotten")
                 .await?;
+        }
+        if self.exact_identifiers {
+            dataset.state_exact_identifiers().await?;
+            dataset = KeyedDataset::load(dir, name).await?;
         }
         if self.confirm {
             dataset.confirm(self.column.as_deref()).await?;
@@ -207,6 +215,14 @@ impl<'a> KeyedDataset<'a> {
             ..card
         })
         .await
+    }
+
+    /// Stores the statement in the mapping, which gives the dataset a new version.
+    async fn state_exact_identifiers(&self) -> anyhow::Result<()> {
+        let mapping = format_detection::owner_settings(&self.row.source).1.to_owned();
+        let setting = toml::Table::from_iter([("exact_identifiers".to_owned(), true.into())]);
+        let mapping = table_location::merge_file_settings(Some(mapping), setting)?;
+        check::store_mapping(self.dir, &self.row, mapping).await
     }
 
     /// Prints one of the agency's statements, and writes it to the audit log.

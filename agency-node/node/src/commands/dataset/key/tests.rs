@@ -71,6 +71,14 @@ impl Node {
             .unwrap();
     }
 
+    async fn state_exact(&self, name: &str) -> anyhow::Result<()> {
+        KeyAction { exact_identifiers: true, ..KeyAction::default() }.run(&self.dir, name).await
+    }
+
+    async fn withdraw(&self, name: &str) {
+        super::super::withdraw::withdraw(&self.dir, name, "ended", true).await.unwrap();
+    }
+
     async fn counts_by_period(&self, name: &str) -> Vec<u64> {
         let (records, ledger) = (self.row(name).await.records().unwrap(), self.ledger().await);
         records
@@ -108,7 +116,9 @@ impl Node {
             (row.records().unwrap(), self.dir.storage().await.unwrap().datasets().await.unwrap());
         let mut problems =
             units::examine(self.dir.path(), &row, &records, &ledger).unwrap().problems;
-        problems.extend(units::find_known(self.dir.path(), (&row, &records), &all, &ledger));
+        let withdrawn = self.dir.storage().await.unwrap().withdrawn().await.unwrap();
+        let others = (all.as_slice(), &withdrawn.into_keys().collect());
+        problems.extend(units::find_known(self.dir.path(), (&row, &records), others, &ledger));
         problems.into_iter().map(|problem| problem.code).collect()
     }
 }
@@ -132,9 +142,8 @@ async fn a_job_fixes_the_periods_of_a_budget_and_a_preview_does_not() {
     assert_eq!(node.train_on_2020("other").await, 3);
     let mapping = Some("columns.id.from = 'x'".to_owned());
     KeyAction { revoke: true, ..KeyAction::default() }.run(&node.dir, "other").await.unwrap();
-    let error = super::super::check::store_mapping(&node.dir, &node.row("other").await, mapping)
-        .await
-        .unwrap_err();
+    let error =
+        check::store_mapping(&node.dir, &node.row("other").await, mapping).await.unwrap_err();
     assert!(format!("{error:#}").contains("--renumbered"), "{error:#}");
     KeyAction { renumbered: true, ..KeyAction::default() }.run(&node.dir, "other").await.unwrap();
     node.export("other", &[2019, 2020]);
@@ -152,6 +161,64 @@ async fn known_keys_under_a_new_budget_are_a_problem_even_after_their_deletion()
     assert_eq!(node.problems("new").await, ["known_identifiers"]);
     node.state_unrelated("new", "d").await;
     assert!(node.problems("new").await.is_empty());
+}
+
+#[tokio::test]
+async fn the_list_of_a_withdrawn_dataset_counts_in_both_orders_and_its_table_does_not() {
+    for (is_read, is_withdrawn_first) in [(true, true), (true, false), (false, false)] {
+        let node = Node::new();
+        node.add("d", &[2019, 2020], None).await;
+        if is_read {
+            node.train_on_2020("d").await;
+        }
+        if is_withdrawn_first {
+            node.withdraw("d").await;
+        }
+        node.add("new", &[2019, 2020, 2020], None).await;
+        node.withdraw("d").await;
+        assert_eq!(node.problems("new").await == ["known_identifiers"], is_read);
+        node.state_unrelated("new", "d").await;
+        assert!(node.problems("new").await.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn exact_identifiers_are_audited_and_cannot_change_under_a_stored_list() {
+    let node = Node::new();
+    node.add("d", &[2020, 2020], None).await;
+    let rows = "id,x,y,entered,site\naB3x,1,1,2020-05-01,d\nAb3x,2,1,2020-05-01,d\n";
+    std::fs::write(node.export("d", &[]), rows).unwrap();
+    assert_eq!(node.problems("d").await, ["respelled_keys"]);
+    node.state_exact("d").await.unwrap();
+    let storage = node.dir.storage().await.unwrap();
+    assert_eq!(storage.audit_lines_with(&["identifiers are exact"]).await.unwrap().len(), 1);
+    assert!(node.problems("d").await.is_empty());
+    assert_eq!(node.train_on_2020("d").await, 2);
+
+    let map = async |text: &str| {
+        check::store_mapping(&node.dir, &node.row("d").await, Some(text.to_owned())).await
+    };
+    map("missing = ['-9']").await.unwrap();
+    assert_eq!(node.train_on_2020("d").await, 2, "a new mapping keeps the statement");
+    let error = map("file.exact_identifiers = false").await.unwrap_err();
+    assert!(format!("{error:#}").contains("second budget"), "{error:#}");
+}
+
+#[tokio::test]
+async fn a_stored_list_rules_out_exact_identifiers_in_its_whole_budget() {
+    let node = Node::new();
+    node.add("d", &[2020, 2020], None).await;
+    node.add("copy", &[2020], Some("d")).await;
+    node.add("exact", &[2020], Some("d")).await;
+    node.state_exact("exact").await.unwrap();
+    node.train_on_2020("d").await;
+    for name in ["d", "copy"] {
+        let error = node.state_exact(name).await.unwrap_err();
+        assert!(format!("{error:#}").contains("second budget"), "{error:#}");
+    }
+    let (records, ledger) = (node.row("exact").await.records().unwrap(), node.ledger().await);
+    let error = records.count_periods(&ledger.open_filter("exact").unwrap()).unwrap_err();
+    assert!(error.to_string().contains("exact_identifiers = false"), "{error}");
 }
 
 #[tokio::test]

@@ -8,10 +8,13 @@
 //!
 //! Jobs that read other columns hold out other records, so budget ledgers never assume that two jobs share a split.
 
+mod spellings;
+
 use std::collections::HashMap;
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 
+pub(crate) use self::spellings::{IdentityHash, Spellings};
 use crate::source::Row;
 
 /// Target number of records whose digests are in memory at once.
@@ -117,20 +120,6 @@ impl ContentHash {
         let mut split_key = Self::new();
         split_key.add(content);
         split_key.finish()
-    }
-
-    /// Hashes a cell of a key column. Exports write one key as `17`, `0017` or `17.0`, and in either case, so these
-    /// differences are ignored. Distinct keys with one hash are merely held out together.
-    pub(crate) fn digest_key(cell: &[u8]) -> u32 {
-        let text = String::from_utf8_lossy(cell).to_lowercase();
-        let text = text.trim();
-        let whole = text.trim_end_matches('0').strip_suffix(['.', ',']).unwrap_or(text);
-        Self::digest(whole.trim_start_matches('0').as_bytes())
-    }
-
-    /// Hashes the key at position `at` of a row, if it has one.
-    pub(crate) fn digest_key_at(row: &Row, at: usize) -> Option<u32> {
-        row.is_valid_identifier(at).then(|| Self::digest_key(row.cell(at).text(&mut Vec::new())))
     }
 
     /// Hashes the selected cells of a row, before any tokenisation or truncation.

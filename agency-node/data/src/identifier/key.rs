@@ -11,7 +11,10 @@ const KEY_BYTES: usize = 20;
 pub(crate) struct PersonKey([u8; KEY_BYTES]);
 
 impl PersonKey {
-    pub(crate) fn new(text: &[u8]) -> Self {
+    /// The key of the rows without an identifier. No identifier has it, because its first byte is no valid length.
+    pub(crate) const NOBODY: Self = Self([u8::MAX - 1; KEY_BYTES]);
+
+    pub(super) fn new(text: &[u8]) -> Self {
         let mut key_bytes = [0; KEY_BYTES];
         let [length, rest @ ..] = &mut key_bytes;
         match rest.get_mut(..text.len()) {
