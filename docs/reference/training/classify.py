@@ -3,7 +3,6 @@
 A model that reads several columns takes a CSV table instead, and needs words.py in this folder or in its parent.
 """
 
-import csv
 import json
 import runpy
 import sys
@@ -70,27 +69,30 @@ class Features:
         return torch.cat([(1 - share) ** 0.5 * embedding, share**0.5 * words]).mul(self.model.get("embedding_norm", 4))
 
 
-def read_table(lines: Iterable[str], data: dict[str, Any], scales: dict[str, list[float]]) -> list[tuple[Any, str]]:
+def read_table(lines: Iterable[str], data: dict[str, Any], metadata: dict[str, str]) -> list[tuple[Any, str]]:
     """Each row's inputs from ``data.features``, and its joined texts."""
     if "dates" in data:
         raise SystemExit("error: this script does not read dates")
     script = Path(__file__).with_name("words.py")
     words = runpy.run_path(str(script if script.exists() else script.parents[1] / script.name))
-    columns = dict.fromkeys([data["text"]["column"], *(each["column"] for each in data["features"] if each["kind"] == "words")])
+    features, scales = data["features"], json.loads(metadata["tributary.normalisation"])
+    read = [{"kind": "words", "column": data["text"]["column"]}, *features]
+    table = "\n".join(line.rstrip("\r\n") for line in lines).removeprefix("\ufeff")
     records = []
-    for row in csv.DictReader(lines):
-        texts = [text for column in columns if (text := row[column].strip()).lower() not in words["MISSING"]]
-        records.append((words["encode"](row, data["features"], scales), "\n".join(texts)))
+    for record in words["Reader"](metadata, read).read(table):
+        texts = {each["column"]: cell for each, cell in zip(read, record) if each["kind"] == "words" and cell}
+        records.append((words["encode"](record[1:], features, scales), "\n".join(texts.values())))
     return records
 
 
 def classify(path: str, encoder: str, lines: Iterable[str]) -> list[dict[str, float]]:
     """Each record's probability of every class and code or, with a binary label, of the positive one."""
     with safetensors.safe_open(path, "pt") as file:
-        model, data, scales = (json.loads(file.metadata()[f"tributary.{key}"]) for key in ("model", "data", "normalisation"))
+        metadata = file.metadata()
+        model, data = (json.loads(metadata[f"tributary.{key}"]) for key in ("model", "data"))
         weight, bias = (file.get_tensor(f"base_model.model.classifier.{part}") for part in ("weight", "bias"))
     features, prefix = Features(encoder, model, data), data["text"].get("prefix", "")
-    records = read_table(lines, data, scales) if data.get("features") else [([], line.rstrip("\n")) for line in lines]
+    records = read_table(lines, data, metadata) if data.get("features") else [([], line.rstrip("\n")) for line in lines]
     inputs = torch.zeros(len(records), weight.shape[1])
     for row, (columns, text) in zip(inputs, records):
         row[: len(columns)] = torch.tensor(columns)

@@ -129,10 +129,11 @@ class Spellings(unittest.TestCase):
                 for name in ("shared", "adapted"):
                     pandas.testing.assert_frame_equal(found[name], first[name], check_exact=True)
                 self.assertEqual((found["account"], found["comparison"]), (first["account"], first["comparison"]))
-        for spelling in ("semicolons", "json"):
-            with open(f"test-{spelling}.csv", "rb") as table, open("script.csv", "wb") as out:
-                subprocess.run([sys.executable, SCRIPT, "shared-json/model.safetensors"], stdin=table, stdout=out, check=True)
-            pandas.testing.assert_frame_equal(pandas.read_csv("script.csv"), first["shared"], atol=1e-4)
+        for spelling in (spelling for spelling, (ending, _) in SPELLINGS.items() if ending == "csv"):
+            for name in ("shared", "adapted"):
+                with open(f"test-{spelling}.csv", "rb") as table, open("script.csv", "wb") as out:
+                    subprocess.run([sys.executable, SCRIPT, f"{name}-json/model.safetensors"], stdin=table, stdout=out, check=True)
+                pandas.testing.assert_frame_equal(pandas.read_csv("script.csv"), first[name], atol=1e-4)
 
     def start(self, words):
         daemon = self.enterContext(subprocess.Popen([PROGRAM, *words.split()], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))

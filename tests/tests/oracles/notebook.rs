@@ -44,6 +44,13 @@ fn every_spelling_of_a_list_of_codes_gives_the_same_results() {
 }
 
 #[test]
+fn the_standalone_script_predicts_as_the_command_does_or_refuses() {
+    // The test finds this command beside the simulator.
+    binaries::path(Program::Tributary);
+    run_python_tests(&["scientific/test_words_script.py"]);
+}
+
+#[test]
 fn python_runs_simulations_and_sweeps() {
     run_python_tests(&[
         "test_run.py",
