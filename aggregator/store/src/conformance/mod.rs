@@ -40,7 +40,7 @@ pub(crate) async fn suite(store: &Store) {
     lineage_is_ordered_and_sign_in_links_are_single_use(store).await;
     only_the_first_waiver_of_a_job_is_stored(store).await;
     required_weight_is_exact_and_excused_agencies_add_up(store).await;
-    the_first_fingerprint_of_a_model_stays(store).await;
+    a_fingerprint_can_be_replaced(store).await;
     revoked_members::reused_name_inherits_no_jobs_or_studies(store).await;
 }
 
@@ -513,11 +513,11 @@ async fn only_the_first_waiver_of_a_job_is_stored(store: &Store) {
     assert!(store.put_waiver(&waiver("unknown", "a pilot")).await.is_err());
 }
 
-async fn the_first_fingerprint_of_a_model_stays(store: &Store) {
+async fn a_fingerprint_can_be_replaced(store: &Store) {
     assert_eq!(store.fingerprint("trained").await.unwrap(), None);
     for hashes in [[1, 2], [3, 4]] {
         store.put_fingerprint("trained", &hashes).await.unwrap();
-        assert_eq!(store.fingerprint("trained").await.unwrap(), Some(vec![1, 2]));
+        assert_eq!(store.fingerprint("trained").await.unwrap(), Some(hashes.to_vec()));
     }
 }
 

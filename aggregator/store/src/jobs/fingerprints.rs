@@ -5,10 +5,10 @@ use crate::model::StoreError;
 use crate::sql::{query, query_scalar};
 
 impl Store {
-    /// Stores the fingerprint of an ended job's model, unless it has one.
+    /// Stores or replaces the fingerprint of an ended job's model.
     pub async fn put_fingerprint(&self, job: &str, hashes: &[u8]) -> Result<(), StoreError> {
-        let insert =
-            "INSERT INTO model_fingerprint (job, hashes) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+        let insert = "INSERT INTO model_fingerprint (job, hashes) VALUES ($1, $2) \
+             ON CONFLICT (job) DO UPDATE SET hashes = excluded.hashes";
         query(insert).bind(job).bind(hashes.to_vec()).execute(&self.pool).await?;
         Ok(())
     }

@@ -1,7 +1,8 @@
 //! Recognises trained values in a file by their content: a fingerprint holds the hashes of some runs of consecutive values.
 //!
 //! A run keeps its hash if its tensor is renamed, reshaped, joined with others or cut to fewer rows. Runs are also taken along
-//! the columns of a matrix, and in half precision. This module reads no store.
+//! the columns of a matrix, and in half precision. Zeros are skipped, in a model and in the file, because most weights of a
+//! model on words are zero. This module reads no store.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,10 +11,15 @@ use half::{bf16, f16};
 /// The values in a run. Even in `bf16` they have about 70 bits that training has decided, so unrelated files do not share one.
 const RUN: usize = 8;
 
+/// The values in a run of a tensor that has no usable long one, such as the few coefficients of a regression. They must
+/// match exactly, and then have about as many bits.
+const SHORT_RUN: usize = 3;
+
+/// The first entry of a stored fingerprint. One without it has no short runs, no runs across zeros, and nothing of trees.
+const VERSION_MARK: u64 = u64::from_le_bytes(*b"TRBRUNS2");
+
 /// A tensor contributes a run from each of this many equal parts.
 const PARTS: usize = 8;
-
-type Run = [f32; RUN];
 
 /// The roundings with which checkpoints are commonly saved.
 const HALF_PRECISIONS: [fn(f32) -> f32; 2] =
@@ -33,11 +39,11 @@ pub(super) struct TrainedTensor<'a> {
 
 /// The hashes of a model's runs.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Fingerprint(Vec<u64>);
+pub(in crate::models) struct Fingerprint(Vec<u64>);
 
 impl Fingerprint {
-    /// Adds runs of a tensor. Values that training has not changed, and repeated ones such as zeros, identify no model.
-    pub fn add(&mut self, tensor: &TrainedTensor<'_>) {
+    /// Adds runs of a tensor. Values that training has not changed, and repeated ones, identify no model.
+    pub(super) fn add(&mut self, tensor: &TrainedTensor<'_>) {
         self.add_runs(tensor, &|position| position);
         if let [rows @ (2..), columns @ (2..)] = *tensor.shape {
             self.add_runs(tensor, &|position| position % rows * columns + position / rows);
@@ -45,32 +51,42 @@ impl Fingerprint {
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.0.iter().flat_map(|hash| hash.to_le_bytes()).collect()
+        [VERSION_MARK].iter().chain(&self.0).flat_map(|hash| hash.to_le_bytes()).collect()
     }
 
     pub fn from_bytes(bytes: &[u8]) -> Self {
-        Self(bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect())
+        let entries = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes);
+        Self(entries.filter(|entry| *entry != VERSION_MARK).collect())
+    }
+
+    /// Whether a stored fingerprint has all the runs that this software takes.
+    pub fn is_complete(bytes: &[u8]) -> bool {
+        bytes.starts_with(&VERSION_MARK.to_le_bytes())
+    }
+
+    /// Adds the runs of another fingerprint of the same model.
+    pub fn join(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self.0.sort_unstable();
+        self.0.dedup();
+        self
     }
 
     /// Adds the first usable run of each part, reading the values in the order of `index_of`.
     fn add_runs(&mut self, tensor: &TrainedTensor<'_>, index_of: &dyn Fn(usize) -> usize) {
-        let read = |values: &[f32], number: usize| -> Run {
-            std::array::from_fn(|at| {
-                values.get(index_of(number * RUN + at)).copied().unwrap_or(0.0)
-            })
-        };
-        let runs = tensor.values.len() / RUN;
-        for part in 0..PARTS {
-            let found = (part * runs / PARTS..(part + 1) * runs / PARTS).find_map(|number| {
-                let (run, start) = (read(tensor.values, number), read(tensor.start, number));
-                let is_trained = run.iter().zip(start).all(|(value, before)| *value != before);
-                (is_trained && is_varied(&run)).then_some(run)
-            });
-            let Some(run) = found else { continue };
+        let long_runs = find_runs::<RUN>(tensor, index_of);
+        if long_runs.is_empty() {
+            // Round numbers, such as 0.25, have too few bits.
+            let is_round =
+                |value: &f32| HALF_PRECISIONS.iter().any(|round| round(*value) == *value);
+            let runs = find_runs::<SHORT_RUN>(tensor, index_of);
+            self.0.extend(runs.iter().filter(|run| !run.iter().any(is_round)).map(|run| hash(run)));
+        }
+        for run in long_runs {
             self.0.push(hash(&run));
             if !tensor.is_fine_tuned {
                 let rounded = HALF_PRECISIONS.map(|round| run.map(round));
-                self.0.extend(rounded.iter().filter(|run| is_varied(run)).map(hash));
+                self.0.extend(rounded.iter().filter(|run| is_varied(run)).map(|run| hash(run)));
             }
         }
     }
@@ -90,15 +106,56 @@ pub(super) fn search(file: &[u8], models: &[Fingerprint]) -> HashSet<Vec<usize>>
     });
     let (mut run, mut found) = ([0.0; RUN], HashSet::new());
     for bytes in values.unwrap_or_default().as_chunks().0 {
-        run.copy_within(1.., 0);
-        run[RUN - 1] = f32::from_le_bytes(*bytes);
-        found.extend(owners.remove(&hash(&run)));
+        let value = f32::from_le_bytes(*bytes);
+        if value != 0.0 {
+            shift_in(&mut run, value);
+            found.extend(owners.remove(&hash(&run)));
+            found.extend(owners.remove(&hash(&run[RUN - SHORT_RUN..])));
+        }
     }
     found
 }
 
+/// Returns, for each part of a tensor, the first run of `N` trained and varied values that begins in it.
+fn find_runs<const N: usize>(
+    tensor: &TrainedTensor<'_>,
+    index_of: &dyn Fn(usize) -> usize,
+) -> Vec<[f32; N]> {
+    let length = tensor.values.len();
+    let read = |values: &[f32], position| values.get(index_of(position)).copied().unwrap_or(0.0);
+    // Parts begin at multiples of a run, so that a tensor which two models share has the same runs in all stored fingerprints.
+    let begin = |part| if part < PARTS { part * (length / RUN) / PARTS * RUN } else { length };
+    let find_in = |part: usize| {
+        let (mut run, mut positions, mut trained_count) = ([0.0; N], [0; N], 0);
+        for position in begin(part)..length {
+            let value = read(tensor.values, position);
+            if value == 0.0 {
+                continue;
+            }
+            shift_in(&mut run, value);
+            shift_in(&mut positions, position);
+            let is_trained = value != read(tensor.start, position);
+            trained_count = if is_trained { trained_count + 1 } else { 0 };
+            if positions[0] >= begin(part + 1) && run[0] != 0.0 {
+                return None;
+            }
+            if trained_count >= N && is_varied(&run) {
+                return Some(run);
+            }
+        }
+        None
+    };
+    (0..PARTS).filter_map(find_in).collect()
+}
+
+/// Drops the first value, and appends another.
+fn shift_in<T: Copy, const N: usize>(window: &mut [T; N], value: T) {
+    window.copy_within(1.., 0);
+    window[N - 1] = value;
+}
+
 /// Whether all values differ in size.
-fn is_varied(run: &Run) -> bool {
+fn is_varied<const N: usize>(run: &[f32; N]) -> bool {
     let mut sizes = run.map(|value| value.abs().to_bits());
     sizes.sort_unstable();
     sizes.is_sorted_by(|smaller, larger| smaller < larger)
@@ -106,7 +163,7 @@ fn is_varied(run: &Run) -> bool {
 
 /// Stored fingerprints depend on this function. It need not be cryptographic, because a crafted match only burdens its
 /// author's job.
-fn hash(run: &Run) -> u64 {
+fn hash(run: &[f32]) -> u64 {
     run.iter().fold(0, |state: u64, value| {
         (state ^ u64::from(value.to_bits())).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(31)
     })
@@ -151,8 +208,35 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn sparse_and_short_tensors_are_found() {
+        let keep_few = |(at, value): (usize, f32)| if at % 7 == 3 { value } else { 0.0 };
+        let sparse: Vec<f32> = weights(1, 1000).into_iter().enumerate().map(keep_few).collect();
+        let transposed = (0..1000).map(|at| sparse[at % 200 * 5 + at / 200]).collect();
+        let rounded = sparse.iter().copied().map(HALF_PRECISIONS[0]).collect();
+        for upload in [transposed, rounded, sparse[750..].to_vec()] {
+            assert!(is_found(of_matrix(&sparse, &[0.0; 1000], false), &upload));
+        }
+        assert!(!is_found(of_matrix(&sparse, &sparse, false), &sparse));
+        let short = weights(1, 5);
+        assert!(is_found(of_matrix(&short, &[0.0; 5], false), &[&[1.0], &short[..]].concat()));
+    }
+
+    #[test]
+    fn a_stored_hash_of_eight_adjacent_values_still_matches() {
+        let stored = 0x7957_95be_38d5_e19c_u64.to_le_bytes();
+        let upload = [0.0, 9.0, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 7.0, 8.0, 0.0];
+        assert!(!Fingerprint::is_complete(&stored));
+        assert!(is_found(Fingerprint::from_bytes(&stored), &upload));
+    }
+
+    #[test]
     fn values_that_others_may_hold_identify_no_model() {
-        for values in [vec![0.0; 200], vec![0.5; 200], [0.1, -0.1].repeat(100), weights(1, 5)] {
+        for values in [
+            vec![0.0; 200],
+            vec![0.5; 200],
+            [0.1, -0.1].repeat(100),
+            vec![0.25, 0.5, 0.75, 1.0, 3.0],
+        ] {
             let start = weights(2, values.len() as u32);
             assert!(!is_found(of_matrix(&values, &start, false), &values), "{values:?}");
         }

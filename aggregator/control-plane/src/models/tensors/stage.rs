@@ -10,7 +10,7 @@ use tributary_job::family::graph::{TensorFile, TensorOrigin};
 use tributary_messages::{Diagnostic, warning};
 use tributary_model_files::release_list::Release;
 
-use super::fingerprint::{Fingerprint, search};
+use super::fingerprint::search;
 use super::released::load_fingerprint;
 use crate::error::{OperationError, invalid};
 use crate::jobs::StoredJob;
@@ -91,7 +91,7 @@ async fn search_releases(
     let (mut models, mut fingerprints) = (Vec::new(), Vec::new());
     for release in Box::pin(releases::list(all, None, "")).await? {
         let Some(job) = all.job(&release.job).await? else { continue };
-        fingerprints.push(Fingerprint::from_bytes(&load_fingerprint(all.store(), &job).await?));
+        fingerprints.push(load_fingerprint(all.store(), &job).await?);
         models.push((release, job));
     }
     // Searching a large file takes seconds.

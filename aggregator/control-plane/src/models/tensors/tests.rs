@@ -103,3 +103,15 @@ async fn a_fingerprint_outlives_its_model() {
     assert!(store.state("first").await.unwrap().is_none());
     assert_eq!(upload(&view, &values).await.unwrap().base_stages.len(), 1);
 }
+
+#[tokio::test]
+async fn a_fingerprint_of_earlier_software_is_completed() {
+    let (_dir, store) = store().await;
+    let (_, values) = add_model(&store, "first", None, 1).await;
+    // A sparse model had no run, or only one that does not identify its weights.
+    let stored = 7_u64.to_le_bytes();
+    store.put_fingerprint("first", &stored).await.unwrap();
+    assert_eq!(upload(&View::unrestricted(&store), &values).await.unwrap().base_stages.len(), 1);
+    let completed = store.fingerprint("first").await.unwrap().unwrap();
+    assert!(completed.len() > stored.len() && completed.chunks(8).any(|entry| entry == stored));
+}
