@@ -8,6 +8,7 @@ pub mod adapted;
 pub mod adapted_classifier;
 pub mod bundle;
 pub mod card;
+pub mod columns;
 pub mod description;
 pub mod export;
 mod hash;

@@ -285,6 +285,43 @@ fn train(federation: &Federation) -> String {
 }
 
 #[test]
+fn a_version_that_moves_a_column_waits_for_a_promotion_which_names_the_column() {
+    const MOVED: &str = "these output columns move: 0, 1";
+    let federation = Federation::start(&["a", "b", "c"]);
+    let train_classes = |classes: &str| {
+        let binary = "positive = \"1\"\nnegative = \"0\"";
+        let file = federation.job(2).to_toml().replace(binary, &format!("classes = {classes}"));
+        let submitted = federation.aggregator.try_submit(&file);
+        let (said, job) = (submitted.stderr.clone(), submitted.last_line());
+        federation.aggregator.wait_until_done(&job);
+        federation.wait_for_delivery(&job);
+        said
+    };
+    let node = &federation.nodes[0];
+    let assert_columns = |columns: &str| {
+        let out =
+            node.call(&["model", "predict", "toy@current", "--dataset", "toy", "--out", "-"]).ok();
+        assert!(out.lines().next().unwrap().ends_with(columns), "{out}");
+    };
+    train_classes("['0', '1']");
+    let said = train_classes("['1', '0']");
+    assert!(said.contains("will be a candidate") && said.contains(MOVED), "{said}");
+    await_states(node, &["current", "candidate"]);
+    assert_columns("0,1");
+
+    let promoted = federation.aggregator.call(&["model", "promote", "toy@2"]);
+    let said = promoted.stderr.clone();
+    promoted.ok();
+    assert!(said.contains(MOVED) && !said.contains("meaning"), "{said}");
+    await_states(node, &["superseded", "current"]);
+    assert_columns("1,0");
+
+    // Version 1 has other columns in the same positions, so only an operator may return to it.
+    let said = federation.aggregator.call(&["model", "recall", "toy@2", "--reason", "bad"]).ok();
+    assert!(said.contains("no version of toy is current"), "{said}");
+}
+
+#[test]
 fn a_recall_and_its_version_survive_an_absence_and_a_restore_of_the_aggregator() {
     let mut federation = Federation::start(&["a", "b", "c"]);
     let (backup, out) =

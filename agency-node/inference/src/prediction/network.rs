@@ -6,9 +6,6 @@ use tributary_training::scoring::network::AppliedNetwork;
 use tributary_training::trainer::NetworkValues;
 use tributary_training::{Trainer, TrainerError};
 
-use super::output::Layout;
-use super::outputs::input_names;
-
 /// Returns each row's outputs. `data` need not have the targets. A network with its own loss
 /// gives its output as it is, and one with `model.target` gives the target columns in their own units.
 pub(super) fn predict(
@@ -36,18 +33,4 @@ pub(super) fn predict(
         *value = feature.decode(f64::from(*value / **inverse_sd + **mean)) as f32;
     }
     Ok(values)
-}
-
-/// Returns the names of the outputs. Only a network with its own loss keeps their shape.
-pub(super) fn layout(model: &ModelDescription) -> Layout {
-    let shape =
-        model.model.family().custom_network().and_then(|network| network.prediction_shape());
-    let shape = shape.unwrap_or_else(|| vec![model.data.input_width()]);
-    let outputs: usize = shape.iter().product();
-    if model.model.has_own_loss() {
-        let names = (0..outputs).map(|at| format!("output[{at}]")).collect();
-        return Layout { shape, ..Layout::flat(names) };
-    }
-    let mut names = input_names(&model.data);
-    Layout::flat(names.split_off(names.len().saturating_sub(outputs)))
 }

@@ -1,11 +1,10 @@
 //! Computes what is written for a batch of records: a model's predictions, or its inputs. This module reads and writes no
 //! file.
 
-use std::borrow::Cow;
-
 use tributary_data::sums::rows_per_call;
 use tributary_job::LabelScale;
-use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, LabelValues, TargetSpec};
+use tributary_job::spec::DataSpec;
+use tributary_model_files::columns::{input_names, network_shape, output_names};
 use tributary_training::Trainer;
 use tributary_training::scoring::evaluation::predict;
 use tributary_training::scoring::numeric_targets::to_label_units;
@@ -38,10 +37,10 @@ impl Outputs<'_> {
             return Layout::flat(input_names(self.spec));
         }
         let labelled = self.adapted.map_or(&model.data, |adapted| &adapted.data);
-        if labelled.targets_are_features() {
-            return network::layout(model);
+        let mut layout = Layout::flat(output_names(&model.model, labelled));
+        if labelled.targets_are_features() && model.model.has_own_loss() {
+            layout.shape = network_shape(&model.model, labelled);
         }
-        let mut layout = Layout::flat(output_names(&labelled.label));
         let tasks = labelled.label.tasks().into_iter().zip(labelled.predicted_tasks());
         for (task, _) in tasks.filter(|(_, is_predicted)| !is_predicted) {
             layout.is_empty[task.outputs].fill(true);
@@ -88,41 +87,5 @@ impl Outputs<'_> {
         let Some(scale) = LabelScale::from_data(&model.data, norm) else { return Ok(values) };
         let answers = to_label_units(&scale, &values, Some(&batch.exposures));
         Ok(answers.into_iter().map(|value| value as f32).collect())
-    }
-}
-
-/// A name for each input of a model.
-pub(super) fn input_names(spec: &DataSpec) -> Vec<String> {
-    let mut names = Vec::new();
-    for feature in &spec.features {
-        match feature {
-            FeatureSpec::Category { column, values } => {
-                names.extend(values.iter().map(|value| format!("{column}={value}")));
-            }
-            FeatureSpec::Vector { column, .. }
-            | FeatureSpec::Words { column, .. }
-            | FeatureSpec::Array { column, .. }
-                if feature.width() > 1 =>
-            {
-                names.extend((0..feature.width()).map(|at| format!("{column}[{at}]")));
-            }
-            _ => names.extend(feature.columns().map(Cow::into_owned)),
-        }
-    }
-    let tokens = spec.text.iter().flat_map(|text| 0..text.context);
-    names.extend(tokens.map(|at| format!("token{at}")));
-    names
-}
-
-/// Returns the column names of the predictions. `probability` is that of the positive class or, for a survival model,
-/// of an event by the end of the last time interval.
-fn output_names(label: &LabelSpec) -> Vec<String> {
-    match &label.values {
-        LabelValues::Classes(classes) => classes.clone(),
-        LabelValues::Targets(targets) => {
-            targets.iter().flat_map(TargetSpec::output_columns).collect()
-        }
-        LabelValues::Number { .. } | LabelValues::Count { .. } => vec!["prediction".to_owned()],
-        _ => vec!["probability".to_owned()],
     }
 }

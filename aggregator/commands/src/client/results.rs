@@ -83,6 +83,15 @@ impl Client {
         }
     }
 
+    /// Returns a release with the names of its output columns, which a list of several releases leaves out.
+    ///
+    /// # Errors
+    /// If the call fails.
+    pub async fn with_column_names(&mut self, release: &Release) -> anyhow::Result<Release> {
+        let found = self.releases(&release.hash).await?.unwrap_or_default();
+        Ok(found.into_iter().next().unwrap_or_else(|| release.clone()))
+    }
+
     /// Makes a release current, and returns all versions of its name.
     ///
     /// # Errors

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 use tributary_arguments::Output;
+use tributary_control_plane::models::releases::MAX_NAMED_COLUMNS;
 use tributary_control_plane::models::transfer::file_receiver::check_empty_folder;
 use tributary_messages::{Diagnostic, Level, note, warning};
 use tributary_model_files::bundle::{self, Form};
 use tributary_model_files::merged::{self, TunedModel};
 use tributary_model_files::provenance::MODEL;
-use tributary_model_files::release_list::{CURRENT, Release, find_current};
+use tributary_model_files::release_list::{CURRENT, Change, Release};
 use tributary_value::terminal::align_columns;
 
 use crate::client::Client;
@@ -140,10 +141,7 @@ async fn promote(target: &TargetArgs, model: String) -> anyhow::Result<()> {
     match find_current(&before, name).filter(|earlier| earlier.hash != current.hash) {
         Some(earlier) => {
             println!("{name}{CURRENT} is now {address} instead of {}", earlier.address());
-            if current.has_other_target(earlier) {
-                let text = "predicts another target or positive class, so the agencies' predictions change their meaning";
-                warning!("other_target", "{address} {text}").emit();
-            }
+            warn_of_changes(&mut client, earlier, current).await?;
         }
         None => println!("{name}{CURRENT} is {address} until the next promotion or its recall"),
     }
@@ -155,13 +153,19 @@ async fn promote(target: &TargetArgs, model: String) -> anyhow::Result<()> {
 
 async fn recall(target: &TargetArgs, model: String, reason: String) -> anyhow::Result<()> {
     let mut client = target.open().await?;
+    let before = client.releases("").await?.unwrap_or_default();
     let recalled = client.recall(model.clone(), reason).await?;
     for release in &recalled {
         println!("{} is {}", release.address(), release.describe_state());
     }
     for name in recalled.iter().map(|release| &release.name).collect::<BTreeSet<_>>() {
         match client.releases(&format!("{name}{CURRENT}")).await?.unwrap_or_default().first() {
-            Some(current) => println!("{name}{CURRENT} is {}", current.address()),
+            Some(current) => {
+                println!("{name}{CURRENT} is {}", current.address());
+                if let Some(earlier) = find_current(&before, name) {
+                    warn_of_changes(&mut client, earlier, current).await?;
+                }
+            }
             None => {
                 println!("no version of {name} is current; `tributary model promote` chooses one")
             }
@@ -171,6 +175,28 @@ async fn recall(target: &TargetArgs, model: String, reason: String) -> anyhow::R
         "Holders are notified, except nodes of release 0.6.0 or earlier. Exported copies cannot be taken back: \
          `tributary model lineage {model}` lists who received one."
     );
+    Ok(())
+}
+
+fn find_current<'a>(releases: &'a [Release], name: &str) -> Option<&'a Release> {
+    releases.iter().find(|release| release.name == name && release.is_current())
+}
+
+/// Says what the agencies' batches lose now that `current` has replaced `earlier`.
+async fn warn_of_changes(
+    client: &mut Client,
+    earlier: &Release,
+    current: &Release,
+) -> anyhow::Result<()> {
+    let earlier = client.with_column_names(earlier).await?;
+    for change in client.with_column_names(current).await?.find_changes(&earlier) {
+        let (address, text) = (current.address(), change.describe(MAX_NAMED_COLUMNS));
+        if change == Change::Meaning {
+            warning!("other_target", "with {address}, {text}").emit();
+        } else {
+            warning!("other_outputs", "with {address}, {text}").emit();
+        }
+    }
     Ok(())
 }
 

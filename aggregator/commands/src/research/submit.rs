@@ -205,7 +205,11 @@ pub(super) async fn print_plan(
     learning_warning(&spec, &entries).iter().for_each(Diagnostic::emit);
     let needs = largest_needs(&spec, &entries);
     needs.map(needs_note).iter().for_each(Diagnostic::emit);
-    let listed = client.releases("").await?.unwrap_or_default();
+    let mut listed = client.releases("").await?.unwrap_or_default();
+    let name = releases::qualify_name(spec.project.as_deref(), &spec.name);
+    for release in listed.iter_mut().filter(|one| one.name == name && one.is_current()) {
+        *release = client.with_column_names(release).await?;
+    }
     releases::forecast(&spec, &listed).iter().for_each(Diagnostic::emit);
     let findings = forecast::findings(&spec, &plan, &entries, &[]);
     let mut refusals = forecast::format_findings(findings.iter().filter(|one| one.is_certain));

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 use tributary_job::WrittenJob;
 use tributary_job::period::{self, MAX_PERIODS, Period};
 use tributary_messages::note;
+use tributary_model_files::release_list::Release;
 use tributary_secagg::Identity;
 use tributary_store::Store;
 use tributary_transport::v1::control_server::Control;
@@ -154,6 +155,14 @@ impl ControlService {
             SubmissionReply { job, notes, default_notes, note_codes, max_manifest_version }.into(),
         ))
     }
+}
+
+/// Only a single release keeps the names of its columns, because a reply has a limited size.
+fn reply_with_releases(mut found: Vec<Release>) -> Reply<v1::ReleasesReply> {
+    if found.len() > 1 {
+        found = found.into_iter().map(Release::without_column_names).collect();
+    }
+    Ok(Response::new(v1::ReleasesReply { json: json(&found)? }))
 }
 
 impl ServiceLocation {
@@ -345,7 +354,7 @@ impl Control for ControlService {
     ) -> Reply<v1::ReleasesReply> {
         let (caller, model) = (Caller::from_request(&request)?, request.into_inner().model);
         let found = releases::list(&self.view(&caller), caller.member(), &model).await?;
-        Ok(Response::new(v1::ReleasesReply { json: json(&found)? }))
+        reply_with_releases(found)
     }
 
     async fn promote_model(
@@ -354,7 +363,7 @@ impl Control for ControlService {
     ) -> Reply<v1::ReleasesReply> {
         let (caller, model) = (Caller::from_request(&request)?, request.into_inner().model);
         let versions = releases::promote(&self.view(&caller), &model, &self.actor(&caller)).await?;
-        Ok(Response::new(v1::ReleasesReply { json: json(&versions)? }))
+        reply_with_releases(versions)
     }
 
     async fn recall_model(&self, request: Request<v1::RecallRequest>) -> Reply<v1::ReleasesReply> {
@@ -362,7 +371,7 @@ impl Control for ControlService {
         let v1::RecallRequest { model, reason } = request.into_inner();
         let recalled =
             releases::recall(&self.view(&caller), &model, &reason, &self.actor(&caller)).await?;
-        Ok(Response::new(v1::ReleasesReply { json: json(&recalled)? }))
+        reply_with_releases(recalled)
     }
 
     async fn fetch_evidence(

@@ -58,6 +58,20 @@ async fn only_an_operator_with_the_sessions_token_decides() {
 }
 
 #[tokio::test]
+async fn the_promotion_page_names_the_columns_that_a_candidate_lacks() {
+    let site = Site::start("").await;
+    assert_eq!(states(&site).await, ["current"]);
+    let job = JOB.replace("rounds = 40", "rounds = 2");
+    let job =
+        job.replace("positive = \"1\"", "classes = [\"0\", \"1\"]").replace("negative = \"0\"", "");
+    add_finished_job_from(&site.store, "next", "researcher/ada", &job, None).await;
+    assert_eq!(states(&site).await, ["current", "candidate"]);
+    let page = site.get("/models/next/promote", &site.sign_in("operator/joe").await).await;
+    assert!(page.contains("toy@1, these output columns disappear: probability."), "{page}");
+    assert!(!page.contains("change their meaning"), "{page}");
+}
+
+#[tokio::test]
 async fn a_recall_is_previewed_and_shows_on_every_page() {
     let site = site_with_two_versions().await;
     let joe = site.sign_in("operator/joe").await;

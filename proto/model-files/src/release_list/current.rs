@@ -12,8 +12,8 @@ use super::Release;
 pub enum Candidacy {
     /// A version of the name has been promoted.
     AfterPromotion,
-    /// The version with this address predicts something else.
-    OtherTarget(String),
+    /// The model does not keep all output columns of the version with this address.
+    OtherOutputs(String),
 }
 
 impl Candidacy {
@@ -27,7 +27,8 @@ impl Candidacy {
         if latest.promotion.is_some() {
             return Some(Self::AfterPromotion);
         }
-        latest.has_other_target(next).then(|| Self::OtherTarget(latest.address()))
+        let replaced = decided.iter().rfind(|release| release.is_current()).unwrap_or(latest);
+        (!next.find_changes(replaced).is_empty()).then(|| Self::OtherOutputs(replaced.address()))
     }
 }
 
@@ -35,15 +36,15 @@ impl fmt::Display for Candidacy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AfterPromotion => f.write_str("an operator chooses the current version"),
-            Self::OtherTarget(other) => write!(f, "{other} has another target or positive class"),
+            Self::OtherOutputs(other) => write!(f, "its outputs differ from those of {other}"),
         }
     }
 }
 
 /// Returns the current version of `name`: the one that became current last.
 ///
-/// If that is recalled, the one before it takes its place, unless it was rolled back or has another target. A candidate
-/// never does, so a name may have no current version.
+/// If that is recalled, the one before it takes its place, unless it was rolled back or its output columns differ by more than
+/// added ones. A candidate never does, so a name may have no current version.
 pub fn find_current<'a>(
     releases: impl IntoIterator<Item = &'a Release>,
     name: &str,
@@ -54,7 +55,10 @@ pub fn find_current<'a>(
     decided.into_iter().rev().find(|release| {
         let was_rolled_back = release.version > lowest_later_version;
         lowest_later_version = lowest_later_version.min(release.version);
-        release.recall.is_none() && !was_rolled_back && !release.has_other_target(latest)
+        // A reader of a column that only `latest` has then fails, as it would without a current version.
+        let is_compatible =
+            || latest.find_changes(release).is_empty() || release.find_changes(latest).is_empty();
+        release.recall.is_none() && !was_rolled_back && is_compatible()
     })
 }
 
@@ -92,10 +96,11 @@ fn rank<'a>(releases: impl IntoIterator<Item = &'a Release>, name: &str) -> Vec<
 
 #[cfg(test)]
 mod tests {
+    use super::super::outputs::tests::outputs;
     use super::super::{Promotion, Recall};
     use super::*;
 
-    /// Plays a history: `a` and `b` list a version with that target, `u` an unfinished one, `+N` promotes and `-N` recalls.
+    /// Plays a history: letters list a version with those columns, `u` an unfinished one, `+N` promotes and `-N` recalls.
     fn play(history: &str) -> Vec<Release> {
         let mut releases: Vec<Release> = Vec::new();
         for (order, step) in (1..).zip(history.split(' ')) {
@@ -108,12 +113,12 @@ mod tests {
                     releases[index].recall =
                         Some(Recall { job: text(), date: text(), reason: text() })
                 }
-                target => {
+                _ => {
                     let mut next = Release {
                         name: "toy".into(),
                         version: releases.len() as u32 + 1,
-                        finished: target != "u",
-                        target: Some(target.into()),
+                        finished: step != "u",
+                        outputs: Some(outputs(step)),
                         ..Release::default()
                     };
                     next.candidate = next.finished && Candidacy::find(&next, &releases).is_some();
@@ -155,6 +160,17 @@ mod tests {
             ("a +1 a +2 +1 a +3 -1 -3", None),
             ("a b +2 -2", None),
             ("a b +2 -2 +1", Some(1)),
+            // Only columns that are added at the end leave the others in place.
+            ("ab abc", Some(2)),
+            ("ab cab", Some(1)),
+            ("ab ba", Some(1)),
+            ("ab a", Some(1)),
+            ("ab aB", Some(1)),
+            ("ab abc -2", Some(1)),
+            ("ab abc -2 ab", Some(3)),
+            ("ab a +2 -2", Some(1)),
+            ("ab ba +2 -2", None),
+            ("ab ac +2 -2", None),
         ] {
             let releases = play(history);
             assert_eq!(find_current(&releases, "toy").map(|one| one.version), current, "{history}");

@@ -5,6 +5,7 @@
 //! decide who may receive a model.
 
 mod current;
+mod outputs;
 pub mod page;
 
 use std::collections::BTreeSet;
@@ -16,6 +17,7 @@ use tributary_job::spec::is_printable;
 use tributary_secagg::{Digest, Identity, VerifyingKey};
 
 pub use self::current::{Candidacy, find_current, mark_superseded};
+pub use self::outputs::{Change, Column, Outputs};
 
 /// The file beside an exported model that has its entry, if the model was not current at the time of the export.
 pub const STATE_FILE: &str = "release-state.json";
@@ -57,6 +59,9 @@ pub struct Release {
     /// A digest of what the model predicts, unless that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+    /// The columns of the model's predictions, unless they are unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outputs: Option<Outputs>,
     /// Whether the model has never been current, and becomes so only by a promotion.
     #[serde(default)]
     pub candidate: bool,
@@ -157,6 +162,25 @@ impl Release {
         self.target.as_ref().zip(other.target.as_ref()).is_some_and(|(own, other)| own != other)
     }
 
+    /// Returns what a reader of the predictions of `earlier` loses if this version replaces it. Where either has no known
+    /// columns, only the targets are compared.
+    #[must_use]
+    pub fn find_changes(&self, earlier: &Self) -> Vec<Change> {
+        match (&self.outputs, &earlier.outputs) {
+            (Some(own), Some(other)) if !own.is_empty() && !other.is_empty() => {
+                own.find_changes(other)
+            }
+            _ => Vec::from_iter(self.has_other_target(earlier).then_some(Change::Meaning)),
+        }
+    }
+
+    /// Returns the release without the names of its columns, which may be thousands.
+    #[must_use]
+    pub fn without_column_names(mut self) -> Self {
+        self.outputs.iter_mut().for_each(Outputs::omit_names);
+        self
+    }
+
     /// Returns the order of the latest promotion, which ranks above `None`.
     #[must_use]
     pub fn promotion_order(&self) -> Option<u64> {
@@ -219,7 +243,7 @@ impl Release {
     /// Returns the entry as the commands print it, with its address and state.
     #[must_use]
     pub fn to_report(&self) -> serde_json::Value {
-        let mut report = serde_json::json!(self);
+        let mut report = serde_json::json!(Self { outputs: None, ..self.clone() });
         report["model"] = self.address().into();
         report["state"] = self.state().into();
         report

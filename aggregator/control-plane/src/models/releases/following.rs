@@ -1,6 +1,6 @@
 //! Gives each node its part of the list of releases, and takes back from the nodes what a restore has lost.
 
-use tributary_model_files::release_list::{ReleaseList, find_current, mark_superseded};
+use tributary_model_files::release_list::{Release, ReleaseList, find_current, mark_superseded};
 use tributary_secagg::Identity;
 use tributary_store::{Store, StoreError};
 use tributary_wire::v1::{FollowReply, FollowRequest};
@@ -72,5 +72,6 @@ pub(crate) async fn select_for(
             find_current(registry.releases(), &release.name).map(|current| current.version);
         release.withheld = current.filter(|current| *current != release.version);
     }
+    let releases = releases.into_iter().map(Release::without_column_names).collect();
     Ok(ReleaseList { agency: agency.to_owned(), releases })
 }

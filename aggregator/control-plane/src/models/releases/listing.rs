@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::Mutex;
-use tributary_job::Manifest;
+use tributary_job::{JobSpec, Manifest};
 use tributary_model_files::ModelCard;
 use tributary_model_files::provenance::Lineage;
 use tributary_model_files::release_list::Release;
@@ -13,7 +13,7 @@ use tributary_value::calendar::format_utc;
 
 use super::recalled::find_earlier_jobs;
 use super::registry::{Entry, Registry};
-use super::target::{hash_target, qualify_name};
+use super::target::{describe_outputs, hash_target, qualify_name};
 use crate::error::OperationError;
 use crate::models::{export, lineage};
 use crate::unix_now;
@@ -31,10 +31,16 @@ pub(crate) async fn refresh(store: &Store) -> Result<Registry, StoreError> {
     let _refreshing = REFRESHING.lock().await;
     let (known, withdrawals) = (Registry::load(store).await?, store.withdrawals().await?.len());
     for release in known.releases().filter(|release| release.target.is_none()) {
-        let manifest = store.job(&release.job).await?.and_then(|job| job.manifest);
-        if let Some(Ok(manifest)) = manifest.as_deref().map(Manifest::from_canonical) {
-            let target = hash_target(&manifest.spec);
+        if let Some(spec) = load_spec(store, release).await? {
+            let target = hash_target(&spec);
             Registry::update(store, &|registry| registry.add_target(&release.hash, &target))
+                .await?;
+        }
+    }
+    for release in known.releases().filter(|release| release.outputs.is_none()) {
+        if let Some(spec) = load_spec(store, release).await? {
+            let outputs = describe_outputs(&spec);
+            Registry::update(store, &|registry| registry.add_outputs(&release.hash, &outputs))
                 .await?;
         }
     }
@@ -58,6 +64,13 @@ pub(crate) async fn refresh(store: &Store) -> Result<Registry, StoreError> {
         .await?;
     }
     Registry::load(store).await
+}
+
+/// Returns the job of a release, unless a restore has lost it.
+async fn load_spec(store: &Store, release: &Release) -> Result<Option<Box<JobSpec>>, StoreError> {
+    let manifest = store.job(&release.job).await?.and_then(|job| job.manifest);
+    let manifest = manifest.and_then(|text| Manifest::from_canonical(&text).ok());
+    Ok(manifest.map(|manifest| Box::new(manifest.spec)))
 }
 
 /// Returns the entry of an ended job, or `None` if the job has no model that may be released.
@@ -98,6 +111,7 @@ async fn build_entry(store: &Store, id: &str) -> Result<Option<Entry>, Operation
         finished: job.state == JobState::Done,
         builds_on,
         target: Some(hash_target(spec)),
+        outputs: Some(describe_outputs(spec)),
         withdrawn: find_withdrawals(&lineage),
         ..Release::default()
     };

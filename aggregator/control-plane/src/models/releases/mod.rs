@@ -25,7 +25,7 @@ pub(crate) use self::following::select_for;
 pub(crate) use self::listing::refresh;
 pub use self::recalled::check_not_recalled;
 pub(crate) use self::registry::Registry;
-pub use self::target::forecast;
+pub use self::target::{MAX_NAMED_COLUMNS, forecast, qualify_name};
 use crate::audit::{Actor, AuditEvent};
 use crate::error::{OperationError, invalid};
 use crate::jobs::archived::check_not_archived;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tributary_model_files::provenance::sha256;
 use tributary_model_files::release_list::{
-    Candidacy, Promotion, Release, ReleaseList, find_current, mark_superseded,
+    Candidacy, Outputs, Promotion, Release, ReleaseList, find_current, mark_superseded,
 };
 use tributary_store::{Store, StoreError};
 
@@ -119,6 +119,7 @@ impl Registry {
     pub fn add(&mut self, mut entry: Entry) {
         if let Some(known) = self.entry_mut(&entry.release.hash) {
             (known.open_after, known.needs_version) = (entry.open_after, entry.needs_version);
+            known.release.outputs = entry.release.outputs;
             entry.agencies.append(&mut known.agencies);
             known.agencies = entry.agencies;
             return;
@@ -152,6 +153,19 @@ impl Registry {
         }
     }
 
+    /// Gives a release that earlier software has listed its output columns, unless that would change the version to which a
+    /// past recall has returned. Call it for the oldest release first.
+    pub fn add_outputs(&mut self, hash: &str, outputs: &Outputs) {
+        let mut changed = self.clone();
+        let Some(Entry { release, .. }) = changed.entry_mut(hash) else { return };
+        release.outputs = Some(outputs.clone());
+        let name = release.name.clone();
+        let current = |all: &Self| find_current(all.releases(), &name).map(|one| one.version);
+        if current(&changed) == current(self) {
+            *self = changed;
+        }
+    }
+
     /// Makes a release current, unless it is recalled or unfinished. `now` is the clock's order of promotions.
     pub fn promote(&mut self, hash: &str, now: u64, date: &str) {
         let latest = self.releases().filter_map(Release::promotion_order).max();
@@ -175,6 +189,7 @@ impl Registry {
                 release.withdrawn.extend(held.withdrawn.iter().cloned());
                 release.recall = release.recall.take().or_else(|| held.recall.clone());
                 release.target = release.target.take().or_else(|| held.target.clone());
+                release.outputs = release.outputs.take().or_else(|| held.outputs.clone());
                 release.candidate |= held.candidate && release.promotion.is_none();
                 if let Some(promotion) = &held.promotion {
                     release.promote(promotion.clone());

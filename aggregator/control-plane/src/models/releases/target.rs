@@ -4,41 +4,84 @@ use serde_json::{Value, json};
 use tributary_job::JobSpec;
 use tributary_job::spec::{LabelValues, TargetSpec};
 use tributary_messages::{Diagnostic, note, warning};
+use tributary_model_files::columns::output_names;
 use tributary_model_files::provenance::sha256;
-use tributary_model_files::release_list::{Candidacy, Release, find_current};
+use tributary_model_files::release_list::{Candidacy, Outputs, Release};
 
-/// Says whether a job's model would become current, given the list of releases. Returns `None` if the job trains no model,
-/// or the first one of its name.
-pub fn forecast(spec: &JobSpec, releases: &[Release]) -> Option<Diagnostic> {
+/// Maximum number of columns that a promotion or a recall names for each kind of change.
+pub const MAX_NAMED_COLUMNS: usize = 20;
+
+/// The same for a submission, whose notes have a limited length.
+const MAX_FORECAST_COLUMNS: usize = 5;
+
+/// Says whether a job's model would become current, and which output columns of the current version it does not keep. Says
+/// nothing if the job trains no model, or the first one of its name.
+pub fn forecast(spec: &JobSpec, releases: &[Release]) -> Vec<Diagnostic> {
     if spec.is_query() || spec.only_evaluates() {
-        return None;
+        return Vec::new();
     }
     let name = qualify_name(spec.project.as_deref(), &spec.name);
-    let next =
-        Release { name: name.clone(), target: Some(hash_target(spec)), ..Release::default() };
-    if let Some(reason) = Candidacy::find(&next, releases) {
-        return Some(note!(
-            "model_is_candidate",
-            "the model will be a candidate, and {name}@current will not change, because {reason}"
-        ));
+    let next = Release {
+        name: name.clone(),
+        target: Some(hash_target(spec)),
+        outputs: Some(describe_outputs(spec)),
+        ..Release::default()
+    };
+    let current = releases.iter().find(|release| release.name == name && release.is_current());
+    let Some(reason) = Candidacy::find(&next, releases) else {
+        return Vec::from_iter(current.map(Release::address).map(|current| warning!(
+            "model_becomes_current",
+            "the model will replace {current} as {name}@current at the agencies. For a trial, choose another `name`, or ask an \
+             operator to run `tributary model promote {current}` first"
+        )));
+    };
+    let mut said = vec![note!(
+        "model_is_candidate",
+        "the model will be a candidate, and {name}@current will not change, because {reason}"
+    )];
+    if let Some(current) = current {
+        for change in next.find_changes(current) {
+            let (address, change) = (current.address(), change.describe(MAX_FORECAST_COLUMNS));
+            said.push(warning!(
+                "other_outputs",
+                "if the model is promoted over {address}, {change}"
+            ));
+        }
     }
-    let current = find_current(releases, &name)?.address();
-    Some(warning!(
-        "model_becomes_current",
-        "the model will replace {current} as {name}@current at the agencies. For a trial, choose another `name`, or ask an \
-         operator to run `tributary model promote {current}` first"
-    ))
+    said
 }
 
 /// Returns the name under which a job's model is listed.
-pub(super) fn qualify_name(project: Option<&str>, name: &str) -> String {
+pub fn qualify_name(project: Option<&str>, name: &str) -> String {
     project.map_or_else(|| name.to_owned(), |project| format!("{project}/{name}"))
+}
+
+/// Returns the columns that `predict` writes for a job's model, each with what its name does not say about its meaning.
+/// Stored lists hold these texts, so they must never change.
+pub(super) fn describe_outputs(spec: &JobSpec) -> Outputs {
+    let (data, names) = (&spec.data, output_names(&spec.model, &spec.data));
+    let of_all = |meaning: String| vec![Some(meaning); names.len()];
+    let meanings = match &data.label.values {
+        LabelValues::Targets(targets) => {
+            let of_target = |target: &TargetSpec| {
+                let kind = if target.codes.is_empty() { "class" } else { "code" };
+                let meaning = target.positive.as_deref().unwrap_or(kind).to_owned();
+                let is_offered = !data.is_unoffered(&target.column);
+                vec![is_offered.then_some(meaning); target.output_names().len()]
+            };
+            targets.iter().flat_map(of_target).collect()
+        }
+        LabelValues::Classes(_) => of_all(data.label.column.clone()),
+        LabelValues::NextToken if !spec.model.has_own_loss() => of_all("feature".to_owned()),
+        _ => of_all(hash_target(spec)),
+    };
+    Outputs::new(names.into_iter().zip(meanings).collect())
 }
 
 /// Returns a digest of each target's column, kind and positive class.
 ///
-/// It leaves out the lists of classes and codes, which grow with a codebook, and bounds. Stored lists hold such digests, so
-/// the hashed text must never change.
+/// It leaves out the lists of classes and codes, which [`describe_outputs`] has, and bounds. Stored lists hold such digests,
+/// so the hashed text must never change.
 pub(super) fn hash_target(spec: &JobSpec) -> String {
     let label = &spec.data.label;
     let mut targets: Vec<Value> = match &label.values {
@@ -92,41 +135,64 @@ mod tests {
         }
     }
 
+    fn codes(codes: &[&str]) -> LabelSpec {
+        let codes = codes.iter().map(|code| (*code).to_owned()).collect();
+        LabelSpec::several(vec![TargetSpec { column: "s".into(), codes, ..TargetSpec::default() }])
+    }
+
+    /// Returns what the submitter of `second` is told.
+    fn tell(first: &JobSpec, second: &JobSpec) -> String {
+        let listed = Release {
+            name: first.name.clone(),
+            version: 1,
+            finished: true,
+            target: Some(hash_target(first)),
+            outputs: Some(describe_outputs(first)),
+            ..Release::default()
+        };
+        assert!(forecast(first, &[]).is_empty());
+        format!("{:?}", forecast(second, &[listed]))
+    }
+
     #[test]
-    fn columns_and_positive_classes_identify_a_target() {
+    fn only_a_model_that_keeps_every_column_becomes_current() {
+        const KEPT: &str = "will replace toy@1";
+        const MEANING: &str = "change their meaning";
         let back = LabelSpec::binary("back", "yes", "no");
         let both = several(&[("back", "yes"), ("died", "yes")]);
-        for (first, second, is_same) in [
-            (&back, LabelSpec::one_versus_rest("back", "yes"), true),
-            (&back, LabelSpec::binary("back", "no", "yes"), false),
-            (&back, LabelSpec::binary("died", "yes", "no"), false),
-            (&back, LabelSpec::time_to_event("back", "yes", "no", "days"), false),
-            (
-                &LabelSpec::classes("ward", ["a", "b"]),
-                LabelSpec::classes("ward", ["a", "b", "c"]),
-                true,
-            ),
-            (
-                &LabelSpec::classes("back", ["no", "yes"]),
-                LabelSpec::classes("back", ["yes", "no"]),
-                false,
-            ),
-            (&both, several(&[("died", "yes"), ("back", "yes")]), true),
-            (&both, several(&[("back", "yes"), ("died", "no")]), false),
-            (&both, several(&[("back", "yes"), ("fell", "yes")]), false),
+        let (ward, fever) = (LabelSpec::classes("ward", ["a", "c"]), codes(&["R50", "R21"]));
+        for (first, second, expected) in [
+            (&back, LabelSpec::one_versus_rest("back", "yes"), KEPT),
+            (&back, LabelSpec::binary("back", "no", "yes"), MEANING),
+            (&back, LabelSpec::binary("died", "yes", "no"), MEANING),
+            (&back, LabelSpec::time_to_event("back", "yes", "no", "days"), MEANING),
+            (&back, both.clone(), "disappear: probability"),
+            (&ward, LabelSpec::classes("ward", ["a", "c", "b"]), KEPT),
+            (&ward, LabelSpec::classes("ward", ["a", "b", "c"]), "move: c"),
+            (&ward, LabelSpec::classes("ward", ["c", "a"]), "move: a, c"),
+            (&ward, LabelSpec::classes("wing", ["a", "c"]), MEANING),
+            (&both, several(&[("back", "yes"), ("died", "yes"), ("fell", "yes")]), KEPT),
+            (&both, several(&[("back", "yes"), ("fell", "yes"), ("died", "yes")]), "move: died"),
+            (&both, several(&[("died", "yes"), ("back", "yes")]), "move: back, died"),
+            (&both, several(&[("back", "yes"), ("died", "no")]), MEANING),
+            (&both, several(&[("back", "yes"), ("fell", "yes")]), "disappear: died"),
+            (&fever, codes(&["R50", "R21", "R11"]), KEPT),
+            (&fever, codes(&["R21", "R11"]), "disappear: s=R50"),
         ] {
-            let (first, second) = (job(first.clone()), job(second));
-            let listed = Release {
-                name: first.name.clone(),
-                version: 1,
-                finished: true,
-                target: Some(hash_target(&first)),
-                ..Release::default()
-            };
-            assert!(forecast(&first, &[]).is_none());
-            let said = format!("{:?}", forecast(&second, &[listed]).unwrap());
-            let expected = if is_same { "model_becomes_current" } else { "model_is_candidate" };
-            assert!(said.contains(expected), "{:?}: {said}", second.data.label);
+            let said = tell(&job(first.clone()), &job(second));
+            assert!(said.contains(expected), "{expected}: {said}");
+            assert_eq!(said.contains("model_is_candidate"), expected != KEPT, "{said}");
+            assert_eq!(said.contains(MEANING), expected == MEANING, "{said}");
         }
+        let (offered, mut unoffered) = (job(both.clone()), job(both));
+        unoffered.data.unoffered_targets = vec!["died".to_owned()];
+        assert!(tell(&offered, &unoffered).contains("become empty: died"));
+        assert!(tell(&unoffered, &offered).contains(KEPT));
+    }
+
+    #[test]
+    fn the_digest_of_a_target_stays_as_stored_lists_have_it() {
+        let stored = sha256(br#"[["s","target",null,false]]"#);
+        assert_eq!(hash_target(&job(codes(&["R50", "R21"]))), stored);
     }
 }

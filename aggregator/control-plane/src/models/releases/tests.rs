@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::registry::Entry;
 use tributary_job::JobSpec;
 use tributary_job::manifest::MANIFEST_VERSION;
-use tributary_model_files::release_list::ReleaseList;
+use tributary_model_files::release_list::{Outputs, ReleaseList};
 use tributary_secagg::Identity;
 use tributary_store::{Store, StoredStudy};
 use tributary_wire::v1::FollowRequest;
@@ -243,6 +243,56 @@ async fn an_upgrade_keeps_the_current_version() {
         }
         assert_eq!(states(&store).await, expected, "{stored:?}");
     }
+}
+
+fn outputs(names: &str) -> Outputs {
+    Outputs::new(names.chars().map(|name| (name.to_string(), Some(String::new()))).collect())
+}
+
+#[tokio::test]
+async fn stored_versions_get_their_columns_and_a_recall_still_returns_to_them() {
+    let (_dir, store) = store().await;
+    add_job_with_rounds(&store, "first", None, &[&["north"]]).await;
+    let hash = refresh(&store).await.unwrap().entries[0].release.hash.clone();
+    Registry::update_entry(&store, &hash, &|entry| entry.release.outputs = None).await.unwrap();
+    let listed = refresh(&store).await.unwrap().entries.remove(0).release;
+    let same = Release { hash: format!("{:064x}", 2), job: "job2".into(), ..listed };
+    let entry = Entry { release: same, ..Entry::default() };
+    Registry::update(&store, &|registry| registry.add(entry.clone())).await.unwrap();
+    add_changed(&store, 3, |entry| entry.release.outputs = Some(outputs("x"))).await;
+    assert_eq!(states(&store).await, ["first 1 superseded", "job2 2 current", "job3 3 candidate"]);
+    recall_model(&store, "toy@2", "bad").await.unwrap();
+    assert_eq!(states(&store).await[0], "first 1 current");
+}
+
+#[tokio::test]
+async fn an_upgrade_keeps_the_version_to_which_a_recall_has_returned() {
+    let (_dir, store) = store().await;
+    add(&store, 1).await;
+    add(&store, 2).await;
+    promote_model(&store, "toy@2").await.unwrap();
+    recall_model(&store, "toy@2", "bad").await.unwrap();
+    for (number, names) in [(1, "ab"), (2, "bc")] {
+        let (hash, outputs) = (format!("{number:064x}"), outputs(names));
+        Registry::update(&store, &|registry| registry.add_outputs(&hash, &outputs)).await.unwrap();
+    }
+    assert_eq!(states(&store).await, ["job1 1 current", "job2 2 recalled"]);
+    assert!(refresh(&store).await.unwrap().entries[0].release.outputs.is_some());
+}
+
+#[tokio::test]
+async fn a_returned_list_has_no_column_names_but_still_protects_the_columns() {
+    let ((_dir, lost), (_other_dir, restored)) = (store().await, store().await);
+    let key = Identity::generate().unwrap();
+    add_changed(&lost, 1, |entry| entry.release.outputs = Some(outputs("ab"))).await;
+    let held = follow(&lost, &key, "north", request(Vec::new())).await.unwrap().list;
+    let list = ReleaseList::from_signed(&held, key.verifying_key(), "north").unwrap();
+    assert_eq!(list.releases[0], list.releases[0].clone().without_column_names());
+    follow(&restored, &key, "north", request(held)).await.unwrap();
+    add_changed(&restored, 2, |entry| entry.release.outputs = Some(outputs("ba"))).await;
+    add_changed(&restored, 3, |entry| entry.release.outputs = Some(outputs("abc"))).await;
+    let expected = ["job1 1 superseded", "job2 2 candidate", "job3 3 current"];
+    assert_eq!(states(&restored).await, expected);
 }
 
 #[tokio::test]

@@ -51,12 +51,7 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
             }
             "Later jobs of this name become candidates. Promoting another version reverses the choice."
         }
-        @if let Some(current) = replaced.filter(|current| current.has_other_target(release)) {
-            p.problem {
-                "This version has another target or positive class than " (current.address())
-                ", so its predictions mean something else."
-            }
-        }
+        @if let Some(current) = replaced { (describe_changes(release, current)) }
         (sections(&rows, &[]))
         (forms::post(&format!("{PATH}/{id}/promote"), token, &Markup::default(), &format!("Make {} current", release.address())))
         p { a href=(PATH) { "Change nothing" } }
@@ -72,6 +67,17 @@ pub async fn promote(visitor: Visitor, Path(id): Path<String>) -> Result<Redirec
     let (view, actor) = (visitor.view(), visitor.actor()?);
     run_throttled(async move { releases::promote(&view, &id, &actor).await }).await??;
     Ok(Redirect::to(PATH))
+}
+
+/// Says what the agencies' batches lose if `release` replaces `current`.
+pub(super) fn describe_changes(release: &Release, current: &Release) -> Markup {
+    html! {
+        @for change in release.find_changes(current) {
+            p.problem {
+                "Compared with " (current.address()) ", " (change.describe(releases::MAX_NAMED_COLUMNS)) "."
+            }
+        }
+    }
 }
 
 fn find_current<'a>(release: &Release, all: &'a [Release]) -> Option<&'a Release> {

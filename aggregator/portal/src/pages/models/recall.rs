@@ -15,6 +15,7 @@ use tributary_render::forms::{self, Field};
 use tributary_render::message;
 use tributary_wire::limits::MAX_TEXT_CHARS;
 
+use super::promote::describe_changes;
 use super::{PATH, load_states, require_release};
 use crate::request::page_content::{ErrorPage, PageContent};
 use crate::request::throttle::run_throttled;
@@ -118,6 +119,9 @@ fn consequences(recalled: &Release, all: &[Release]) -> Markup {
                     Some(successor) => { " return to version " (successor.version) "." }
                     None => { " fail until another version is promoted." }
                 }
+            }
+            @if let Some((successor, current)) = find_current(&after, name).zip(find_current(all, name)) {
+                (describe_changes(successor, current))
             }
         }
         @if names.is_empty() { p { "No current version changes." } }
