@@ -1,13 +1,15 @@
 #!/bin/bash
 # Runs an agency's node in one Slurm allocation after another, until `scancel` ends it:
 #
-#     sbatch --gpus 1 --mem 32G agency-node.sbatch DATA_DIRECTORY
+#     sbatch --gpus 1 --cpus-per-task 8 --mem 32G agency-node.sbatch DATA_DIRECTORY
 #
 # `tributary` must be on the PATH. Every allocation uses the same data directory in place. Never copy it to a machine's
 # scratch disk, because an older copy forgets what the budget has paid. docs/agency/install.md explains the rest.
 #
 #SBATCH --job-name=tributary-node
 #SBATCH --ntasks=1
+# Without this, Slurm gives the node and its trainer one processor in all.
+#SBATCH --cpus-per-task=4
 #SBATCH --time=4:00:00
 #SBATCH --requeue
 #SBATCH --open-mode=append

@@ -49,7 +49,7 @@ pub fn download(
     let log = files::create(&log_path)?;
     let errors = log.try_clone().context("cannot redirect pip's errors to its log")?;
 
-    let mut child = Command::new(&python)
+    let mut child = unconstrained(&python)
         .args(arguments(package, &requirements, &dest))
         .env("TMPDIR", &tmp)
         .stdin(Stdio::null())
@@ -97,7 +97,7 @@ pub fn install(package: &Package, target: &Path, work_dir: &Path) -> Result<()> 
     let options = "-m pip install --no-cache-dir --disable-pip-version-check --no-input --no-compile --no-warn-conflicts";
     let platforms = (5..=28).map(|minor| format!("manylinux_2_{minor}_x86_64"));
     let platforms = platforms.chain(["manylinux2014_x86_64".to_owned()]);
-    let status = Command::new(&python)
+    let status = unconstrained(&python)
         .args(options.split(' ').chain(WHEEL_OPTIONS.split(' ')))
         .args(platforms.map(|platform| format!("--platform={platform}")))
         .arg("--target")
@@ -110,6 +110,15 @@ pub fn install(package: &Package, target: &Path, work_dir: &Path) -> Result<()> 
         bail!("{}", download_failure_message(package, "    (see above)"));
     }
     Ok(())
+}
+
+/// Returns a command for `python` in which pip ignores the user's constraints, by which NVIDIA's containers pin their own PyTorch.
+/// They concern the user's environment, and nothing is installed there.
+fn unconstrained(python: &Path) -> Command {
+    let mut command = Command::new(python);
+    // Unlike an unset variable, an empty file also overrides `constraint` in pip's configuration files.
+    command.env("PIP_CONSTRAINT", "/dev/null").env_remove("PIP_BUILD_CONSTRAINT");
+    command
 }
 
 fn arguments(package: &Package, requirements: &Path, dest: &Path) -> Vec<std::ffi::OsString> {
@@ -201,6 +210,13 @@ mod tests {
         }
         assert!(line.contains("--require-hashes") && line.contains("--no-deps"), "{line}");
         assert!(!text(&SOURCE).contains("--platform"));
+    }
+
+    #[test]
+    fn the_users_constraints_are_replaced() {
+        let command = unconstrained(Path::new("python3"));
+        let (_, file) = command.get_envs().find(|(name, _)| *name == "PIP_CONSTRAINT").unwrap();
+        assert_eq!(fs::read_to_string(file.unwrap()).unwrap(), "");
     }
 
     #[test]

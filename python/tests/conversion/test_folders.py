@@ -42,6 +42,21 @@ class Folders(unittest.TestCase):
             str(path.relative_to(self.out)): path.read_text().strip() for path in self.out.rglob("*.txt") if path.is_file()
         }
 
+    def test_the_log_names_a_link_and_texts_follow_it(self):
+        self.write({"a.html": b"one"})
+        self.convert()
+        link = self.root / "latest"
+        link.symlink_to("reports")
+        self.source = link
+        self.convert()
+        self.assertEqual(json.loads((self.out / output.LOG).read_text().splitlines()[0])["folder"], str(link))
+        (self.root / "newer").mkdir()
+        link.unlink()
+        link.symlink_to("newer")
+        self.write({"b.html": b"two"})
+        self.convert()
+        self.assertEqual(self.texts(), {"b.html.txt": "two"})
+
     def test_texts_follow_their_documents_under_stable_names(self):
         self.write({"a.pdf": pdf(line("one")), "old/b.eml": mail("two"), "c.html": b"three", "d.rtf": rb"{\rtf1 four}"})
         self.assertIn("attachments and embedded objects: 1 in 1 file", self.convert())

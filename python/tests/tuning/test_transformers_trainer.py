@@ -65,6 +65,23 @@ def text(length):
 
 
 class Guards(unittest.TestCase):
+    def test_every_allocator_error_fails_the_call_instead_of_the_record(self):
+        def fail(text):
+            raise RuntimeError(text)
+
+        task = small_task()
+        for text in (
+            'NVML_SUCCESS == r INTERNAL ASSERT FAILED at "/pytorch/c10/cuda/CUDACachingAllocator.cpp":1154',
+            '!handles_.at(i) INTERNAL ASSERT FAILED at "../c10/hip/HIPCachingAllocator.cpp":393',
+            "CUDA driver error: invalid argument",
+            "cuDNN error: CUDNN_STATUS_INTERNAL_ERROR_DEVICE_ALLOCATION_FAILED",
+            "CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling `cublasCreate(handle)`",
+            "CUDA_ERROR_OUT_OF_MEMORY",
+        ):
+            with self.subTest(text):
+                self.assertRaises(MemoryError, task.compute, fail, text)
+        self.assertIsNone(task.compute(fail, "index out of range in self"))
+
     def test_models_that_change_themselves_give_each_record_the_same_gradient(self):
         def count_in_place(module, inputs, output):
             return output * float(module.calls.add_(1))

@@ -214,6 +214,7 @@ fn slurm_requeues_a_node_until_its_job_is_done_within_the_planned_epsilon() {
         slurm.command("sbatch", &["--parsable", "--time=1", "--signal=B:USR1@20", "--output"]);
     sbatch
         .arg(federation.root().join("allocations.log"))
+        .arg("--cpus-per-task=1")
         .arg(root().join("deploy/slurm/agency-node.sbatch"));
     let path = format!("{}:{}", binaries::folder().display(), std::env::var("PATH").unwrap());
     let allocation = call(sbatch.arg(lab.dir()).env("PATH", path)).last_line();

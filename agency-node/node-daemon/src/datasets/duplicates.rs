@@ -7,11 +7,11 @@
 use std::collections::HashSet;
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use aws_lc_rs::digest;
 
+use super::location;
 use crate::state::storage::{DatasetRow, Source};
 
 /// The way in which a file duplicates a registered one.
@@ -19,7 +19,7 @@ use crate::state::storage::{DatasetRow, Source};
 pub enum DuplicateKind {
     /// The same path.
     Path,
-    /// Another path to the same file (a hard link).
+    /// Another path to the same file (a hard or symbolic link).
     Link,
     /// A byte-for-byte copy of the registered records, as they are now or were at registration.
     Copy,
@@ -50,6 +50,7 @@ impl Content {
     /// # Errors
     /// As [`content_hash`].
     pub fn read(path: &Path, source: &Source) -> io::Result<Self> {
+        let path = &location::resolve(path);
         let files = source.records(path).map(|records| records.files()).unwrap_or_default();
         let (files, mut hashes) = (HashSet::<_>::from_iter(files), Vec::new());
         let whole = content_hash_by(path, &mut |file, _| {
@@ -83,7 +84,7 @@ impl Content {
 /// # Errors
 /// Fails if a file or folder cannot be read.
 pub fn content_hash(path: &Path) -> io::Result<String> {
-    content_hash_by(path, &mut |file, _| file_hash(file))
+    content_hash_by(&location::resolve(path), &mut |file, _| file_hash(file))
 }
 
 /// Like `content_hash`, but calls `hash_file` for each file, which may use a cache. The callback receives the metadata
@@ -148,10 +149,10 @@ pub fn duplicates_of<'a>(
         if registered_path == path {
             return Some(DuplicateKind::Path);
         }
-        let both_metadata = metadata.as_ref().zip(std::fs::metadata(registered_path).ok());
-        if both_metadata.as_ref().is_some_and(|(a, b)| (a.dev(), a.ino()) == (b.dev(), b.ino())) {
+        if location::is_same(registered_path, path) {
             return Some(DuplicateKind::Link);
         }
+        let both_metadata = metadata.as_ref().zip(std::fs::metadata(registered_path).ok());
         let sizes_differ =
             both_metadata.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
         let copy = content.was_registered_as(row)

@@ -7,6 +7,7 @@ pub mod declared;
 pub mod duplicates;
 pub mod format_changes;
 pub mod header;
+pub mod location;
 pub mod periods;
 pub mod records;
 pub(crate) mod retired_datasets;

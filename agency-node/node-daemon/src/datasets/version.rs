@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::datasets::duplicates;
 use crate::datasets::records::Kind;
+use crate::datasets::{duplicates, location};
 use crate::engine::SourceVersion;
 use crate::state::storage::{DatasetRow, Source};
 
@@ -55,8 +55,15 @@ pub(crate) struct SourceStamp {
 impl SourceStamp {
     /// Adds a file or folder, if it exists. It stops as soon as the stamp has more than `max_files`.
     pub(crate) fn add_tree(&mut self, path: &Path, max_files: usize) {
-        if let Ok(meta) = path.metadata() {
-            self.add(path, &meta, max_files);
+        // A link that is pointed elsewhere and back has changed too, because a reading in between saw the other table.
+        for link in location::links(path) {
+            if let Ok(meta) = link.symlink_metadata() {
+                self.add(link, &meta, max_files);
+            }
+        }
+        let target = location::resolve(path);
+        if let Ok(meta) = target.metadata() {
+            self.add(&target, &meta, max_files);
         }
     }
 
@@ -149,7 +156,8 @@ impl VersionTracker {
         // suffices, because only the operating system sets the ctime. A file that was just written could change again
         // with the same timestamp, so it is not cached. The folder is listed every time, which detects added, removed
         // and renamed files.
-        let content = duplicates::content_hash_by(&self.path, &mut |file, meta| {
+        let target = location::resolve(&self.path);
+        let content = duplicates::content_hash_by(&target, &mut |file, meta| {
             // Any later write changes the stamp, so the next check rereads the file.
             let stamp = FileStamp::from_metadata(meta);
             let (path, hash) = match old_cache.remove_entry(file) {

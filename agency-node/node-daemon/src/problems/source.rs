@@ -26,12 +26,14 @@ pub(super) fn find(row: &DatasetRow, card: Option<&str>, extent: Extent) -> Opti
     let name = &row.name;
     if let Some(message) = header::unreadable(row) {
         let (remedy, fix) = if Path::new(&row.path).exists() {
-            ("Let the node's user read it", Fix::GrantAccess)
+            ("Let the node's user read it".to_owned(), Fix::GrantAccess)
         } else {
-            ("Put the export back, or mount its disk", Fix::ReplaceExport)
+            let remedy = format!(
+                "Put the export back, or mount its disk. If it has moved, run `tributary node dataset relocate {name} --path PATH`"
+            );
+            (remedy, Fix::ReplaceExport)
         };
-        let problem =
-            Problem::new(UNREADABLE_SOURCE, name, Effect::Unreadable, message, remedy.to_owned());
+        let problem = Problem::new(UNREADABLE_SOURCE, name, Effect::Unreadable, message, remedy);
         return Some(problem.with_fix(fix));
     }
     let redetect = format!("dataset map {name} --redetect");

@@ -1,6 +1,7 @@
 //! Finds the problems that follow from the node's state without reading a row: budgets, cards, jobs and models.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use tributary_model_files::release_list::Release;
 
@@ -8,7 +9,7 @@ use super::calendar;
 use super::inputs::Inputs;
 use super::problem::{BROKEN_EXPORT, Effect, Fix, Problem};
 use super::stored::Findings;
-use crate::datasets::usable;
+use crate::datasets::{location, usable};
 use crate::state::releases::Delivery;
 use crate::state::storage::{DatasetRow, Storage, StorageError};
 
@@ -51,16 +52,20 @@ pub(super) async fn find(
     Ok(problems)
 }
 
-/// Finds a dataset with another budget that has, or was registered with, the same bytes.
+/// Finds a dataset with another budget that has the same file, or that has or was registered with the same bytes.
 fn find_twin(
     inputs: &Inputs,
     row: &DatasetRow,
     datasets: &BTreeMap<String, Findings>,
 ) -> Option<Problem> {
     let current = |row: &DatasetRow| datasets.get(&row.name)?.content.as_ref();
-    let (name, own) = (&row.name, current(row)?);
+    let name = &row.name;
     let is_twin = |other: &&DatasetRow| {
-        own.was_registered_as(other) || current(other).is_some_and(|now| own.is_copy_of(now))
+        location::is_same(Path::new(&row.path), Path::new(&other.path))
+            || current(row).is_some_and(|own| {
+                own.was_registered_as(other)
+                    || current(other).is_some_and(|now| own.is_copy_of(now))
+            })
     };
     let other = &inputs.with_other_budget(name).find(is_twin)?.name;
     let merge = format!("dataset share-budget {name} --with {other}");

@@ -211,6 +211,7 @@ async fn restore_engine(
     setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let mut engine = Engine::new(setup, ledger);
+    operator.update_budgets(&storage.datasets().await?, &engine);
     // The process ID identifies this run of the daemon and is not the operating system's PID. It is the start time in
     // Unix milliseconds (big-endian), followed by eight random bytes.
     let mut process_id = [0; 16];

@@ -32,6 +32,7 @@ pub async fn pause(
         &storage.ledger_entries().await?,
         operator.open_sources(&changed, &storage.salt().await?),
     )?;
+    operator.update_budgets(&all, engine);
     for row in &changed {
         tracing::info!(dataset = %row.name, "the dataset is new or changed, and is used from now on");
         operator.retired_datasets.mark_replaced(&row.name);

@@ -107,6 +107,13 @@ impl OperatorState {
         self.sources.as_ref().map(|sources| sources.open(datasets, salt)).unwrap_or_default()
     }
 
+    /// Tells the sources which budget each registered dataset has.
+    pub(crate) fn update_budgets(&self, datasets: &[DatasetRow], engine: &Engine) {
+        if let Some(sources) = &self.sources {
+            sources.budgets.update(datasets, engine.ledger());
+        }
+    }
+
     /// Returns the counts of the reads of these sources.
     pub(crate) fn reads(&self) -> Reads {
         self.sources.as_ref().map(|sources| sources.reads.clone()).unwrap_or_default()

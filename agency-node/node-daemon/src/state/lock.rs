@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use tributary_daemon::data_dir::heartbeat::{self, Heartbeat};
 use tributary_daemon::data_dir::lock::{self, Lock};
 use tributary_daemon::machine::host_name;
 
@@ -27,7 +28,8 @@ const TRIES: u32 = 11;
 #[derive(Debug)]
 pub struct DirLock {
     /// The directory lock. `None` for a command that has only borrowed the ledger lock from a running daemon.
-    _directory: Option<Lock>,
+    /// Its heartbeat comes first, so that it ends while the lock is still held.
+    _directory: Option<(Heartbeat, Lock)>,
     /// The ledger lock; `None` while the daemon has lent it to a command.
     ledger: Option<Lock>,
 }
@@ -86,7 +88,14 @@ impl DirLock {
         let path = dir.join(FILE);
         let (name, process) = (holder_name(command), std::process::id());
         let text = format!("{name} (process {process})\n{} {}", boot_id(), host_name());
-        match Lock::acquire(&path, TRIES, text.as_bytes()) {
+        let acquire = || -> std::io::Result<_> {
+            if read_remote_holder(&path).is_some() {
+                return Ok(None);
+            }
+            let lock = Lock::acquire(&path, TRIES, text.as_bytes())?;
+            lock.map(|lock| Ok((Heartbeat::start(&path)?, lock))).transpose()
+        };
+        match acquire() {
             Ok(Some(lock)) => match lock_ledger(dir, TRIES)? {
                 Some(ledger) => Ok(Self { _directory: Some(lock), ledger: Some(ledger) }),
                 None => {
@@ -156,19 +165,31 @@ pub fn held_by(dir: &Path) -> Result<Option<String>, LockError> {
 /// # Errors
 /// [`LockError::Elsewhere`], or if the lock file cannot be accessed.
 pub fn require_same_machine(dir: &Path) -> Result<(), LockError> {
-    let (holder, own) = (read_holder(dir)?.unwrap_or_default(), boot_id());
-    match holder.lines().nth(1).and_then(|machine| machine.split_once(' ')) {
-        Some((boot, host)) if boot != own && !boot.is_empty() && !own.is_empty() => {
-            Err(LockError::Elsewhere { path: dir.to_owned(), host: host.to_owned() })
-        }
-        _ => Ok(()),
+    match other_machine(&read_holder(dir)?.unwrap_or_default()) {
+        Some(host) => Err(LockError::Elsewhere { path: dir.to_owned(), host: host.to_owned() }),
+        None => Ok(()),
     }
 }
 
 fn read_holder(dir: &Path) -> Result<Option<String>, LockError> {
     let path = dir.join(FILE);
-    let content = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
-    Ok(content.map(|content| String::from_utf8(content).unwrap_or_default()))
+    match lock::read_holder(&path) {
+        Ok(Some(content)) => Ok(Some(String::from_utf8(content).unwrap_or_default())),
+        Ok(None) => Ok(read_remote_holder(&path)),
+        Err(source) => Err(LockError::Io { path, source }),
+    }
+}
+
+/// Returns the description of a living holder on another machine, whose locks the file system may not show here.
+fn read_remote_holder(path: &Path) -> Option<String> {
+    let holder = String::from_utf8(lock::read_last_holder(path)).ok()?;
+    (other_machine(&holder).is_some() && heartbeat::is_beating(path)).then_some(holder)
+}
+
+/// Returns the name of the machine in a holder's description, unless it is this machine or unknown.
+fn other_machine(holder: &str) -> Option<&str> {
+    let ((boot, host), own) = (holder.lines().nth(1)?.split_once(' ')?, boot_id());
+    (boot != own && !boot.is_empty() && !own.is_empty()).then_some(host)
 }
 
 /// Identifies the running kernel, which containers share although their host names differ. It is empty if it is hidden.
@@ -226,6 +247,20 @@ mod tests {
             std::thread::sleep(RETRY_INTERVAL);
         }
         require_same_machine(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn another_machine_is_noticed_where_the_file_system_shares_no_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        let remote = Heartbeat::start(&path).unwrap();
+        std::fs::write(&path, "`agency-node serve` (process 7)\nanother-boot gpu17").unwrap();
+        assert!(matches!(require_same_machine(dir.path()), Err(LockError::Elsewhere { .. })));
+        let error = DirLock::take(dir.path(), "serve").unwrap_err().to_string();
+        assert!(error.contains("(process 7)"), "{error}");
+        drop(remote);
+        require_same_machine(dir.path()).unwrap();
+        DirLock::take(dir.path(), "serve").unwrap();
     }
 
     #[test]

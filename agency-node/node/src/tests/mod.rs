@@ -1,5 +1,6 @@
 //! An agency with one table, and all the views in which its staff would see an open problem.
 
+mod links;
 mod list;
 mod mishaps;
 
@@ -101,6 +102,7 @@ impl Agency {
         let (rows, salt) = (self.storage.datasets().await, self.storage.salt().await);
         let job = preparation(Federation::new(JOB).job);
         let job = Preparation { periods: ledger.open_filter("d"), ..job };
+        self.sources.budgets.update(rows.as_ref().unwrap(), &ledger);
         let sources = self.sources.open(&rows.unwrap(), &salt.unwrap());
         (sources["d"].load)(&job).map(|data| data.len())
     }

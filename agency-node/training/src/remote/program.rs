@@ -21,7 +21,7 @@ use super::confinement::Confinement;
 use super::environment::{self, command};
 use super::find::{self, Libtorch};
 use super::frame;
-use super::private_paths::{PrivatePaths, protected_records};
+use super::private_paths::{PrivatePaths, Reach, protected_records};
 use super::queue::Queue;
 use super::runtime::{self, Runtime};
 
@@ -248,6 +248,7 @@ struct Connection {
     /// The thread that passes on the process's standard error, if the caller has asked for events.
     relay: Option<JoinHandle<()>>,
     info: TrainerStatus,
+    reach: Reach,
 }
 
 impl ProcessPool {
@@ -279,9 +280,9 @@ impl ProcessPool {
             secrets: Vec::new(),
             timeout: Duration::from_secs(60),
         };
-        let info = TrainerStatus::default();
+        let (info, reach) = Default::default();
         let connection =
-            Some(Connection { child: None, stream, _liveness: None, relay: None, info });
+            Some(Connection { child: None, stream, _liveness: None, relay: None, info, reach });
         let first = Mutex::new(State { connection, failures: Default::default(), successes: 0 });
         Self { first, ..Self::new(program) }
     }
@@ -361,6 +362,11 @@ impl ProcessPool {
 
 impl State {
     fn connect(&mut self, program: &Program, device: Device) -> Result<&mut Connection, String> {
+        let sees_records =
+            |running: &mut Connection| running.reach.includes_any(&protected_records());
+        if let Some(running) = self.connection.take_if(sees_records) {
+            running.terminate();
+        }
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => Connection::start(program, device)?,
@@ -375,6 +381,7 @@ impl Connection {
         let gpu = if let Library::Transformers { gpu } = program.library { gpu } else { 0 };
         let compute = Compute { device, ..program.compute };
         let (libtorch, confinement) = (program.libtorch(&path), program.confinement(&path, device));
+        let reach = Reach::new(&confinement.readable, &confinement.records);
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
@@ -396,7 +403,7 @@ impl Connection {
             .and_then(|answer| set_timeouts(&stream, program.timeout).map(|()| answer));
         let info = TrainerStatus::default();
         let connection =
-            Self { child: Some(child), stream, _liveness: Some(liveness), relay, info };
+            Self { child: Some(child), stream, _liveness: Some(liveness), relay, info, reach };
         match answer {
             Ok(StartReply::Ready { mut device, sandbox, gpus }) => {
                 if let Some(problem) =

@@ -3,5 +3,6 @@
 pub mod archive;
 pub mod disk;
 pub mod file_modes;
+pub mod heartbeat;
 pub mod lock;
 pub mod restore_marker;

@@ -47,7 +47,9 @@ def convert_folder(request: Request) -> str:
             f"{request.folder} has no files, so nothing was changed: check that it is mounted, or give --replace to "
             "remove its texts"
         )
-    update = _Update(source, Output(out, source, request.replace), request)
+    # The log keeps the path's links, so that a node notices when one comes to lead to other documents.
+    given = Path(os.path.abspath(request.folder))
+    update = _Update(source, Output(out, given if given.resolve() == source else source, request.replace), request)
     update.run(names)
     output, counts = update.output, update.counts
     refused = sorted(output.refused.values(), key=lambda entry: entry.file)

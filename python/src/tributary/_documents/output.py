@@ -131,7 +131,8 @@ class Output:
             # An interruption may leave a last line without its end.
             *whole, rest = (self.root / LOG).read_text("ascii").split("\n")
             header, *lines = map(json.loads, whole)
-            if header != self._header and not replace:
+            is_same_folder = os.path.realpath(header["folder"]) == os.path.realpath(str(self._header["folder"]))
+            if not replace and not (is_same_folder and header["format"] == self._header["format"]):
                 raise FolderError(
                     f"{self.root} holds the texts of {header['folder']}: choose another --out, or give --replace"
                 )

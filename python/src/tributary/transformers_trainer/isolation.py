@@ -19,11 +19,21 @@ from .attention import selecting_kernels
 from .protocol import Refusal
 from .shapes import Batch, Example, Shapes
 
-#: How PyTorch and CUDA's libraries say that memory ran out, when they do not raise ``torch.OutOfMemoryError``.
-OUT_OF_MEMORY = re.compile(r"allocate memory|out of memory|ALLOC_FAILED|bad_alloc")
+#: How PyTorch and the GPU's libraries report a failed allocation, when they do not raise ``torch.OutOfMemoryError``. On a MIG
+#: slice, it is a failed assertion about NVML in ``CUDACachingAllocator.cpp``. Expandable segments report the driver's error.
+ALLOCATOR_ERROR = re.compile(
+    r"allocator|allocate memory|out.?of.?memory|alloc(ation)?.failed|memory.?allocation|bad_alloc|mallocasync|nvml_success"
+    r"|cuda driver error",
+    re.IGNORECASE,
+)
 
 Record = tuple[torch.Tensor, float]
 Result = TypeVar("Result")
+
+
+def is_allocator_error(error: Exception) -> bool:
+    """Whether memory could not be allocated, on the device or on the host."""
+    return isinstance(error, (torch.OutOfMemoryError, MemoryError)) or ALLOCATOR_ERROR.search(str(error)) is not None
 
 
 class Task(Protocol):
@@ -92,11 +102,9 @@ class IsolatedTask:
         """A function's result, or ``None`` if the model fails. Raising would reveal that a record exists."""
         try:
             return self.restoring(function, *arguments)
-        except (torch.OutOfMemoryError, MemoryError):
-            # Whether memory suffices can depend on other records, so this must not count as the record's own failure.
-            raise
         except Exception as error:  # noqa: BLE001 (a model can fail with any type)
-            if OUT_OF_MEMORY.search(str(error)):
+            # Whether memory suffices can depend on other records, so this must not count as the record's own failure.
+            if is_allocator_error(error):
                 raise MemoryError from None
         # This check raises if the device has failed. Without it, all later records would silently count as zero.
         with torch.enable_grad():

@@ -19,7 +19,7 @@ from .classification import ClassificationTask
 from .clipping import clipped_sum
 from .device import Device
 from .generation import generate
-from .isolation import IsolatedTask, Record, Task
+from .isolation import IsolatedTask, Record, Task, is_allocator_error
 from .language import LanguageTask
 from .passes import largest_passes
 from .protocol import Channel, Refusal
@@ -88,13 +88,16 @@ class Server:
                 answer = self._answer(call)
             except Refusal as refusal:
                 answer = _refused(str(refusal))
-            except (torch.OutOfMemoryError, MemoryError):
-                has_batches = self._batches is not None and self._batches.packs and self._batches.shapes.shared()
-                answer = _refused("memory ran out: run with --microbatch 1" if has_batches else OUT_OF_MEMORY)
             except Exception as error:  # noqa: BLE001 (the caller gets an answer whatever a library raises)
-                # A library's message may quote record values, so a call with records gets only the error's type.
-                answer = _refused(type(error).__name__ if len(call.rows) else one_line(error))
+                answer = _refused(self._describe(error, call))
             channel.write(*answer)
+
+    def _describe(self, error: Exception, call: Call) -> str:
+        if is_allocator_error(error):
+            has_batches = self._batches is not None and self._batches.packs and self._batches.shapes.shared()
+            return "memory ran out: run with --microbatch 1" if has_batches else OUT_OF_MEMORY
+        # A library's message may quote record values, so a call with records gets only the error's type.
+        return type(error).__name__ if len(call.rows) else one_line(error)
 
     def _answer(self, call: Call) -> Answer:
         torch.set_num_threads(call.header["threads"] or self._device.threads)

@@ -1,5 +1,6 @@
 //! Turns registered datasets into the engine's sources, each with its watch and its share of the store of prepared records.
 
+mod budgets;
 mod reader;
 mod reads;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use tributary_data::Assets;
 use tributary_training::remote::protect_records;
 
+pub use self::budgets::Budgets;
 use self::reader::Reader;
 pub use self::reads::Reads;
 pub(crate) use self::reads::{ReadCounts, database_turn};
@@ -35,6 +37,8 @@ pub struct Sources {
     pub(crate) store: Option<PreparedStore>,
     /// How often jobs have read each source, and how often that failed.
     pub reads: Reads,
+    /// The budgets of all registered tables, by which a link to the table of another budget is refused.
+    pub budgets: Budgets,
     folder_interval: Duration,
     reread_interval: Duration,
 }
@@ -46,6 +50,7 @@ impl Sources {
             assets,
             store: None,
             reads: Reads::default(),
+            budgets: Budgets::default(),
             folder_interval: Duration::from_secs(default_folder_check_seconds()),
             reread_interval: Duration::MAX,
         }

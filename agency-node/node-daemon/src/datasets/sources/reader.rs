@@ -13,9 +13,11 @@ use tributary_data::{DataError, Dataset, Skipped};
 use tributary_dp::SecretRng;
 use tributary_job::analyses::Table;
 use tributary_job::query::{Grid, QuerySpec};
+use tributary_training::remote::protect_records;
 
 use super::{Sources, is_database};
 use crate::datasets::records::Records;
+use crate::datasets::records::postgres::retry_after_conflicts;
 use crate::datasets::version::VersionTracker;
 use crate::datasets::watch::SourceWatch;
 use crate::engine::{DatasetProblem, LoadFlags, Preparation, Recency};
@@ -26,8 +28,7 @@ use crate::state::storage::{DatasetRow, FirstMonthList};
 pub(super) struct Reader {
     pub(super) watch: SourceWatch,
     settings: Sources,
-    /// Reads as a preview does.
-    records: Result<Records, String>,
+    row: DatasetRow,
     /// The list to which a job's reading adds its persons or records.
     first_months: Option<FirstMonthList>,
     is_database: bool,
@@ -43,7 +44,7 @@ impl Reader {
                 VersionTracker::for_dataset(row, salt),
                 settings.folder_interval,
             ),
-            records: row.records(),
+            row: row.clone(),
             first_months: row.source.first_months.clone().map(FirstMonthList::storing),
             is_database: is_database(row),
             salt: salt.to_owned(),
@@ -60,10 +61,9 @@ impl Reader {
             store.make_room(&preparation.reservations);
         }
         let (data, skipped) = self.read_records(preparation, &self.records_for_job()?)?;
-        let path = self.records()?.path();
         if skipped.any() {
             tracing::warn!(
-                path = %path.display(), %skipped, records = data.len(),
+                path = %self.row.path, %skipped, records = data.len(),
                 "unusable rows or cells were skipped; `tributary node dataset check` locates them"
             );
         }
@@ -82,11 +82,11 @@ impl Reader {
         rng: &mut SecretRng,
         periods: Option<&PeriodFilter>,
     ) -> Result<Vec<i64>, DatasetProblem> {
+        let records = &self.records_for_job()?;
         let QueryOutcome { sums, received, .. } =
-            self.read_for_job(&self.records_for_job()?, periods, |records| {
+            self.read_for_job(records, periods, |records| {
                 records.compute_sums_at_source(spec, hidden, grid, rng)
             })?;
-        let records = self.records()?;
         if let Some(rows) = received {
             tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
         }
@@ -101,10 +101,10 @@ impl Reader {
         rng: &mut SecretRng,
         periods: Option<&PeriodFilter>,
     ) -> Result<Table, DatasetProblem> {
-        let (table, sums) = self.read_for_job(&self.records_for_job()?, periods, |records| {
-            records.read_analysis(spec, hidden, rng)
-        })?;
-        log_unusable(self.records()?, &sums);
+        let records = &self.records_for_job()?;
+        let (table, sums) = self
+            .read_for_job(records, periods, |records| records.read_analysis(spec, hidden, rng))?;
+        log_unusable(records, &sums);
         Ok(table)
     }
 
@@ -127,25 +127,29 @@ impl Reader {
         &self,
         records: &Records,
         periods: Option<&PeriodFilter>,
-        read: impl FnOnce(Records) -> Result<T, DataError>,
+        mut read: impl FnMut(Records) -> Result<T, DataError>,
     ) -> Result<T, DatasetProblem> {
         let turn = self.is_database.then(|| super::database_turn(records.path()));
         let _turn = turn.as_ref().map(|turn| turn.read().unwrap_or_else(PoisonError::into_inner));
-        let result = records.for_job(periods, &self.salt).and_then(read);
+        let result = retry_after_conflicts(|| read(records.for_job(periods, &self.salt)?));
         result.map_err(|error| dataset_problem(records.path(), error))
     }
 
     /// Returns the records whose readings are remembered. A sweep's are not, because no job uses its rows.
-    fn records_for_job(&self) -> Result<Records, String> {
-        let records = self.records()?.clone();
+    fn records_for_job(&self) -> Result<Records, DatasetProblem> {
+        let records = self.records()?;
         Ok(match self.first_months.clone() {
             Some(list) => records.with_first_months(Arc::new(list)),
             None => records,
         })
     }
 
-    fn records(&self) -> Result<&Records, String> {
-        self.records.as_ref().map_err(Clone::clone)
+    /// Returns the records for one reading, at the file to which the dataset's path leads now. They read as a preview does.
+    fn records(&self) -> Result<Records, DatasetProblem> {
+        let records = self.row.records()?;
+        protect_records(records.path());
+        let checked = self.settings.budgets.check_target(&self.row, records.path());
+        checked.map(|()| records).map_err(DatasetProblem::Unreadable)
     }
 
     fn running_loads(&self) -> MutexGuard<'_, Vec<Arc<LoadFlags>>> {
@@ -167,7 +171,7 @@ impl SweptSource for Reader {
     }
 
     fn read(&self, preparation: &Preparation) -> Result<Dataset, DatasetProblem> {
-        let (data, _) = self.read_records(preparation, self.records()?)?;
+        let (data, _) = self.read_records(preparation, &self.records()?)?;
         self.watch.inspect(Recency::Now);
         Ok(data)
     }

@@ -1,8 +1,12 @@
 //! Tests of the engine's sources on real files.
 
+use std::os::unix::fs::symlink;
+
 use tributary_dp::SecretRng;
 
 use super::*;
+use crate::datasets::records::postgres;
+use crate::engine::Recency;
 use crate::fixtures::{Federation, JOB, preparation};
 
 #[test]
@@ -22,7 +26,7 @@ fn malformed_cells_do_not_prevent_reading_a_dataset() {
     let job = preparation(Federation::new(JOB).job);
     // The row with `NaN` is kept. The rows with an unknown label and with too few cells are skipped.
     assert_eq!((source.load)(&job).unwrap().len(), 2);
-    (source.inspect)(crate::engine::Recency::Now);
+    (source.inspect)(Recency::Now);
     (source.version)().unwrap();
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     let mut run_query = |hidden: &[String]| {
@@ -62,4 +66,81 @@ async fn the_held_out_split_is_keyed_with_the_databases_salt() {
     assert_ne!(split(&salt), split(&[]));
     let origin = |salt: &[u8]| (dir.sources().open(&rows, salt)["d"].split_origin)("id");
     assert_ne!(origin(&salt), origin(&[]));
+}
+
+/// Points a link at `target` in one step.
+fn point(link: &Path, target: &str) {
+    let new = link.with_file_name("new-link");
+    symlink(target, &new).unwrap();
+    std::fs::rename(new, link).unwrap();
+}
+
+fn row_at(path: &Path) -> DatasetRow {
+    let (name, path) = ("d".into(), path.to_str().unwrap().into());
+    DatasetRow { name, path, declared_records: 10, content: None, source: Default::default() }
+}
+
+#[test]
+fn a_reading_stays_with_its_file_and_the_next_follows_the_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    std::fs::write(at("january.csv"), "x,y\n1,0\n").unwrap();
+    std::fs::write(at("february.csv"), "x,y\n1,0\n2,1\n").unwrap();
+    std::fs::hard_link(at("february.csv"), at("march.csv")).unwrap();
+    point(&at("latest"), "january.csv");
+    let (row, job) = (row_at(&at("latest")), preparation(Federation::new(JOB).job));
+    let source = Sources::new(dir.path(), Assets::none()).open_one(&row, &[7; 32]);
+    // A loaded machine may need more than one inspection's patience.
+    let inspect = || loop {
+        (source.inspect)(Recency::Now);
+        match (source.version)() {
+            Err(VersionError::Pending) => {}
+            version => return version.unwrap(),
+        }
+    };
+    let (begun, january) = (row.records().unwrap().for_job(None, &[]).unwrap(), inspect());
+    assert_eq!((source.load)(&job).unwrap().len(), 1);
+
+    point(&at("latest"), "february.csv");
+    assert_eq!(begun.check().unwrap(), 1);
+    assert_eq!((source.load)(&job).unwrap().len(), 2);
+    let february = inspect();
+    assert!(february.content != january.content && february.stamp != january.stamp);
+    assert_eq!(february.registration, january.registration);
+    point(&at("latest"), "march.csv");
+    assert_ne!(inspect().stamp, february.stamp);
+}
+
+#[test]
+fn the_name_of_the_target_or_else_of_the_link_gives_the_format() {
+    let dir = tempfile::tempdir().unwrap();
+    for (link, target) in [("latest", "january.jsonl"), ("latest.jsonl", "9f86d081")] {
+        std::fs::write(dir.path().join(target), "{\"x\": 1}\n").unwrap();
+        point(&dir.path().join(link), target);
+        assert_eq!(row_at(&dir.path().join(link)).records().unwrap().description(), "jsonl");
+    }
+}
+
+#[test]
+fn a_definition_in_a_config_map_outlives_the_folder_behind_its_links() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().canonicalize().unwrap().join(name);
+    let mount = |folder: &str| {
+        let definition = "host = 'db.example'\ndatabase = 'd'\nuser = 'u'\nquery = 'SELECT 1'\n\
+                          ca = 'ca.pem'\npassword_file = 'secrets/password'";
+        std::fs::create_dir(at(folder)).unwrap();
+        std::fs::write(at(folder).join("d.toml"), definition).unwrap();
+        std::fs::write(at(folder).join("ca.pem"), "").unwrap();
+        point(&at("..data"), folder);
+    };
+    mount("..first");
+    point(&at("d.toml"), "..data/d.toml");
+    let mut row = row_at(&crate::datasets::location::absolute(&at("d.toml")).unwrap());
+    row.source.kind = "postgres".into();
+    let records = row.records().unwrap();
+    mount("..second");
+    std::fs::remove_dir_all(at("..first")).unwrap();
+    let config = postgres::Config::load(records.path()).unwrap();
+    assert_eq!(config.ca, Some(at("..second/ca.pem")));
+    assert_eq!(config.password_file, Some(at("secrets/password")));
 }

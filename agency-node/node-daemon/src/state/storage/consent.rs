@@ -47,6 +47,13 @@ pub enum Change<'a> {
         /// The mapping's text, or `None` to read the dataset without a mapping.
         mapping: Option<&'a str>,
     },
+    /// A registered dataset's path is replaced.
+    Relocate {
+        /// The dataset's name.
+        dataset: &'a str,
+        /// The new path.
+        path: &'a str,
+    },
     /// A registered dataset's declared record count is changed.
     Declare {
         /// The dataset's name.
@@ -105,6 +112,9 @@ pub(super) async fn apply(
         Change::Map { dataset, mapping } => {
             let update = "UPDATE dataset SET mapping = ? WHERE name = ?";
             sqlx::query(update).bind(mapping).bind(dataset)
+        }
+        Change::Relocate { dataset, path } => {
+            sqlx::query("UPDATE dataset SET path = ? WHERE name = ?").bind(path).bind(dataset)
         }
         Change::Declare { dataset, records } => {
             let update = "UPDATE dataset SET declared_records = ? WHERE name = ?";

@@ -13,7 +13,7 @@ use super::{FirstMonthList, Storage, StorageError, to_sql_integer};
 pub struct DatasetRow {
     /// The dataset's name.
     pub name: String,
-    /// The path of the dataset's file.
+    /// The absolute path of the dataset's file or folder, whose symbolic links are not resolved.
     pub path: String,
     /// The declared, public record count.
     pub declared_records: u64,

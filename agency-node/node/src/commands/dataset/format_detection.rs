@@ -170,7 +170,7 @@ pub(super) fn detect_format(
 
 /// Refuses a database dataset in which one row could make the statement fail or change other rows, unless its connection
 /// file accepts that. Prints the hazards that remain.
-fn check_statement(records: &Records) -> anyhow::Result<()> {
+pub(super) fn check_statement(records: &Records) -> anyhow::Result<()> {
     let Review { hazards, is_accepted } = Review::new(records)?;
     let serious = hazards.iter().filter(|hazard| hazard.is_serious() && !is_accepted);
     let serious: String = serious.map(|hazard| format!("{}.\n", hazard.describe())).collect();

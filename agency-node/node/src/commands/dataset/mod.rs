@@ -113,6 +113,17 @@ pub enum Dataset {
         #[arg(long, requires = "propose")]
         accept_mapping: bool,
     },
+    /// Correct the path of a registered dataset. Its privacy budget, mapping and card stay as they are.
+    ///
+    /// The table at the new path must fit the mapping and the card, and must not be that of another budget. The daemon may keep
+    /// running. A job in progress treats the new path like a change to the dataset's file, and may need a new approval.
+    Relocate {
+        #[command(flatten)]
+        dataset: DatasetArgs,
+        /// The new path. A symbolic link is followed anew for each reading.
+        #[arg(long)]
+        path: PathBuf,
+    },
     /// Change the privacy unit of a dataset's budget, provided that no job has spent any of it and no job in progress
     /// has reserved any. The daemon may keep running.
     ///
@@ -264,6 +275,9 @@ impl Dataset {
             }
             Self::Map { dataset: DatasetArgs { dir, name }, mapping, .. } => {
                 check::replace_mapping(&dir.open()?, name.as_str(), mapping.as_deref()).await
+            }
+            Self::Relocate { dataset: DatasetArgs { dir, name }, path } => {
+                add::relocate::relocate(&dir.open()?, name.as_str(), &path).await
             }
             Self::Key { dataset: DatasetArgs { dir, name }, action } => {
                 action.run(&dir.open()?, name.as_str()).await

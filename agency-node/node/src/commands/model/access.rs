@@ -32,7 +32,9 @@ impl Table {
         }
         // The ending of the name may determine the format.
         let is_database = Kind::parse(&dataset.source.kind) == Ok(Kind::Postgres);
-        let name = registered.file_name().filter(|_| !is_database);
+        let target = crate::datasets::location::resolve(registered);
+        let named = if target.extension().is_some() { &target } else { registered };
+        let name = named.file_name().filter(|_| !is_database);
         let suffix = format!("-{}", name.map_or("table.csv".into(), |name| name.to_string_lossy()));
         let copy = tempfile::Builder::new().prefix("standard-input-").suffix(&suffix).tempfile();
         let mut copy = copy.context("cannot create a temporary file")?;

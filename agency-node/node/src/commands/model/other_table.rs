@@ -12,6 +12,7 @@ use tributary_inference::{InferenceError, records_with_detected_format};
 use tributary_job::spec::DataSpec;
 
 use crate::datasets::records::Kind;
+use crate::datasets::records::implied_format;
 use crate::state::storage::{DatasetRow, Source};
 
 /// The bytes at the start of a file from which its format is recognised.
@@ -93,8 +94,8 @@ pub(super) fn open(
 
 /// Returns the kind of the dataset's source, with the format that its mapping or its name implies.
 fn registered_kind(dataset: &DatasetRow) -> Result<Kind, String> {
-    let implied = dataset.records()?.mapping().read_options(Path::new(&dataset.path)).format;
     let kind = Kind::parse(&dataset.source.kind)?;
+    let implied = implied_format(&dataset.records()?, Path::new(&dataset.path));
     Ok(if kind == Kind::File { Kind::Format(implied) } else { kind })
 }
 

@@ -8,20 +8,27 @@ use tributary_model_files::provenance::sha256;
 
 use crate::data_dir::DataDir;
 use crate::datasets::converted::convert_command;
+use crate::datasets::location;
 use crate::state::storage::DatasetRow;
 
-/// Returns the path to register for the canonical `path`: itself, or the up-to-date folder of its documents' texts.
+/// Returns the path to register for the absolute `path`: itself, or the up-to-date folder of its documents' texts.
 pub(super) fn readable_path(
     dir: &DataDir,
     path: PathBuf,
     pattern: Option<&Pattern>,
     datasets: &[DatasetRow],
 ) -> anyhow::Result<PathBuf> {
-    let is_registered = |path: &Path| datasets.iter().any(|row| Path::new(&row.path) == path);
+    let is_registered =
+        |path: &Path| datasets.iter().any(|row| location::is_same(Path::new(&row.path), path));
+    let parent = location::absolute(dir.path())?.join("documents");
     // The folder keeps its name, from which the dataset's is derived. The hash separates folders with the same name.
-    let hash: String = sha256(path.as_os_str().as_encoded_bytes()).chars().take(12).collect();
-    let parent = dir.path().canonicalize()?.join("documents").join(hash);
-    let texts = parent.join(path.file_name().unwrap_or_default());
+    let texts_of = |path: &Path| {
+        let hash: String = sha256(path.as_os_str().as_encoded_bytes()).chars().take(12).collect();
+        parent.join(hash).join(path.file_name().unwrap_or_default())
+    };
+    // The documents may be registered under the path to which a link leads.
+    let texts = Some(texts_of(&location::resolve(&path))).filter(|texts| is_registered(texts));
+    let texts = texts.unwrap_or_else(|| texts_of(&path));
     if is_registered(&path)
         || !(is_registered(&texts) || documents::needs_conversion(&path, pattern))
     {

@@ -19,6 +19,7 @@ use crate::commands::policy::preset::Preset;
 use crate::commands::support::context;
 use crate::commands::support::terminal::Terminal;
 use crate::data_dir::DataDir;
+use crate::datasets::location::{absolute, is_same};
 use crate::datasets::records::{Kind, Records};
 use crate::state::storage::{DatasetRow, Source};
 
@@ -81,10 +82,10 @@ impl Steps {
         let named_by_codebook =
             answers.codebook.as_deref().and_then(SharedCodebook::dataset_of_file);
         let resolve_path =
-            |text: &str| Path::new(text).canonicalize().with_context(|| format!("{text:?}"));
+            |text: &str| absolute(Path::new(text)).with_context(|| format!("{text:?}"));
         let path = match (&answers.path, terminal) {
             (Some(path), _) => {
-                path.canonicalize().with_context(|| format!("--path {}", path.display()))?
+                absolute(path).with_context(|| format!("--path {}", path.display()))?
             }
             (None, Some(terminal)) if datasets.is_empty() => {
                 terminal.ask("Path of the table file or the folder", "", resolve_path)?
@@ -104,6 +105,8 @@ impl Steps {
         let pattern = folder::stated_pattern(&source)?;
         let path = super::documents::readable_path(dir, path, pattern.as_ref(), &datasets)?;
         let registered = datasets.iter().find(|row| Path::new(&row.path) == path);
+        let registered =
+            registered.or_else(|| datasets.iter().find(|row| is_same(Path::new(&row.path), &path)));
         let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let stem = stem.split('.').next().unwrap_or_default();
         let awaited = self.awaited_datasets(dir).await?;
@@ -136,10 +139,11 @@ impl Steps {
                 .status(&name)
                 .map(|status| status.limit);
             ensure!(
-                Path::new(&row.path) == path
+                is_same(Path::new(&row.path), &path)
                     && answers.epsilon_limit.is_none_or(|given| Some(given) == limit),
                 "{name} is already registered, with the file {} and a budget of epsilon {}, and the set-up replaces \
-                 neither: omit --path and --epsilon-limit, or choose another --dataset",
+                 neither: omit --path and --epsilon-limit, or choose another --dataset. If the table has moved, run \
+                 `tributary node dataset relocate {name} --path PATH`",
                 row.path,
                 limit.unwrap_or_default()
             );
@@ -149,6 +153,7 @@ impl Steps {
                  with `tributary node dataset map {name} --mapping FILE`"
             );
             println!("the dataset {name} is kept");
+            add::warn_of_unfollowed_link(row, &path);
             return Ok(Some(ChosenTable::from_row(row)));
         }
         Ok(Some(ChosenTable { name, path, source, registered: None }))

@@ -10,6 +10,8 @@ use tributary_data::mapping::SqlSettings;
 use tributary_files::FileError;
 use zeroize::Zeroizing;
 
+use crate::datasets::location;
+
 /// A query and its connection.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -107,14 +109,20 @@ impl Config {
             // The parser's full message quotes the line, which might contain a password.
             format!("{}; the valid keys are listed in deploy/config/postgres.toml", e.message())
         })?;
-        let config_dir = path.parent().unwrap_or(Path::new("."));
+        // If the definition is a link, its files may lie beside its target or beside the link.
+        let target = location::resolve(path);
+        let locate = |file: &Path| {
+            let [by_target, by_link] =
+                [&*target, path].map(|own| own.parent().unwrap_or(Path::new(".")).join(file));
+            if by_target.exists() { by_target } else { by_link }
+        };
         let files = [
             &mut config.password_file,
             &mut config.ca,
             &mut config.client_cert,
             &mut config.client_key,
         ];
-        files.into_iter().flatten().for_each(|file| *file = config_dir.join(&*file));
+        files.into_iter().flatten().for_each(|file| *file = locate(file));
         config.check()?;
         Ok(config)
     }

@@ -34,6 +34,7 @@ use tributary_data::source::{Row, Table};
 pub use self::config::{Config, PushdownMode, Tls};
 use self::connection::Description;
 pub use self::connection::ignore_environment;
+pub use self::connection_errors::retry_after_conflicts;
 pub use self::defaults::default_settings;
 use self::encoding::Conversion;
 pub use self::key_source::key_source;
@@ -172,7 +173,8 @@ impl Origin for Database {
     }
 
     fn fetch(&self, path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError> {
-        Ok(Some(Arc::new(SnapshotOrigin::take(Query::open(path, &self.0)?)?)))
+        let snapshot = retry_after_conflicts(|| SnapshotOrigin::take(Query::open(path, &self.0)?))?;
+        Ok(Some(Arc::new(snapshot)))
     }
 
     fn with_settings(&self, settings: SqlSettings) -> Option<Arc<dyn Origin>> {

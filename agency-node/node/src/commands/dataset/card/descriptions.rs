@@ -8,10 +8,15 @@ use tributary_messages::say;
 
 use super::codebook;
 use crate::commands::support::terminal::Terminal;
+use crate::datasets::location;
 
 /// Returns the descriptions in a table's own card that prompts may offer.
 pub(crate) fn offer_descriptions(table: &Path, terminal: Terminal) -> anyhow::Result<Codebook> {
-    let Some(file) = find_card(table)? else { return Ok(Codebook::default()) };
+    let file = match find_card(&location::resolve(table))? {
+        None => find_card(table)?,
+        beside_target => beside_target,
+    };
+    let Some(file) = file else { return Ok(Codebook::default()) };
     if file.is_from_records {
         say!(
             "\n{} describes these columns:\n{}\nThese labels, values and bounds may have been read from the records. \

@@ -191,3 +191,23 @@ fn unreachable_server_gives_a_connection_error() {
     let error = Query::open(&path, &SqlSettings::default()).err().unwrap().to_string();
     assert!(error.starts_with("PostgreSQL: connecting: "), "{error}");
 }
+
+#[test]
+fn a_conflict_with_recovery_is_retried_and_names_the_standbys_setting() {
+    let Some(server) = Server::start() else { return };
+    server.sql(
+        None,
+        "CREATE TABLE t AS SELECT 1 AS x; CREATE FUNCTION cancelled(x int) RETURNS int LANGUAGE plpgsql STABLE \
+         AS 'BEGIN IF x = 1 THEN RAISE serialization_failure; END IF; RETURN x; END'",
+    );
+    let records = server.records("SELECT cancelled(x) AS x FROM t", "");
+    let error = retry_after_conflicts(|| records.snapshot()).unwrap_err().to_string();
+    assert!(error.contains("max_standby_streaming_delay"), "{error}");
+    assert_eq!(server.query_count(), 3);
+    let read_and_end_conflict = || {
+        let rows = records.check();
+        server.sql(None, "UPDATE t SET x = 2");
+        rows
+    };
+    assert_eq!(retry_after_conflicts(read_and_end_conflict).unwrap(), 1);
+}

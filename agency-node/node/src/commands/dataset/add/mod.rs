@@ -1,9 +1,12 @@
 //! The `tributary node dataset add` command, which registers a table under one name with a permanent privacy budget.
 
+pub(super) mod relocate;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use tributary_messages::warning;
+use tributary_process::shell::quoted;
 use tributary_wire::DatasetName;
 
 use super::card::codebook;
@@ -16,7 +19,7 @@ use crate::commands::support::context;
 use crate::commands::support::names::DatasetArgument;
 use crate::data_dir::DataDir;
 use crate::datasets::records::Kind;
-use crate::datasets::{declared, duplicates, version};
+use crate::datasets::{declared, duplicates, location, version};
 use crate::state::audit::{self, Event};
 use crate::state::ledger_handover;
 use crate::state::storage::{DatasetRow, Source};
@@ -33,7 +36,8 @@ pub struct AddArgs {
     dir: DataDirArg,
     #[command(flatten)]
     name: DatasetArgument,
-    /// The file, or a folder of documents or pictures. It is read in place and never copied.
+    /// The file, or a folder of documents or pictures. It is read in place and never copied. A symbolic link is
+    /// followed anew for each reading.
     #[arg(long)]
     path: PathBuf,
     /// The file format, if neither the extension (.csv, .jsonl, .parquet, .xlsx) nor the mapping determines the format.
@@ -109,7 +113,7 @@ impl AddArgs {
             ),
         };
         let dir = self.dir.open()?;
-        let path = std::fs::canonicalize(&self.path)
+        let path = location::absolute(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
         let mapping = self.part.add_to_mapping(mapping)?;
         let mut source =
@@ -215,11 +219,14 @@ pub(super) async fn register_dataset(
     };
     let registered = storage.datasets().await?;
     if let Some(old) = registered.iter().find(|d| d.name == name) {
-        let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
+        let same = location::is_same(Path::new(&old.path), path)
+            && old.declared_records == row.declared_records;
         if !same || !has_same_budget(&ledger, name, budget) {
             bail!(
                 "a dataset {name} is already registered, with another file, count or budget; these settings cannot be \
-                 changed by adding it again. If the count was a mistake, `dataset declare` corrects it"
+                 changed by adding it again. If the count was a mistake, `dataset declare` corrects it. If the table has \
+                 moved, run `{}`",
+                relocate_command(name, path)
             );
         }
         // Ignore the detected format, which a registration by an older software version may lack.
@@ -231,6 +238,7 @@ pub(super) async fn register_dataset(
             );
         }
         println!("{name} is already registered with the same settings");
+        warn_of_unfollowed_link(old, path);
         return Ok(());
     }
     // The same records under two names must not have two budgets. Repeat the search for duplicates if the registered
@@ -284,6 +292,23 @@ pub(super) async fn register_dataset(
         println!("{name}: the whole budget pays for {}", own.limit.describe_capacity());
     }
     Ok(())
+}
+
+/// Warns if a dataset is given again through a link that its registration does not follow.
+pub(crate) fn warn_of_unfollowed_link(registered: &DatasetRow, given: &Path) {
+    let DatasetRow { name, path, .. } = registered;
+    if Path::new(path) != given && location::has_link(given) {
+        let command = relocate_command(name, given);
+        warning!(
+            "dataset_registration",
+            "{name} is registered at {path}, and does not follow the symbolic link that you gave. To follow it, run `{command}`"
+        )
+        .emit();
+    }
+}
+
+fn relocate_command(name: &str, path: &Path) -> String {
+    format!("tributary node dataset relocate {name} --path {}", quoted(path))
 }
 
 /// Returns whether the ledger already has the dataset with this budget limit or shared account.
