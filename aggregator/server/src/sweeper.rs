@@ -1,5 +1,5 @@
-//! Background maintenance of the object store: detects lost and restored objects, and deletes objects that have been
-//! unreferenced for a day.
+//! Background maintenance of the object store and of local objects: detects lost and restored objects, and deletes
+//! unreferenced ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub async fn check_object_store(
 /// Binds the object store, if there is one, to this aggregator's database and starts the background task. Call this
 /// function after all startup checks, because binding writes to the database.
 pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metrics>) {
-    if store.objects_location().is_none() {
+    if store.is_shared() && store.objects_location().is_none() {
         return;
     }
     if object_store_responded {
@@ -52,6 +52,9 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
     }
     tokio::spawn(async move {
         loop {
+            if let Err(error) = store.sweep_local_objects().await {
+                tracing::warn!("cannot delete unreferenced local objects yet: {error}");
+            }
             match store.sweep_objects().await {
                 Ok(0) => {}
                 Ok(deleted) => tracing::info!(deleted, "deleted unreferenced objects"),
@@ -73,6 +76,9 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
                     metrics.lost_objects(lost.len());
                 }
                 sleep(RECHECK_INTERVAL).await;
+                if let Err(error) = store.resume_local_sweep().await {
+                    tracing::debug!(%error, "cannot delete unreferenced local objects yet");
+                }
                 if let Err(error) = store.recheck_lost_objects().await {
                     tracing::debug!(%error, "cannot recheck the lost objects");
                 }

@@ -1,5 +1,7 @@
 //! Classifies database failures, to determine whether a retry can help and what to advise the operator.
 
+use std::io::ErrorKind;
+
 use tributary_daemon::database::space;
 
 /// The cause of a store failure.
@@ -32,10 +34,14 @@ impl FailureCause {
         let error = match error {
             sqlx::Error::Database(error) => error,
             sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => return Self::Busy,
-            sqlx::Error::Io(io) if io.kind() == std::io::ErrorKind::ResourceBusy => {
-                return Self::Busy;
+            sqlx::Error::Io(io) => {
+                return match io.kind() {
+                    ErrorKind::ResourceBusy => Self::Busy,
+                    ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::Full,
+                    ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => Self::ReadOnly,
+                    _ => Self::Io,
+                };
             }
-            sqlx::Error::Io(_) => return Self::Io,
             _ => return Self::Operation,
         };
         // The low byte is the primary result code (https://www.sqlite.org/rescode.html): 3, 8 and 14 are PERM,

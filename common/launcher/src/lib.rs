@@ -21,6 +21,7 @@ pub mod python;
 mod s3;
 pub mod showcase;
 mod status;
+pub mod syncs;
 pub mod table;
 
 pub use aggregator::Aggregator;

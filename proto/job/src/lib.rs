@@ -41,6 +41,7 @@ pub use manifest::{JobHash, Manifest, RosterEntry, Start};
 pub use model::centring::{Centre, Centring};
 pub use model::history::Evaluations;
 pub use model::label_scale::{LabelRange, LabelScale};
+pub use model::state::encoding::EncodedState;
 pub use model::state::{ModelState, Normalisation};
 pub use plan::attempt::{AttemptKind, AttemptPlan, Summands};
 pub use plan::slot::{MAX_WAITING_QUERIES, Slot};

@@ -5,12 +5,23 @@ use std::fs;
 use std::process::Command;
 use std::time::Instant;
 
-use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT, python};
+use tributary_tests::{Aggregator, Federation, Job, SHORT_TIMEOUT, eventually, python};
+
+use super::storage::{MODEL_IN_FILES, SMALL_MODEL};
 
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 #[test]
 fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
+    fill_the_disk_of_the_aggregator(SMALL_MODEL);
+}
+
+#[test]
+fn aggregator_with_states_in_files_pauses_on_a_full_disk_and_resumes_automatically() {
+    fill_the_disk_of_the_aggregator(MODEL_IN_FILES);
+}
+
+fn fill_the_disk_of_the_aggregator(hidden: &str) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let Some(disk) = super::storage::SmallDisk::mount(&federation.root().join("small")) else {
         println!("skipped: mounting a small file system needs root");
@@ -30,7 +41,7 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     fs::write(&config, format!("metrics = \"{metrics_address}\"\n{text}")).unwrap();
     federation.aggregator.serve();
     federation.serve_nodes();
-    let job = federation.aggregator.submit(&federation.job(200));
+    let job = federation.aggregator.submit(&Job { hidden: hidden.into(), ..federation.job(200) });
     federation.aggregator.wait_for_round(&job, 2);
 
     let wait_for_pause = |aggregator: &mut Aggregator, pause_count: usize| {
@@ -83,6 +94,37 @@ fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, has_end_reason);
     let evidence = federation.evidence(&job);
     assert!(evidence.rounds.len() as u64 >= round + 3, "no certified round may be lost");
+}
+
+#[test]
+fn states_in_files_survive_kills_and_leave_no_superseded_file() {
+    let mut federation = Federation::start(&["north", "east", "south", "west"]);
+    let job = Job { hidden: MODEL_IN_FILES.into(), ..federation.job(200) };
+    let job = federation.aggregator.submit(&job);
+    federation.aggregator.wait_for_round(&job, 2);
+    federation.nodes[0].kill();
+    federation.nodes[0].serve();
+    federation.aggregator.kill();
+    federation.aggregator.serve();
+    let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
+    federation.aggregator.wait_for_round(&job, round + 3);
+    federation.aggregator.call(&["job", "cancel", &job]).ok();
+    federation.aggregator.wait_until_over(&job);
+    // The check reads every object that the database refers to.
+    eventually("only referenced files remain", SHORT_TIMEOUT, || {
+        let mut folders = fs::read_dir(federation.aggregator.dir().join("local-objects")).unwrap();
+        let objects = fs::read_dir(folders.next().unwrap().unwrap().path()).unwrap().count();
+        let check = federation.aggregator.call(&["store", "check"]).ok();
+        if check.starts_with(&format!("{objects} objects read")) { Ok(()) } else { Err(check) }
+    });
+    for node in &federation.nodes {
+        eventually("one state file remains", SHORT_TIMEOUT, || {
+            let names = fs::read_dir(node.dir()).unwrap().map(|entry| entry.unwrap().file_name());
+            let count =
+                names.filter(|name| name.to_string_lossy().starts_with("node.db-state-")).count();
+            if count == 1 { Ok(()) } else { Err(format!("{count} files")) }
+        });
+    }
 }
 
 /// A database trigger simulates a write failure that affects only one job.

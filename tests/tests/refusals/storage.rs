@@ -7,7 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tributary_tests::table::table;
-use tributary_tests::{Federation, Node, SHORT_TIMEOUT, contents, eventually};
+use tributary_tests::{Federation, Job, Node, SHORT_TIMEOUT, contents, eventually};
+
+/// The hidden layers of a model whose states and sums are kept in the database, and of one for which they are kept in files.
+pub(super) const SMALL_MODEL: &str = "[4]";
+pub(super) const MODEL_IN_FILES: &str = "[140, 140]";
 
 #[test]
 fn a_damaged_state_database_is_refused_and_left_as_it_is() {
@@ -51,6 +55,15 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
 
 #[test]
 fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
+    fill_the_disk_of_a_node(SMALL_MODEL);
+}
+
+#[test]
+fn node_with_states_in_files_sends_nothing_on_a_full_disk_and_resumes_automatically() {
+    fill_the_disk_of_a_node(MODEL_IN_FILES);
+}
+
+fn fill_the_disk_of_a_node(hidden: &str) {
     let mut federation = Federation::enrolled(&["north", "east", "south", "west"]);
     let Some(disk) = SmallDisk::mount(&federation.root().join("isle")) else {
         println!("skipped: mounting a small file system needs root");
@@ -62,7 +75,7 @@ fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
     isle.add_dataset("toy", &table(9, 300), &[]);
     federation.nodes.push(isle);
     federation.serve_nodes();
-    let job = federation.aggregator.submit(&federation.job(300));
+    let job = federation.aggregator.submit(&Job { hidden: hidden.into(), ..federation.job(300) });
     federation.aggregator.wait_for_round(&job, 2);
 
     disk.fill();
@@ -98,14 +111,14 @@ fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
     }
 }
 
-/// A 12 MiB tmpfs mount, which is unmounted when dropped.
+/// A tmpfs mount of 96 MiB, a little more than the budget ledger's reserve, which is unmounted when dropped.
 pub(super) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     pub(super) fn mount(folder: &Path) -> Option<Self> {
         fs::create_dir_all(folder).unwrap();
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", "size=12m,mode=700", "tmpfs"]).arg(folder);
+        mount.args(["-t", "tmpfs", "-o", "size=96m,mode=700", "tmpfs"]).arg(folder);
         let output = mount.output().ok()?;
         output.status.success().then(|| Self(folder.to_owned()))
     }

@@ -176,7 +176,8 @@ mod tests {
     fn only_listed_tests_run_twice_or_never() {
         assert_eq!(parts_that_run("tributary-conformance", "new", false), ["regular", "training"]);
         assert!(
-            parts_that_run("tributary-node-daemon", "state::storage::kill::child", true).is_empty()
+            parts_that_run("tributary-node-daemon", "state::storage::tests::kill::child", true)
+                .is_empty()
         );
         assert_eq!(
             parts_that_run("tributary-tests", "training::latency::new", true),

@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use tributary_data::Dataset;
 use tributary_dp::{DpError, SecretRng};
-use tributary_job::{Job, Manifest};
+use tributary_job::{EncodedState, Job, Manifest};
 use tributary_ledger::Entry;
 use tributary_secagg::{Identity, ServerMessage, Upload, VerifyingKey};
 use tributary_training::Trainer;
@@ -247,7 +247,7 @@ pub enum StateChange {
         /// The job's hash, hex.
         job: String,
         /// The model state in its canonical encoding.
-        state: Vec<u8>,
+        state: EncodedState,
         /// The round certificate: a quorum's signatures on the sum and the state.
         certificate: Vec<u8>,
         /// The secret client state. `None` in a job without one, which leaves the stored value unchanged.
@@ -258,7 +258,7 @@ pub enum StateChange {
         /// The job's hash, hex.
         job: String,
         /// The model state in its canonical encoding.
-        state: Vec<u8>,
+        state: EncodedState,
     },
     /// The client state, including the pending update from the vector that is about to be sent. An analysis stores its
     /// noisy vector in place of a client state.

@@ -10,13 +10,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OpenFlags};
+use tributary_daemon::data_dir::disk;
 use tributary_data::dataset::RowStore;
 
 /// The work that a crash may lose.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The space that is left free, because the budget ledger may be on the same disk.
-const MIN_FREE_BYTES: u64 = 64 << 20;
 
 /// The bytes that are written between two checks of the free space.
 const BYTES_PER_CHECK: usize = 4 << 20;
@@ -69,7 +67,7 @@ impl RowFile {
     }
 
     fn initialise(self, settings: &str) -> io::Result<Self> {
-        self.check_space()?;
+        disk::require_room(&self.folder, 0)?;
         // A text's features take about half a page of the default size, which would leave many pages half empty.
         self.execute(&format!(
             "PRAGMA page_size = 16384; {settings}
@@ -77,14 +75,6 @@ impl RowFile {
              BEGIN"
         ))?;
         Ok(self)
-    }
-
-    fn check_space(&self) -> io::Result<()> {
-        let disk = rustix::fs::fstatvfs(&self.folder)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "its disk is full"));
-        }
-        Ok(())
     }
 
     fn execute(&self, statements: &str) -> io::Result<()> {
@@ -110,7 +100,7 @@ impl RowStore for RowFile {
         }
         if self.unchecked_bytes >= BYTES_PER_CHECK {
             self.unchecked_bytes = 0;
-            self.check_space()?;
+            disk::require_room(&self.folder, 0)?;
         }
         Ok(())
     }

@@ -47,6 +47,7 @@ impl Node {
         let NodeSettings { dir, config, trainer } = *settings;
         let storage = dir.storage().await?.requiring_copy();
         storage.check_audit().await?;
+        storage.sweep_state_files().await;
         storage.update_copy().await?;
         storage.close_ended_requests().await?;
         let policy = PolicyWatcher::new(dir.path().join(&config.policy));
@@ -230,6 +231,8 @@ async fn restore_engine(
         if stored.is_query() {
             persist_outputs(engine.resume_query(now, &stored), storage, now).await?;
         } else if let Err(error) = engine.resume(&stored) {
+            let unreadable = storage.model(&hash).await.err();
+            let error = unreadable.map_or_else(|| error.to_string(), |cause| cause.to_string());
             // Keep running if a job cannot be resumed, because exiting would silently remove the agency from the
             // federation.
             tracing::error!(

@@ -13,7 +13,15 @@ use crate::state::storage::{Storage, StorageError};
 pub(super) async fn answer(storage: &Storage, job: [u8; 32]) -> Result<Vec<Output>, StorageError> {
     let hash = hex::encode(job);
     let mut chunks = Vec::new();
-    if let Some(stored) = storage.model(&hash).await?
+    let stored = match storage.model(&hash).await {
+        // The other agencies hold the same state, and one lost file must not stop this node.
+        Err(error @ StorageError::StateLost { .. }) => {
+            tracing::error!("{error}");
+            None
+        }
+        stored => stored?,
+    };
+    if let Some(stored) = stored
         && let (Ok(planned), Some((state, certificate))) =
             (Job::from_canonical(&stored.manifest), stored.state)
         && let Ok(completed) = planned.plan().read_state(&state).map(|state| state.completed)

@@ -2,6 +2,7 @@
 //!
 //! The check runs only after a failure. It tries to write a probe file, so it does not depend on the node's own files.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -91,9 +92,12 @@ impl Outage {
     }
 }
 
-/// Returns whether the error is SQLite's "disk full". Space may have been freed since.
+/// Returns whether the error is a lack of room for a model state, or SQLite's "disk full". Space may have been freed since.
 fn is_full(error: &anyhow::Error) -> bool {
     let storage_error = error.downcast_ref::<StorageError>();
+    if let Some(StorageError::StateNotWritten { error, .. }) = storage_error {
+        return matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    }
     let Some(StorageError::Database(sqlx::Error::Database(error))) = storage_error else {
         return false;
     };
@@ -118,6 +122,15 @@ mod tests {
             0,
             "the write probe must leave no file behind"
         );
+    }
+
+    #[test]
+    fn a_state_that_does_not_fit_is_an_outage_although_small_files_fit() {
+        let dir = tempfile::tempdir().unwrap();
+        let (folder, error) = (dir.path().to_owned(), ErrorKind::StorageFull.into());
+        let error = StorageError::StateNotWritten { folder, bytes: 1, error };
+        let problem = Outage::new(dir.path()).diagnose(&error.into()).unwrap();
+        assert!(problem.contains("not enough disk space"), "{problem}");
     }
 
     #[tokio::test]

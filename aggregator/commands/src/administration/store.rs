@@ -83,6 +83,7 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
         dir.database().display()
     );
     let source = dir.store().await?;
+    let local_objects = source.local_objects_location().await?;
     let copied = async {
         source.check_objects().await?;
         // Log the start before copying, so that the source's audit log has the event even if the copy fails halfway.
@@ -112,8 +113,11 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
         quoted(dir.path()),
         quoted(to)
     );
-    let old_location: Vec<_> =
-        [source_name.clone()].into_iter().chain(source.objects_location()).collect();
+    let old_location: Vec<_> = [source_name.clone()]
+        .into_iter()
+        .chain(source.objects_location())
+        .chain(local_objects)
+        .collect();
     println!(
         "the old state is marked as moved; archive it after running `tributary aggregator init`: {}",
         old_location.join(" and ")
@@ -136,8 +140,9 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let count = store.verify_objects(None).await?;
     let lost = store.lost_objects().await?;
     let jobs = if lost.is_empty() { Vec::new() } else { store.jobs().await? };
+    let locations = [store.objects_location(), store.local_objects_location().await?];
+    let location = locations.into_iter().flatten().reduce(|one, other| format!("{one} or {other}"));
     store.close().await;
-    let location = store.objects_location();
     match &location {
         Some(location) => println!("{} read from {location}", format_count(count, "object")),
         None => println!("the state has no object store"),
@@ -198,7 +203,11 @@ async fn adopt(dir: &DataDir) -> anyhow::Result<()> {
     let (objects, lost) = (store.objects_location(), store.lost_objects().await?);
     println!(
         "models and sums are kept in {} from now on",
-        objects.as_deref().unwrap_or("the database")
+        objects.as_deref().unwrap_or(if store.is_shared() {
+            "the database"
+        } else {
+            "the data directory"
+        })
     );
     describe_lost_objects(&lost).for_each(|line| warning!("objects_lost", "{line}").emit());
     actor.log_event(&store, AuditEvent::ObjectStoreAdopted { objects, lost: lost.len() }).await?;

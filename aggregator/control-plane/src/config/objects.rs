@@ -17,7 +17,7 @@ use super::store::ObjectEncryption;
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl StoreConfig {
-    /// The object store; `None` if everything is kept in the database.
+    /// The object store; `None` if none is configured.
     ///
     /// # Errors
     /// If a bucket has no credentials, or a file cannot be read.

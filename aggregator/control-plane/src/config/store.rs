@@ -30,7 +30,7 @@ pub struct StoreConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_key: Option<PathBuf>,
     /// The object store for models and sums: `s3://BUCKET/PREFIX` or a folder. By default they are stored in the
-    /// database.
+    /// folder `local-objects` beside an SQLite database, or in PostgreSQL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects: Option<String>,
     /// The URL of the bucket's S3 server, `https://HOST:PORT`. Default: the environment variable `AWS_ENDPOINT_URL_S3`,
@@ -88,7 +88,7 @@ pub enum ObjectEncryption {
 }
 
 impl StoreConfig {
-    /// Whether all settings have their defaults, which keep everything in one SQLite file.
+    /// Whether all settings have their defaults, which keep everything in the data directory.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

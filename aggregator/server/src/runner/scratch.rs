@@ -7,8 +7,9 @@ use tributary_files::ScratchFolder;
 use tributary_secagg::{Blob, Scratch};
 use tributary_store::{PiecewiseValue, Store};
 
-/// Values below this size in bytes stay in memory, so that queries and small models need no scratch file.
-const MIN_SPILL_BYTES: usize = 1 << 20;
+/// Values below this size in bytes stay in memory, which costs a job about eight times this size at most. Writing
+/// every upload to a scratch file, with its checksum, takes longer than adding it to the sum.
+const MIN_SPILL_BYTES: usize = 4 << 20;
 
 /// Returns the scratch folder. It is beside the database, because `/tmp` may be backed by memory.
 pub(crate) fn folder(store: &Store) -> Arc<ScratchFolder> {

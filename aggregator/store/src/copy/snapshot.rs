@@ -1,8 +1,8 @@
 //! Writes a full or incremental backup of the aggregator's stored data (its "state") as one SQLite file.
 //!
 //! The rows are copied in one read transaction. The objects that they reference are then fetched from the object store,
-//! several at a time. Fetching them after the transaction is safe because a replaced object is kept for a day. An
-//! object that is missing from the object store or corrupt is *lost*. It keeps its row in the `object` table, so the
+//! several at a time. Fetching them after the transaction is safe because a replaced object is kept for a day, or
+//! pinned if it is local. An object that is missing from the object store or corrupt is *lost*. It keeps its row in the `object` table, so the
 //! restored state records what is missing.
 
 use std::fs;
@@ -45,6 +45,7 @@ impl Store {
             let (database, problem) = (path.display().to_string(), "the file already exists");
             return Err(StoreError::Unsuitable { database, problem: problem.to_owned() });
         }
+        let _pin = self.pin_local_objects()?;
         let result = self.write_snapshot(path, base).await;
         if result.is_err() {
             // The error is ignored, because the file may not have been created.

@@ -33,6 +33,8 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
         "sqlite_sequence",
         "federation",
         "moved",
+        "object",
+        "object_folder",
         "piece",
         "published_sum",
         "state",

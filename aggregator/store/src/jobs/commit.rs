@@ -2,12 +2,15 @@
 //!
 //! On PostgreSQL, a commit waits only for other writers of the same job.
 
+use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use crate::Store;
+use crate::failure_cause::FailureCause;
 use crate::jobs::origins;
 use crate::jobs::queue::SET_HELD;
 use crate::model::{CertifiedState, Commit, StoreError};
+use crate::objects::ObjectHash;
 use crate::sql::{Transaction, query};
 use crate::values::parts::LargeValue;
 use crate::values::piecewise::{self, PiecewiseValue};
@@ -25,7 +28,14 @@ impl Store {
         job: &str,
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
-        let result = self.write(job, commit).await;
+        let (mut created, mut superseded) = (Vec::new(), Vec::new());
+        let result = self.write(job, commit, (&mut created, &mut superseded)).await;
+        match result.as_ref().map_err(StoreError::failure_cause) {
+            Ok(()) => self.delete_superseded(superseded).await,
+            // A commit whose sync has failed may still be recovered after a crash, so its objects stay for now.
+            Err(FailureCause::Io) => self.needs_sweep.store(true, Ordering::Relaxed),
+            Err(_) => self.delete_local(&created).await,
+        }
         if commit.state.is_some() {
             self.state_changes.notify_waiters();
         }
@@ -39,17 +49,20 @@ impl Store {
         }
     }
 
+    /// Adds the names of the local objects that it creates, and of the objects that it replaces, to the two lists.
     async fn write(
         &self,
         job: &str,
         commit: &Commit<impl PiecewiseValue>,
+        (created, superseded): (&mut Vec<ObjectHash>, &mut Vec<ObjectHash>),
     ) -> Result<(), StoreError> {
         // Upload large values to the object store first, because the transaction must not wait for another server.
         let upload_started_at = SystemTime::now();
         let (sum, state) = (commit.sum.as_ref(), commit.certified.as_ref());
         let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));
-        let (sum_objects, state_objects) =
-            (self.put_objects(sum).await?, self.put_objects(state).await?);
+        let _pin = sum.or(state).map(|_| self.pin_local_objects()).transpose()?;
+        let sum_objects = self.put_objects(sum, created).await?;
+        let state_objects = self.put_objects(state, created).await?;
         let mut tx = self.pool.begin_with_row_locks().await?;
         self.check_upload_age(upload_started_at)?;
         update_job(&mut tx, job, commit).await?;
@@ -69,6 +82,7 @@ impl Store {
                 (job, &value_name),
                 (sum_bytes, sum_objects),
                 self.piece_size,
+                superseded,
             )
             .await?;
             let insert = query("INSERT INTO published_sum (job, round, lanes) VALUES ($1, $2, $3)");
@@ -85,6 +99,7 @@ impl Store {
                 (job, &value_name),
                 (bytes, state_objects),
                 self.piece_size,
+                superseded,
             )
             .await?;
             let replace = query(

@@ -1,5 +1,7 @@
 //! Prunes published sums. A pruned sum keeps its row without any bytes, so that its round still counts as certified.
 
+use std::time::Duration;
+
 use tributary_daemon::database::space;
 
 use crate::Store;
@@ -11,8 +13,14 @@ use crate::values::parts::LargeValue;
 pub(crate) const IS_PRUNED_SQL: &str = "length(lanes) = 0 AND NOT EXISTS (SELECT 1 FROM object
      WHERE object.job = published_sum.job AND what = 'sum ' || published_sum.round)";
 
+/// How often, and after which pause, a command tries to delete local objects while the service or a backup uses them.
+/// The service deletes the rest within hours.
+const SWEEP_ATTEMPTS: usize = 100;
+const SWEEP_PAUSE: Duration = Duration::from_millis(100);
+
 impl Store {
-    /// Deletes the bytes of a round's sum. Its objects are deleted from the object store a day later.
+    /// Deletes the bytes of a round's sum. Its objects are deleted from an object store a day later, and local ones by
+    /// [`Store::compact`].
     pub async fn prune_sum(&self, job: &str, round: u32) -> Result<(), StoreError> {
         let mut tx = self.pool.begin_with_row_locks().await?;
         let empty = query("UPDATE published_sum SET lanes = $3 WHERE job = $1 AND round = $2");
@@ -33,14 +41,20 @@ impl Store {
         query_scalar(select).bind(job).fetch_all(&self.pool).await
     }
 
-    /// Completes any interrupted archiving, and returns the unused space of an SQLite file to the file system.
-    /// PostgreSQL reclaims space by itself.
+    /// Completes any interrupted archiving, deletes unused local objects, and returns the unused space of an SQLite file
+    /// to the file system. PostgreSQL reclaims space by itself.
     ///
     /// A file without incremental vacuuming is converted, if its disk has the room. Otherwise it keeps its unused bytes
     /// for new jobs, and their number is returned.
     pub async fn compact(&self) -> Result<u64, StoreError> {
         self.clear_all_archived().await?;
         let Pool::Sqlite(pool) = &self.pool else { return Ok(0) };
+        for _ in 0..SWEEP_ATTEMPTS {
+            if self.sweep_local_objects().await? {
+                break;
+            }
+            tokio::time::sleep(SWEEP_PAUSE).await;
+        }
         let unused = space::reclaim(pool).await?;
         Ok(if unused > 0 && space::rewrite_if_room(pool, &self.folder).await? { 0 } else { unused })
     }

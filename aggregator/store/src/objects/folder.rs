@@ -100,7 +100,7 @@ impl Folder {
 }
 
 /// Creates a folder and its missing ancestors, and syncs each to disk.
-fn create_folder_durably(folder: &Path) -> io::Result<()> {
+pub(super) fn create_folder_durably(folder: &Path) -> io::Result<()> {
     if folder.as_os_str().is_empty() || folder.is_dir() {
         return Ok(());
     }

@@ -5,6 +5,7 @@
 //! state. Each state keeps its objects in its own folder (key prefix).
 
 mod folder;
+pub(crate) mod local;
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -20,12 +21,13 @@ use self::folder::Folder;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
-/// The SHA-256 of an object's bytes.
+/// The SHA-256 of an object's bytes, or the name of a [local] object.
 pub(crate) type ObjectHash = [u8; 32];
 
 /// The fault descriptions of [`StoreError::BadObject`].
 pub(crate) const MISSING: &str = "is missing";
-pub(crate) const CHANGED: &str = "was changed: its SHA-256 hash does not match its name";
+const CHANGED: &str = "was changed: its SHA-256 hash does not match its name";
+const DAMAGED: &str = "was changed: its checksum does not match its name";
 
 /// The content of a marker file, for an administrator who finds it. Only the file's name is checked.
 const MARKER_TEXT: &str = "This folder belongs to the state of a Tributary aggregator, which does not start without this file.\n";
@@ -176,7 +178,8 @@ impl Objects {
     pub(crate) async fn read(&self, name: &ObjectHash, size: u64) -> Result<Vec<u8>, StoreError> {
         let key = self.key(name);
         let fault = match self.fetch(&key, size).await? {
-            Some(bytes) if object_name(&bytes) == *name => return Ok(bytes),
+            Some(bytes) if is_intact(name, &bytes) => return Ok(bytes),
+            Some(_) if local::is_local(name) => DAMAGED,
             Some(_) => CHANGED,
             None => MISSING,
         };
@@ -241,6 +244,10 @@ pub(crate) fn object_name(bytes: &[u8]) -> ObjectHash {
     let mut name = ObjectHash::default();
     name.copy_from_slice(digest(&SHA256, bytes).as_ref());
     name
+}
+
+fn is_intact(name: &ObjectHash, bytes: &[u8]) -> bool {
+    if local::is_local(name) { local::matches(name, bytes) } else { object_name(bytes) == *name }
 }
 
 /// Returns a random name for a state's folder. Such names also serve as marker names and as the content of test

@@ -67,7 +67,12 @@ async fn full_disk_error_names_the_folder_and_is_temporary() {
     let size_limited = sqlite::options(&path).pragma("max_page_count", "100");
     let size_limited =
         Store { pool: Pool::Sqlite(sqlite::open(size_limited).await.unwrap()), ..store.clone() };
-    let sum = |bytes| Commit { sum: Some((0, vec![7; bytes])), ..Commit::default() };
+    // The sum goes into a file, and the log entry fills the database.
+    let sum = |bytes| Commit {
+        sum: Some((0, vec![7; bytes])),
+        log_entries: vec![(0, "x".repeat(bytes))],
+        ..Commit::default()
+    };
     // Fail more often than the pool has connections, to show that no connection stays stuck in a transaction that
     // SQLite rolled back.
     for _ in 0..9 {
@@ -78,6 +83,8 @@ async fn full_disk_error_names_the_folder_and_is_temporary() {
         assert!(message.contains(dir.path().to_str().unwrap()), "{message}");
         assert!(message.contains("Free disk space") && !message.contains("backup"), "{message}");
     }
+    let objects = store.local_objects_location().await.unwrap().unwrap();
+    assert_eq!(std::fs::read_dir(objects).unwrap().count(), 0, "failed commits leave no file");
     size_limited.commit("j", &Commit::default()).await.unwrap();
     store.commit("j", &sum(1 << 20)).await.unwrap();
     // Storing a second sum for the same round is an error of that job only, not a store outage.

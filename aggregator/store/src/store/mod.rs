@@ -11,6 +11,7 @@ mod server_tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::sync::Notify;
 use tributary_daemon::data_dir::disk::{self, DiskCause};
@@ -33,8 +34,10 @@ pub struct Store {
     pub(crate) folder: PathBuf,
     /// Maximum size of one piece of a large value, in bytes.
     pub(crate) piece_size: usize,
-    /// The object store for large values. Without one, they are stored in the database.
+    /// The object store for large values. Without one, they are stored beside an SQLite file, or in PostgreSQL.
     pub(crate) objects: Option<Objects>,
+    /// Whether this store or a clone has postponed the deletion of a local object.
+    pub(crate) needs_sweep: Arc<AtomicBool>,
     /// Notified when this store or a clone has committed a job's new state.
     pub(crate) state_changes: Arc<Notify>,
 }
@@ -227,6 +230,7 @@ impl Store {
             folder,
             piece_size: MAX_PIECE_BYTES,
             objects: None,
+            needs_sweep: Arc::default(),
             state_changes: Arc::default(),
         })
     }
@@ -239,6 +243,7 @@ impl Store {
             folder: folder.to_owned(),
             piece_size: MAX_PIECE_BYTES,
             objects: None,
+            needs_sweep: Arc::default(),
             state_changes: Arc::default(),
         })
     }

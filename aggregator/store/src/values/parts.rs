@@ -74,6 +74,7 @@ impl Store {
         value: LargeValue,
         number: u32,
     ) -> Result<Option<Vec<u8>>, StoreError> {
+        let _pin = self.pin_local_objects()?;
         let mut tx = self.pool.begin_reading().await?;
         let Some(object) = Object::find(&mut tx, (job, &value.name()), number).await? else {
             return value.piece(job, number).fetch_optional(&mut tx).await;
@@ -96,6 +97,7 @@ impl Store {
 
     /// The published sum of a round; `None` if there is none.
     pub async fn sum(&self, job: &str, round: u32) -> Result<Option<Vec<u8>>, StoreError> {
+        let _pin = self.pin_local_objects()?;
         self.read_whole(self.pool.begin_reading().await?, job, LargeValue::Sum(round)).await
     }
 
@@ -116,6 +118,7 @@ impl Store {
 
     /// The newest certified state.
     pub async fn state(&self, job: &str) -> Result<Option<CertifiedState>, StoreError> {
+        let _pin = self.pin_local_objects()?;
         // Read from one snapshot, because a concurrent `Store::commit` may replace the `state` row and the state's
         // remaining pieces.
         let mut tx = self.pool.begin_reading().await?;
@@ -159,7 +162,8 @@ impl Store {
                 bytes.extend(piece);
             }
         }
-        // The transaction can end before the objects are read, because a replaced object is kept for a day.
+        // The transaction can end before the objects are read, because a replaced object is kept for a day, or is
+        // pinned by the caller.
         drop(tx);
         for (range, object) in object_ranges {
             let object_bytes = self.read_object(&object).await?;

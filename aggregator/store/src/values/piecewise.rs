@@ -7,7 +7,8 @@
 use std::io;
 
 use crate::model::StoreError;
-use crate::sql::{Query, Transaction, query};
+use crate::objects::ObjectHash;
+use crate::sql::{Query, Transaction, array, query, query_scalar};
 use crate::values::object_rows::Object;
 
 /// Bytes that can be read repeatedly, piece by piece.
@@ -34,18 +35,20 @@ impl PiecewiseValue for Vec<u8> {
 
 /// Replaces the value stored under `value_key`. If the value was uploaded to the object store, records the `objects`
 /// that hold it. Otherwise splits the value into pieces of `piece_size` bytes and stores all but the first. Returns the
-/// first piece (empty for an uploaded value), which the caller stores.
+/// first piece (empty for an uploaded value), which the caller stores. The names of the old value's objects are added to
+/// `superseded`.
 pub(crate) async fn write(
     tx: &mut Transaction,
     (job, value_key): (&str, &str),
     (value, objects): (&impl PiecewiseValue, Option<Vec<Object>>),
     piece_size: usize,
+    superseded: &mut Vec<ObjectHash>,
 ) -> Result<Vec<u8>, StoreError> {
-    for delete in [
-        "DELETE FROM piece WHERE job = $1 AND what = $2",
-        "DELETE FROM object WHERE job = $1 AND what = $2",
-    ] {
-        query(delete).bind(job).bind(value_key).execute(&mut *tx).await?;
+    let delete = query("DELETE FROM piece WHERE job = $1 AND what = $2");
+    delete.bind(job).bind(value_key).execute(&mut *tx).await?;
+    let delete = query_scalar("DELETE FROM object WHERE job = $1 AND what = $2 RETURNING sha256");
+    for name in delete.bind(job).bind(value_key).fetch_all(&mut *tx).await? {
+        superseded.push(array(name, "object.sha256")?);
     }
     if let Some(objects) = objects {
         for (number, object) in (0_i64..).zip(objects) {
@@ -105,8 +108,8 @@ mod tests {
             3 * MAX_PIECE_BYTES
         }
 
-        fn read(&self, offset: usize, _: &mut [u8]) -> io::Result<()> {
-            if offset < 2 * MAX_PIECE_BYTES {
+        fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
+            if offset + buffer.len() <= 2 * MAX_PIECE_BYTES {
                 Ok(())
             } else {
                 Err(io::Error::other("a bad sector"))

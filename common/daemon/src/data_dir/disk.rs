@@ -1,7 +1,8 @@
 //! Checks that a directory is writable, and describes any problem with its remedy.
 
 use std::fmt;
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use tributary_process::shell::quoted;
@@ -9,6 +10,9 @@ use tributary_process::shell::quoted;
 /// Size of the test file, in bytes. A disk with less free space counts as full, because a database could not keep
 /// writing to it.
 const PROBE_BYTES: usize = 1 << 20;
+
+/// The space that a node's large files leave free, because the budget ledger may be on the same disk.
+const RESERVED_BYTES: u64 = 64 << 20;
 
 /// A problem that prevents this process from writing to a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +51,19 @@ pub fn find_write_problem(folder: &Path) -> Option<DiskProblem> {
     let _ = std::fs::remove_file(&probe);
     let cause = DiskCause::from_error_kind(write_result.err()?.kind())?;
     Some(DiskProblem { cause, folder: folder.to_owned() })
+}
+
+/// Checks that `bytes` more can be written to an open folder's disk without using the space that is reserved for the
+/// budget ledger.
+///
+/// # Errors
+/// [`ErrorKind::StorageFull`] if not, or if the free space cannot be read.
+pub fn require_room(folder: &File, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::fstatvfs(folder)?;
+    if disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVED_BYTES.saturating_add(bytes) {
+        return Err(io::Error::new(ErrorKind::StorageFull, "its disk is full"));
+    }
+    Ok(())
 }
 
 /// The message for administrators, with the directory and the remedy.

@@ -1,6 +1,7 @@
 //! SQLite helpers shared by the daemons: schema migrations, large values, free space and consistent copies. They
 //! require only one table in a daemon's schema: `piece`, which holds all but the first piece of each large value.
 
+pub mod files;
 pub mod pieces;
 pub mod space;
 

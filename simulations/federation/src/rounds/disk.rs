@@ -3,6 +3,7 @@
 //! It is an in-memory substitute for a real node's database.
 
 use tributary_engine::engine::{Secret, StateChange, StoredJob};
+use tributary_job::EncodedState;
 use tributary_ledger::Entry;
 
 /// Durable state of one virtual node.
@@ -20,9 +21,9 @@ struct Job {
     manifest: String,
     epoch_secret: Option<Secret>,
     /// The initial state of a job that continues from another job's model, until the first round is certified.
-    start_state: Option<Vec<u8>>,
+    start_state: Option<EncodedState>,
     /// The encoded model state and its round certificate.
-    state: Option<(Vec<u8>, Vec<u8>)>,
+    state: Option<(EncodedState, Vec<u8>)>,
     /// The number of the last key epoch that the node responded to, and how often that epoch's key agreement had been
     /// restarted.
     answered_epoch: Option<(u32, u8)>,
@@ -120,8 +121,11 @@ impl Job {
         StoredJob {
             manifest: self.manifest.clone(),
             epoch: self.epoch_secret.as_ref().map(|secret| secret.0.to_vec()),
-            start: self.start_state.clone(),
-            state: self.state.clone(),
+            start: self.start_state.as_ref().map(EncodedState::to_vec),
+            state: self
+                .state
+                .as_ref()
+                .map(|(state, certificate)| (state.to_vec(), certificate.clone())),
             answered: self.answered_epoch,
             client_state: self.client_state.as_ref().map(|client_state| client_state.0.to_vec()),
             held_out: None,
@@ -138,7 +142,7 @@ mod tests {
         let mut disk = Disk::default();
         let state = |job: &str, bytes: u8| StateChange::State {
             job: job.into(),
-            state: vec![bytes],
+            state: vec![bytes].into(),
             certificate: vec![0],
             client_state: None,
         };

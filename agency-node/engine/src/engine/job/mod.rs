@@ -14,6 +14,8 @@ pub(super) mod start;
 mod transfer;
 mod unchanged_table;
 
+use std::sync::Arc;
+
 use tributary_data::periods::PeriodFilter;
 use tributary_dp::DpError;
 use tributary_job::{Job, Manifest, ModelState, Placement, Plan};
@@ -50,7 +52,7 @@ pub struct ActiveJob {
     pub(super) job: Job,
     pub(super) own_index: NodeIndex,
     pub(super) keys: JobKeys,
-    pub(super) state: ModelState,
+    pub(super) state: Arc<ModelState>,
     /// Whether this node has the job's initial model state. If the job continues an earlier job, the aggregator must
     /// send that state.
     pub(super) initial_state: InitialState,
@@ -123,7 +125,7 @@ impl ActiveJob {
             transfer: None,
             job,
             own_index,
-            state,
+            state: Arc::new(state),
             input,
             placement,
             periods,
@@ -231,7 +233,7 @@ impl ActiveJob {
         {
             return Err(TransferError::NotNewer(state.completed));
         }
-        self.state = state;
+        self.state = Arc::new(state);
         self.initial_state = InitialState::Available;
         self.certificate = Some(certificate);
         Ok(())

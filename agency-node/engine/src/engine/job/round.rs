@@ -2,7 +2,9 @@
 //! budget, uploads the masked vector, acknowledges the survivors, reveals its shares for unmasking, and recomputes the
 //! model state from the sum.
 
-use tributary_job::{AttemptKind, AttemptPlan, ModelState, Operation, OperationPlan};
+use std::sync::Arc;
+
+use tributary_job::{AttemptKind, AttemptPlan, EncodedState, ModelState, Operation, OperationPlan};
 use tributary_secagg::{
     Digest, Fault, Lanes, NodeOutput, NodePhase, NodeRound, NodeSet, ResultQc, RoundStart,
     RoundView, ServerMessage,
@@ -493,7 +495,7 @@ impl ActiveJob {
                 if setup.constant_time {
                     let scored = vector.rows.cached;
                     let padded = operation.padded_held_out_rows(spec, declared, scored);
-                    let model = (&self.state, self.client_state.as_ref().map(ClientState::value));
+                    let model = (&*self.state, self.client_state.as_ref().map(ClientState::value));
                     constant_time::score_padding(
                         padded - scored,
                         (operation, &self.job),
@@ -700,9 +702,9 @@ impl ActiveJob {
                 "the certified state differs from the one that this node computed".to_owned();
             return Err(AttemptFailure(ReportCode::StateMismatch, text));
         };
-        // Replace the old state first, so that it is not in memory together with the encoded one.
-        self.state = next_state;
-        let (state, certificate) = (self.state.encode(), result_certificate.encode());
+        self.state = Arc::new(next_state);
+        let state = EncodedState::Shared(self.state.clone());
+        let certificate = result_certificate.encode();
         self.certificate = Some(result_certificate);
         self.running = None;
         let client_state = self.settle_client_state();

@@ -5,7 +5,9 @@
 //! node that disconnects or crashes during the transfer receives the state again, and joins no round until the whole
 //! state has arrived. The same holds for a job in `[compared_with]`, whose state comes first. This module does no file I/O.
 
-use tributary_job::{Job, Manifest, Predecessor, StartError, StartModel};
+use std::sync::Arc;
+
+use tributary_job::{EncodedState, Job, Manifest, Predecessor, StartError, StartModel};
 use tributary_wire::session::{JobOffer, ReportCode, StateChunk};
 
 use super::ActiveJob;
@@ -129,11 +131,9 @@ impl ActiveJob {
             Ok(initial_state) => {
                 let text = format!("the job begins with the model of job {predecessor}");
                 out.push(Output::Note(text));
-                out.push(Output::Persist(StateChange::Start {
-                    job: self.hash_hex(),
-                    state: initial_state.encode(),
-                }));
-                self.state = initial_state;
+                self.state = Arc::new(initial_state);
+                let state = EncodedState::Shared(self.state.clone());
+                out.push(Output::Persist(StateChange::Start { job: self.hash_hex(), state }));
                 self.initial_state = InitialState::Available;
             }
             Err(error) => {
@@ -149,7 +149,7 @@ impl ActiveJob {
         if state.completed != self.plan().first_round {
             return Err(RestoreError::InitialStateHasRounds);
         }
-        self.state = state;
+        self.state = Arc::new(state);
         self.initial_state = InitialState::Available;
         Ok(())
     }

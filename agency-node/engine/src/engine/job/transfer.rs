@@ -88,7 +88,7 @@ impl ActiveJob {
                 let job = self.hash_hex();
                 out.push(Output::Persist(StateChange::State {
                     job,
-                    state,
+                    state: state.into(),
                     certificate,
                     client_state,
                 }));

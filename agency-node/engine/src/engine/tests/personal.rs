@@ -134,7 +134,9 @@ fn unresumable_job_keeps_its_personal_tensors() {
     certify(&mut federation, &mut attempt);
     let manifest = federation.job.text().to_owned();
     let state = federation.persisted[1].iter().rev().find_map(|change| match change {
-        StateChange::State { state, certificate, .. } => Some((state.clone(), certificate.clone())),
+        StateChange::State { state, certificate, .. } => {
+            Some((state.to_vec(), certificate.clone()))
+        }
         _ => None,
     });
     let stored = StoredJob {

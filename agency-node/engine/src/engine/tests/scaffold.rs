@@ -226,7 +226,7 @@ fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
         start: None,
         state: federation.persisted[1].iter().rev().find_map(|change| match change {
             StateChange::State { state, certificate, .. } => {
-                Some((state.clone(), certificate.clone()))
+                Some((state.to_vec(), certificate.clone()))
             }
             _ => None,
         }),

@@ -1,5 +1,5 @@
-//! A node's durable state: one SQLite file in WAL mode with every commit synced, and the head files of the budget
-//! ledger and audit log. A head is the number of entries and the hash of the last entry.
+//! A node's durable state: one SQLite file in WAL mode with every commit synced, a file for each large model state, and
+//! the head files of the budget ledger and audit log. A head is the number of entries and the hash of the last entry.
 //!
 //! This module stores lines and bytes without interpreting them. A failed write, such as on a full or read-only disk,
 //! stops the node before anything is sent.
@@ -14,6 +14,7 @@ mod decisions;
 mod first_months;
 mod halt;
 mod ledger;
+mod model_states;
 mod models;
 mod notifications;
 mod people;
@@ -33,7 +34,7 @@ use sqlx::sqlite::{
     SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqlitePool, SqlitePoolOptions,
     SqliteSynchronous,
 };
-use tributary_daemon::database::{self, pieces};
+use tributary_daemon::database::{self, files, pieces};
 use tributary_secagg::Identity;
 
 use crate::engine::StoredJob;
@@ -72,6 +73,8 @@ pub struct Storage {
     requires_copy: bool,
     /// Maximum chunk size of a large value, in bytes.
     chunk_bytes: usize,
+    /// The size from which a model state is kept in a file, in bytes.
+    min_file_bytes: usize,
 }
 
 /// A failure of the durable state.
@@ -89,6 +92,35 @@ pub enum StorageError {
     /// A stored value is not what this software writes.
     #[error("state database: corrupt {0}; restore the database from a backup")]
     Corrupt(String),
+    /// The file for a model state cannot be written.
+    #[error(
+        "a model state of {bytes} bytes cannot be written to {folder}: {error}; the node has sent nothing that it did \
+         not store first. Free disk space for the state and the budget ledger's reserve, or fix the permissions: a \
+         running node then resumes automatically",
+        folder = folder.display()
+    )]
+    StateNotWritten {
+        /// The data directory.
+        folder: PathBuf,
+        /// The state's size.
+        bytes: usize,
+        /// The cause.
+        error: std::io::Error,
+    },
+    /// The file of a model state is missing, damaged or unreadable.
+    #[error(
+        "the model state of job {job} cannot be read from {path}: {error}. Put that file back, or restore a backup \
+         (`tributary node backup restore`)",
+        path = path.display()
+    )]
+    StateLost {
+        /// The job's hash, hex.
+        job: String,
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: std::io::Error,
+    },
     /// The budget ledger in the database does not reach the head recorded in its head file, or that file cannot be
     /// written.
     #[error(transparent)]
@@ -184,6 +216,7 @@ impl Storage {
             copy: None,
             requires_copy: false,
             chunk_bytes: pieces::MAX_PIECE_BYTES,
+            min_file_bytes: files::MIN_FILE_BYTES,
         })
     }
 
@@ -214,7 +247,8 @@ impl Storage {
         self.pool.close().await;
     }
 
-    /// The jobs in progress, the newest last.
+    /// The jobs in progress, the newest last. A model state whose file cannot be read is returned empty, which no job
+    /// accepts, so that the other jobs run and this one can be abandoned. [`Storage::model`] gives the reason.
     ///
     /// # Errors
     /// Fails on database errors.
@@ -224,6 +258,11 @@ impl Storage {
 
     /// Loads the job with this hex hash, or all jobs in progress if `hash` is `None`.
     async fn jobs(&self, hash: Option<&str>) -> Result<Vec<StoredJob>, StorageError> {
+        let _pin = self.pin_state_files()?;
+        let unless_listing = |read| match read {
+            Err(StorageError::StateLost { .. }) if hash.is_none() => Ok(Some(Vec::new())),
+            read => read,
+        };
         // Read from one snapshot, because a running daemon may be writing a job's next training state.
         let mut transaction = self.pool.begin().await?;
         let select = "SELECT manifest, epoch, state, certificate, answered_epoch, answered_restart, own, hash, start, \
@@ -232,7 +271,8 @@ impl Storage {
         let mut jobs = Vec::with_capacity(rows.len());
         for row in rows {
             let job: String = row.try_get(7)?;
-            let state = read_chunked(&mut transaction, (&job, STATE), row.try_get(2)?).await?;
+            let state = self.read_state(&mut transaction, (&job, STATE), row.try_get(2)?).await;
+            let start = self.read_state(&mut transaction, (&job, START), row.try_get(8)?).await;
             let certificate: Option<Vec<u8>> = row.try_get(3)?;
             let (epoch, restart): (Option<i64>, Option<i64>) = (row.try_get(4)?, row.try_get(5)?);
             // `answered` is the number and restart count of the latest key epoch whose start message this node
@@ -245,8 +285,8 @@ impl Storage {
             jobs.push(StoredJob {
                 manifest: row.try_get(0)?,
                 epoch: row.try_get(1)?,
-                start: read_chunked(&mut transaction, (&job, START), row.try_get(8)?).await?,
-                state: state.zip(certificate),
+                start: unless_listing(start)?,
+                state: unless_listing(state)?.zip(certificate),
                 answered,
                 client_state: read_chunked(&mut transaction, (&job, CLIENT_STATE), row.try_get(6)?)
                     .await?,
@@ -273,9 +313,6 @@ async fn read_chunked(
         None => Ok(None),
     }
 }
-
-#[cfg(test)]
-mod kill;
 
 #[cfg(test)]
 mod tests;

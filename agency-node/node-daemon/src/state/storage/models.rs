@@ -95,7 +95,7 @@ impl Storage {
     /// Returns the stored state of a job (hex hash), from which its model is built.
     ///
     /// # Errors
-    /// Fails on database errors.
+    /// Fails on database errors, or if the state's file cannot be read.
     pub async fn model(&self, job: &str) -> Result<Option<StoredJob>, StorageError> {
         Ok(self.jobs(Some(job)).await?.pop())
     }

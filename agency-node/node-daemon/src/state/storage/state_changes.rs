@@ -8,14 +8,16 @@ use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
 
 use super::ledger::insert_entry;
+use super::model_states::{self, StateFile};
 use super::{CLIENT_STATE, Change, START, STATE, StorageError, consent, studies, to_sql_integer};
 use crate::engine::StateChange;
 
 /// Applies one state change. `chunk_bytes` is the maximum size of the pieces into which `pieces::write` splits a large
-/// value. That function returns the first piece, which is stored in the `job` row.
+/// value. That function returns the first piece, which is stored in the `job` row. `file` holds the change's model
+/// state, if that is large.
 pub(super) async fn apply(
     connection: &mut SqliteConnection,
-    change: &StateChange,
+    (change, file): (&StateChange, Option<&StateFile>),
     chunk_bytes: usize,
 ) -> Result<(), StorageError> {
     let query = match change {
@@ -30,7 +32,7 @@ pub(super) async fn apply(
         // An older job preempted this one. Delete this job's row, so that it can be accepted again.
         StateChange::Preempted { entry, job } => {
             insert_entry(connection, entry).await?;
-            pieces::delete(connection, (job, START)).await?;
+            model_states::delete_start(connection, job).await?;
             sqlx::query("DELETE FROM job WHERE hash = ?").bind(job)
         }
         StateChange::Epoch { job, secret } => {
@@ -42,7 +44,7 @@ pub(super) async fn apply(
             sqlx::query(update).bind(i64::from(*epoch)).bind(i64::from(*restart)).bind(job)
         }
         StateChange::State { job, state, certificate, client_state } => {
-            let state = pieces::write(connection, (job, STATE), state, chunk_bytes).await?;
+            model_states::replace(connection, (job, STATE), (state, file), chunk_bytes).await?;
             let client_bytes = match client_state {
                 Some(client_bytes) => Some(
                     pieces::write(connection, (job, CLIENT_STATE), &client_bytes.0, chunk_bytes)
@@ -51,14 +53,14 @@ pub(super) async fn apply(
                 None => None,
             };
             // The model state of a certified round supersedes the initial model state in `start`.
-            pieces::delete(connection, (job, START)).await?;
-            let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
-                          start = NULL WHERE hash = ?";
-            sqlx::query(update).bind(state).bind(certificate).bind(client_bytes).bind(job)
+            model_states::delete_start(connection, job).await?;
+            let update = "UPDATE job SET certificate = ?, own = COALESCE(?, own), start = NULL WHERE hash = ?";
+            sqlx::query(update).bind(certificate).bind(client_bytes).bind(job)
         }
         StateChange::Start { job, state } => {
-            let state = pieces::write(connection, (job, START), state, chunk_bytes).await?;
-            sqlx::query("UPDATE job SET start = ? WHERE hash = ?").bind(state).bind(job)
+            let replace =
+                model_states::replace(connection, (job, START), (state, file), chunk_bytes);
+            return Ok(replace.await?);
         }
         StateChange::ClientState { job, client_state } => {
             let client_bytes =
@@ -82,7 +84,7 @@ pub(super) async fn apply(
             if let Some(entry) = entry {
                 insert_entry(connection, entry).await?;
             }
-            pieces::delete(connection, (job, START)).await?;
+            model_states::delete_start(connection, job).await?;
             if !keeps_tensors {
                 pieces::delete(connection, (job, CLIENT_STATE)).await?;
             }

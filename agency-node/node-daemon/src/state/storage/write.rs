@@ -3,6 +3,7 @@
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
+use tributary_job::EncodedState;
 use tributary_ledger::Entry;
 
 use super::{Storage, StorageError, audit, state_changes};
@@ -50,6 +51,24 @@ impl Write<'_> {
             ) => entry.as_ref(),
             _ => None,
         }
+    }
+
+    fn model_state(&self) -> Option<&EncodedState> {
+        match self {
+            Self::Change(StateChange::State { state, .. } | StateChange::Start { state, .. }) => {
+                Some(state)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the write may leave a state file that no job refers to.
+    fn supersedes_state(&self) -> bool {
+        self.model_state().is_some()
+            || matches!(
+                self,
+                Self::Change(StateChange::Ended { .. } | StateChange::Preempted { .. })
+            )
     }
 
     fn is_audit(&self) -> bool {
@@ -101,17 +120,40 @@ impl Storage {
 
 impl DurableStore for Storage {
     async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
+        // After a failure, new files remain until the node has reopened its database, because a commit that reports an
+        // error may still be recovered.
+        self.write_and_commit(writes).await?;
+        if writes.iter().any(Write::supersedes_state) {
+            self.sweep_state_files().await;
+        }
+        Ok(())
+    }
+}
+
+impl Storage {
+    async fn write_and_commit(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
+        let has_state = writes.iter().any(|write| write.model_state().is_some());
+        let _pin = has_state.then(|| self.pin_state_files()).transpose()?;
+        // The files are written before any lock is taken, so that commands need not wait for them.
+        let mut files = Vec::with_capacity(writes.len());
+        for write in writes {
+            files.push(match write.model_state() {
+                Some(state) => self.write_state_file(state).await?,
+                None => None,
+            });
+        }
         let mut appender = if writes.iter().any(Write::is_audit) {
             Some(audit::Appender::lock(self).await?)
         } else {
             None
         };
         let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
-        for write in writes {
+        for (write, file) in writes.iter().zip(&files) {
             let connection: &mut SqliteConnection = &mut transaction;
             match (write, &mut appender) {
                 (Write::Change(change), _) => {
-                    state_changes::apply(connection, change, self.chunk_bytes).await?
+                    state_changes::apply(connection, (change, file.as_ref()), self.chunk_bytes)
+                        .await?
                 }
                 (Write::Audit(at, event), Some(appender)) => {
                     appender.append(connection, at, event).await?

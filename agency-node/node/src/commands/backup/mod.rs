@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::Subcommand;
 use tributary_daemon::data_dir::archive::{BackupPart, Contents, RestoreRule, StagingFolder};
+use tributary_messages::warning;
 
 use self::restore::{LaterCharges, restore};
 use super::DataDirArg;
@@ -107,9 +108,16 @@ async fn create(dir: &DataDir, out: &Path, with_keys: bool) -> anyhow::Result<Co
     let staging = StagingFolder::create_beside(out)?;
     let copy = staging.path().join(storage::FILE);
     let storage = dir.storage_unchecked().await?;
-    storage.snapshot(&copy).await.with_context(|| {
+    let lost = storage.snapshot(&copy).await.with_context(|| {
         format!("copying the state to {}; is the disk full?", staging.path().display())
     })?;
+    for error in lost {
+        warning!(
+            "backup_incomplete",
+            "the backup lacks a model state, so keep the earlier backups: {error}"
+        )
+        .emit();
+    }
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
     if dir.config().is_ok_and(|config| config.policy != Path::new("policy.toml")) {

@@ -11,7 +11,7 @@ use crate::state::storage::{DatasetRow, DurableStore as _, Storage};
 async fn store_job(storage: &Storage, job: &Job, state: &ModelState) -> String {
     let (hash, manifest) = (job.hash().to_string(), job.text().to_owned());
     let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };
-    let (state, certificate) = (state.encode(), vec![1]);
+    let (state, certificate) = (state.encode().into(), vec![1]);
     let certified =
         StateChange::State { job: hash.clone(), state, certificate, client_state: None };
     let (job, outcome) = (hash.clone(), "completed".to_owned());

@@ -13,7 +13,7 @@ use super::lost::NOT_LOST;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::objects::{Objects, random_name};
+use crate::objects::{Objects, local, random_name};
 use crate::sql::{Query, query, query_as, query_scalar};
 
 /// Maximum wait at startup for an unresponsive object store, unless the database records a location other than the
@@ -193,14 +193,17 @@ impl Store {
         query_as("SELECT marker, location FROM object_store").fetch_optional(&self.pool).await
     }
 
-    /// The names (SHA-256 hashes) of the objects that the database references and that are not known to be lost.
+    /// The names (SHA-256 hashes) of the objects that the database references in an object store and that are not
+    /// known to be lost.
     async fn intact_objects(&self) -> Result<Vec<Vec<u8>>, StoreError> {
         if !self.has_table("object").await? {
             return Ok(Vec::new());
         }
         let filter = if self.has_table("lost_object").await? { NOT_LOST } else { "1 = 1" };
         let select = format!("SELECT DISTINCT sha256 FROM object WHERE {filter}");
-        query_scalar(select).fetch_all(&self.pool).await
+        let mut names: Vec<Vec<u8>> = query_scalar(select).fetch_all(&self.pool).await?;
+        names.retain(|name| !name.as_slice().try_into().is_ok_and(local::is_local));
+        Ok(names)
     }
 
     /// Returns the number of referenced objects not known to be lost, and how many of them the object store lacks.

@@ -5,7 +5,7 @@ use super::Object;
 use crate::Store;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::objects::{CHANGED, MISSING, Objects};
+use crate::objects::{MISSING, Objects, local};
 use crate::sql::{Query, map_rows, query};
 
 /// An SQL condition on `object`: the object is not recorded as lost.
@@ -21,7 +21,7 @@ pub struct LostObject {
     pub job: String,
     /// The round whose sum contains the object; `None` for the job's model.
     pub round: Option<u32>,
-    /// Its SHA-256 in hex, which is also its file name in the object store.
+    /// Its file name, which in an object store is its SHA-256 in hex.
     pub name: String,
     /// Whether the object exists with different content. Otherwise it is missing.
     pub is_changed: bool,
@@ -57,6 +57,7 @@ impl Store {
     /// # Errors
     /// Fails if the object store does not belong to this database or is unreachable, or on a database error.
     pub async fn verify_objects(&self, job: Option<&str>) -> Result<usize, StoreError> {
+        let _pin = self.pin_local_objects()?;
         let select = query(format!("{} WHERE $1 IS NULL OR job = $1", Object::SELECT)).bind(job);
         let referenced = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
         self.verify(&referenced).await.map(|()| referenced.len())
@@ -113,6 +114,9 @@ impl Store {
 
     /// Reads and verifies an object without writing to the database.
     pub(crate) async fn fetch_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
+        if local::is_local(&object.name) {
+            return self.read_local(object).await;
+        }
         let Some(objects) = &self.objects else {
             return Err(if object.is_lost {
                 StoreError::BadObject { object: hex::encode(object.name), fault: MISSING }
@@ -147,11 +151,13 @@ impl Store {
         let select = query(format!("{} WHERE {NOT_LOST}", Object::SELECT));
         let mut missing = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
         let listed = objects.list().await?;
-        missing.retain(|object| listed.binary_search(&object.name).is_err());
+        missing.retain(|object| {
+            !local::is_local(&object.name) && listed.binary_search(&object.name).is_err()
+        });
         self.verify(&missing).await.map(|()| listed)
     }
 
-    async fn verify(&self, objects: &[Object]) -> Result<(), StoreError> {
+    pub(super) async fn verify(&self, objects: &[Object]) -> Result<(), StoreError> {
         for batch in objects.chunks(PARALLEL_READS) {
             self.read_objects(batch).await?;
         }
@@ -164,7 +170,7 @@ impl Object {
     pub(crate) fn record_loss(&self, fault: &str) -> Query {
         let insert =
             "INSERT INTO lost_object (sha256, is_changed) VALUES ($1, $2) ON CONFLICT DO NOTHING";
-        query(insert).bind(self.name).bind(fault == CHANGED)
+        query(insert).bind(self.name).bind(fault != MISSING)
     }
 
     /// Builds the statement that clears this object's lost status.

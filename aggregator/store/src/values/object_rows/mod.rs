@@ -8,6 +8,7 @@
 //! effect.
 
 pub(crate) mod binding;
+mod local;
 pub(crate) mod lost;
 
 use std::time::{Duration, SystemTime};
@@ -45,22 +46,31 @@ pub(crate) struct Object {
 }
 
 impl Store {
-    /// Makes the store write new models and sums to the object store `objects`. Existing ones stay in the database.
+    /// Makes the store write new models and sums to the object store `objects`. Existing ones stay where they are.
     ///
     /// # Errors
     /// Returns any database error.
     pub async fn with_objects(self, objects: Objects) -> Result<Self, StoreError> {
-        let select_folder = || query_scalar::<String>("SELECT name FROM object_folder");
-        if select_folder().fetch_optional(&self.pool).await?.is_none() {
-            let insert =
-                "INSERT INTO object_folder (one, name) VALUES (1, $1) ON CONFLICT DO NOTHING";
-            query(insert).bind(random_name()?).execute(&self.pool).await?;
-        }
-        let objects = Some(objects.with_prefix(select_folder().fetch_one(&self.pool).await?));
+        let objects = Some(objects.with_prefix(self.claim_folder_name().await?));
         Ok(Self { objects, ..self })
     }
 
-    /// Returns the object store's location for display, or `None` if all values are in the database.
+    /// Returns the name of this database's own folder of objects, if it has one.
+    async fn folder_name(&self) -> Result<Option<String>, StoreError> {
+        query_scalar("SELECT name FROM object_folder").fetch_optional(&self.pool).await
+    }
+
+    /// Returns the name of this database's own folder of objects, choosing one if necessary.
+    async fn claim_folder_name(&self) -> Result<String, StoreError> {
+        if let Some(name) = self.folder_name().await? {
+            return Ok(name);
+        }
+        let insert = "INSERT INTO object_folder (one, name) VALUES (1, $1) ON CONFLICT DO NOTHING";
+        query(insert).bind(random_name()?).execute(&self.pool).await?;
+        self.folder_name().await?.ok_or(StoreError::Corrupt("object_folder"))
+    }
+
+    /// Returns the object store's location for display, or `None` if there is no object store.
     #[must_use]
     pub fn objects_location(&self) -> Option<String> {
         self.objects.as_ref().map(Objects::display_location)
@@ -99,12 +109,15 @@ impl Store {
         8 * self.piece_size
     }
 
-    /// Uploads a value as objects, one at a time. Returns `None` if there is no value or no object store.
+    /// Uploads a value as objects, one at a time. Without an object store, a large value becomes local objects, whose
+    /// names are added to `created`. Returns `None` if there is no value, or it belongs in the database.
     pub(crate) async fn put_objects(
         &self,
         value: Option<&impl PiecewiseValue>,
+        created: &mut Vec<ObjectHash>,
     ) -> Result<Option<Vec<Object>>, StoreError> {
-        let (Some(objects), Some(value)) = (&self.objects, value) else { return Ok(None) };
+        let Some(value) = value else { return Ok(None) };
+        let Some(objects) = &self.objects else { return self.put_local(value, created).await };
         self.bind_objects().await?;
         let mut written = Vec::new();
         for offset in (0..value.size()).step_by(self.object_size()) {
@@ -282,5 +295,7 @@ fn too_slow_error(objects: &Objects, operation: &str) -> StoreError {
 mod binding_tests;
 #[cfg(test)]
 mod deletion_tests;
+#[cfg(test)]
+mod local_tests;
 #[cfg(test)]
 mod tests;

@@ -113,7 +113,7 @@ async fn sweep_deletes_only_objects_unreferenced_for_a_day() {
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
         age_marks_by_one_day(&store).await;
         // Upload an object again without committing a row that refers to it, which protects the object from deletion.
-        store.put_objects(Some(&b"two".to_vec())).await.unwrap();
+        store.put_objects(Some(&b"two".to_vec()), &mut Vec::new()).await.unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 1);
         let exists = |bytes: &[u8; 3]| object_path(&store, bytes).exists();
         assert_eq!([b"old", b"two", b"new"].map(exists), [false, true, true]);

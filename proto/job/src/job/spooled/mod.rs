@@ -65,11 +65,7 @@ impl SpooledState {
     #[must_use]
     pub fn bytes(&self) -> Blob {
         let mut blob = Blob::default();
-        blob.push_bytes(self.outline.header(self.parameters));
-        self.vectors.iter().for_each(|vector| blob.append(vector));
-        blob.push_bytes(self.outline.short_values());
-        blob.append(&self.best);
-        blob.append(&self.compared);
+        self.sections().iter().for_each(|section| blob.append(section));
         blob
     }
 
@@ -81,16 +77,32 @@ impl SpooledState {
         let mut state = self.outline.clone();
         self.read(0..self.parameters, &mut state)?;
         if let Some(best) = state.evaluations.as_mut().and_then(|e| e.best.as_mut()) {
-            best.parameters = read_floats(&self.best, 0..self.best.size() / 4)?;
+            read_floats(&self.best, 0..self.best.size() / 4, &mut best.parameters)?;
         }
-        state.compared = read_floats(&self.compared, 0..self.compared.size() / 4)?.into();
+        let mut compared = Vec::new();
+        read_floats(&self.compared, 0..self.compared.size() / 4, &mut compared)?;
+        state.compared = compared.into();
         Ok(state)
+    }
+
+    /// Returns the sections of the encoded state, in order.
+    fn sections(&self) -> Vec<Blob> {
+        let in_memory = |bytes: Vec<u8>| {
+            let mut blob = Blob::default();
+            blob.push_bytes(bytes);
+            blob
+        };
+        let mut sections = vec![in_memory(self.outline.header(self.parameters))];
+        sections.extend_from_slice(&self.vectors);
+        sections.push(in_memory(self.outline.short_values()));
+        sections.extend([self.best.clone(), self.compared.clone()]);
+        sections
     }
 
     /// Reads the given range of every vector into `chunk`.
     fn read(&self, range: Range<usize>, chunk: &mut ModelState) -> io::Result<()> {
         for (values, vector) in chunk.vectors_mut().zip(&self.vectors) {
-            *values = read_floats(vector, range.clone())?;
+            read_floats(vector, range.clone(), values)?;
         }
         Ok(())
     }
@@ -157,7 +169,7 @@ impl Job {
             next.best = next.vectors.first().cloned().unwrap_or_default();
         }
         next.completed = next.outline.completed;
-        next.hash = self.hash_state(&next.bytes())?;
+        next.hash = self.hash_state(&next.sections())?;
         Ok(next)
     }
 
@@ -206,14 +218,18 @@ impl Job {
         Ok(SpooledState { outline, vectors, ..state.clone() })
     }
 
-    fn hash_state(&self, state: &Blob) -> io::Result<Digest> {
-        let (size, mut hasher) = (state.size(), hasher(&self.hash));
+    /// Reads each section from its own start, because a read that splits a chunk of scratch storage reads all of that
+    /// chunk, and copies it.
+    fn hash_state(&self, sections: &[Blob]) -> io::Result<Digest> {
+        let (size, mut hasher) = (sections.iter().map(Blob::size).sum(), hasher(&self.hash));
         hasher.streamed_part(size, |update_hash| {
-            let mut chunk = vec![0; size.min(HASH_CHUNK_BYTES)];
-            for first in (0..size).step_by(HASH_CHUNK_BYTES) {
-                chunk.truncate(size - first);
-                state.read(first, &mut chunk)?;
-                update_hash(&chunk);
+            let mut buffer = vec![0; HASH_CHUNK_BYTES.min(size)];
+            for section in sections {
+                for first in (0..section.size()).step_by(HASH_CHUNK_BYTES) {
+                    let chunk = &mut buffer[..HASH_CHUNK_BYTES.min(section.size() - first)];
+                    section.read(first, chunk)?;
+                    update_hash(chunk);
+                }
             }
             io::Result::Ok(())
         })?;
@@ -221,10 +237,14 @@ impl Job {
     }
 }
 
-fn read_floats(vector: &Blob, range: Range<usize>) -> io::Result<Vec<f32>> {
-    let mut bytes = vec![[0; 4]; range.len()];
-    vector.read(4 * range.start, bytes.as_flattened_mut())?;
-    Ok(bytes.into_iter().map(f32::from_le_bytes).collect())
+/// Replaces `values` by a range of the vector's floats, reusing their memory.
+fn read_floats(vector: &Blob, range: Range<usize>, values: &mut Vec<f32>) -> io::Result<()> {
+    values.resize(range.len(), 0.0);
+    vector.read(4 * range.start, bytemuck::cast_slice_mut(values))?;
+    if cfg!(target_endian = "big") {
+        values.iter_mut().for_each(|value| *value = f32::from_le_bytes(value.to_ne_bytes()));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

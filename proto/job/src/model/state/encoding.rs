@@ -6,14 +6,63 @@
 //!        | compared model
 //! ```
 
+use std::sync::Arc;
+
 use tributary_secagg::{Digest, Hasher};
 
 use super::sections::{CENTRING_SUMS, RECOUNTS, ROW_COUNTS};
 use super::{MAGIC, MAGIC_ADAM, MAGIC_SCAFFOLD, ModelState, group_sums};
 use crate::manifest::JobHash;
 
-/// Floats converted per chunk, few enough to stay in the processor's cache.
+/// Floats per chunk, few enough to stay in the processor's cache.
 const CHUNK_FLOATS: usize = 64 * 1024;
+
+/// The canonical bytes of a model state, for storing it. Clones share them.
+#[derive(Debug, Clone)]
+pub enum EncodedState {
+    /// The state itself, whose vectors are read where they are.
+    Shared(Arc<ModelState>),
+    /// Bytes that another party has sent.
+    Bytes(Arc<Vec<u8>>),
+}
+
+impl EncodedState {
+    /// Returns the number of bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Shared(state) => {
+                state.size(&state.header(state.parameters.len()), &state.short_values())
+            }
+            Self::Bytes(bytes) => bytes.len(),
+        }
+    }
+
+    /// Passes the bytes to `sink` in chunks, in order.
+    pub fn write(&self, sink: &mut dyn FnMut(&[u8])) {
+        match self {
+            Self::Shared(state) => {
+                state.write(&state.header(state.parameters.len()), &state.short_values(), sink);
+            }
+            Self::Bytes(bytes) => bytes.chunks(4 * CHUNK_FLOATS).for_each(sink),
+        }
+    }
+
+    /// Copies the bytes into one vector.
+    #[must_use]
+    pub fn to_vec(&self) -> Vec<u8> {
+        match self {
+            Self::Shared(state) => state.encode(),
+            Self::Bytes(bytes) => bytes.to_vec(),
+        }
+    }
+}
+
+impl From<Vec<u8>> for EncodedState {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::Bytes(Arc::new(bytes))
+    }
+}
 
 impl ModelState {
     /// Returns the hash of everything that the next round depends on. The hashed data include the job's hash, so a
@@ -110,14 +159,13 @@ pub(crate) fn hasher(job: &JobHash) -> Hasher {
     hasher
 }
 
-/// Passes the little-endian bytes of `values` to the callback in chunks.
+/// Passes the little-endian bytes of `values` to the callback in chunks. A little-endian processor copies nothing.
 pub(crate) fn write_floats(values: &[f32], sink: &mut dyn FnMut(&[u8])) {
-    let mut bytes = vec![[0; 4]; values.len().min(CHUNK_FLOATS)];
     for values in values.chunks(CHUNK_FLOATS) {
-        bytes.truncate(values.len());
-        for (to, value) in bytes.iter_mut().zip(values) {
-            *to = value.to_le_bytes();
+        if cfg!(target_endian = "little") {
+            sink(bytemuck::cast_slice(values));
+        } else {
+            sink(&values.iter().flat_map(|value| value.to_le_bytes()).collect::<Vec<u8>>());
         }
-        sink(bytes.as_flattened());
     }
 }

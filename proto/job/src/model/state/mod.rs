@@ -81,6 +81,9 @@ const MAX_CLIP_FACTOR: f64 = 1e15;
 /// the small gradients of large models.
 const ADAM_BETA2_AND_EPSILON: (f32, f32) = (0.99, 1e-8);
 
+/// The gradients that an optimiser step decodes and then applies at a time, few enough to stay in the processor's cache.
+const STEP_BLOCK: usize = 4096;
+
 /// The noise model for a statistics round's sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Noise {
@@ -206,7 +209,8 @@ impl ModelState {
 
     /// Whether every number of the model, and of its control variate, is finite.
     pub fn is_finite(&self) -> bool {
-        let finite = |values: &[f32]| values.iter().all(|v| v.is_finite());
+        // Without an early exit, the loop is vectorised.
+        let finite = |values: &[f32]| values.iter().fold(true, |all, v| all & v.is_finite());
         finite(&self.parameters) && self.control.as_deref().is_none_or(finite)
     }
 
@@ -251,19 +255,43 @@ impl ModelState {
         (scale, batch): (f64, f64),
         pretrained: &[Range<usize>],
     ) {
+        let (divisor, count) = (scale * batch, self.parameters.len());
+        let (mut block, mut filled, mut first) = (vec![0.0; STEP_BLOCK.min(count)], 0, 0);
+        sums.take(count).for_each(|sum| {
+            block[filled] = (sum / divisor) as f32;
+            filled += 1;
+            if filled == STEP_BLOCK {
+                let range = first..first + STEP_BLOCK;
+                self.step_block(training, training_round, pretrained, range, &block);
+                (filled, first) = (0, first + STEP_BLOCK);
+            }
+        });
+        self.step_block(training, training_round, pretrained, first..count, &block[..filled]);
+        self.completed += 1;
+    }
+
+    /// Moves a range of the parameters, each at its rate. `gradients` begins with that of the range's first parameter.
+    fn step_block(
+        &mut self,
+        training: &TrainingSpec,
+        training_round: u32,
+        pretrained: &[Range<usize>],
+        block: Range<usize>,
+        gradients: &[f32],
+    ) {
         let rate = training.learning_rate_at(training_round);
         let pretrained_rate = training.pretrained_rate_at(training_round).unwrap_or(rate);
-        let (divisor, count) = (scale * batch, self.parameters.len());
-        let mut gradients = sums.map(|v| (v / divisor) as f32);
         let ends =
             pretrained.iter().flat_map(|own| [(own.start, rate), (own.end, pretrained_rate)]);
-        let mut first = 0;
-        for (end, rate) in ends.chain([(count, rate)]) {
-            let end = end.clamp(first, count);
-            self.step_range(training, training_round, rate, first..end, &mut gradients);
+        let mut first = block.start;
+        for (end, rate) in ends.chain([(block.end, rate)]) {
+            let end = end.clamp(first, block.end);
+            if first < end {
+                let gradients = gradients.get(first - block.start..).unwrap_or_default();
+                self.step_range(training, training_round, rate, first..end, gradients);
+            }
             first = end;
         }
-        self.completed += 1;
     }
 
     /// Moves a range of the parameters at one rate, and takes a gradient for each.
@@ -273,8 +301,9 @@ impl ModelState {
         training_round: u32,
         rate: f32,
         range: Range<usize>,
-        gradients: impl Iterator<Item = f32>,
+        gradients: &[f32],
     ) {
+        let gradients = gradients.iter().copied();
         let parameters = &mut self.parameters[range.clone()];
         if training.weight_decay != 0.0 {
             let kept = 1.0 - rate * training.weight_decay;
@@ -448,6 +477,54 @@ mod tests {
         assert_eq!(s.parameters, [5.0, 5.0, 7.0]);
         s.apply_training(&training, 1, [0.75, -1.0, 2.5].into_iter(), (1.0, 1.0), &[]);
         assert_eq!(s.parameters, [4.5, 5.0, 5.0]);
+    }
+
+    #[test]
+    fn a_step_over_several_blocks_moves_each_parameter_at_its_own_rate() {
+        let training = TrainingSpec {
+            rounds: 9,
+            learning_rate: 0.3,
+            pretrained_learning_rate: Some(0.01),
+            momentum: 0.9,
+            weight_decay: 0.1,
+            ..TrainingSpec::default()
+        };
+        let pretrained = [5..STEP_BLOCK + 1, 2 * STEP_BLOCK - 1..2 * STEP_BLOCK];
+        for count in [2 * STEP_BLOCK, 2 * STEP_BLOCK + 7] {
+            let (parameters, momentum) = (vec![1.0; count], vec![0.5; count]);
+            let mut s = ModelState { parameters, momentum, ..state() };
+            s.apply_training(
+                &training,
+                0,
+                (0..count + 2).map(|i| i as f64),
+                (7.0, 3.0),
+                &pretrained,
+            );
+            for i in 0..count {
+                let rate = if pretrained.iter().any(|range| range.contains(&i)) {
+                    training.pretrained_rate_at(0).unwrap()
+                } else {
+                    training.learning_rate_at(0)
+                };
+                let momentum = 0.9 * 0.5 + (i as f64 / 21.0) as f32;
+                let parameter = (1.0 - rate * 0.1) - rate * momentum;
+                assert_eq!((s.parameters[i], s.momentum[i]), (parameter, momentum), "{i}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_shared_state_is_written_from_its_own_memory() {
+        let state = Arc::new(state());
+        let shared = encoding::EncodedState::Shared(state.clone());
+        let (mut bytes, mut addresses) = (Vec::new(), Vec::new());
+        shared.write(&mut |chunk| {
+            bytes.extend_from_slice(chunk);
+            addresses.push(chunk.as_ptr().addr());
+        });
+        assert_eq!((shared.size(), &bytes), (bytes.len(), &state.encode()));
+        assert_eq!(bytes[20..24], state.parameters[0].to_le_bytes());
+        assert!(cfg!(target_endian = "big") || addresses[1] == state.parameters.as_ptr().addr());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tributary_secagg::{CHUNK_LANES, PackedSum, Scratch, Spool};
 use super::vectors::Arithmetic;
 
 /// Buffers smaller than this many bytes stay in memory, as in `tributary aggregator serve`.
-const SPILL_THRESHOLD: usize = 1 << 20;
+const SPILL_THRESHOLD: usize = 4 << 20;
 
 /// Creates the storage that spills large buffers to temporary files in the run's folder.
 pub fn scratch(dir: &Path) -> Scratch {

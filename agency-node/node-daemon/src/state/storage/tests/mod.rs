@@ -1,5 +1,8 @@
 //! Tests that stored state survives reopening and migration, and that writes are atomic.
 
+mod kill;
+mod state_files;
+
 use tributary_ledger::Entry;
 
 use super::*;
@@ -38,7 +41,7 @@ async fn jobs_and_datasets_survive_reopening() {
     let client_state = |byte| Some(Secret(vec![byte].into()));
     let state = |byte, client_state| StateChange::State {
         job: "j".into(),
-        state: vec![byte],
+        state: vec![byte].into(),
         certificate: vec![2],
         client_state,
     };
@@ -95,7 +98,7 @@ async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
     // The first chunk is stored in the job's row, and the extra chunks in the `piece` table, where `own` denotes the
     // client state.
     for (length, extra_chunks) in [(3, 0), (4, 0), (5, 1), (30, 7), (9, 2)] {
-        let (job, state, certificate) = ("j".to_owned(), value(length), vec![2]);
+        let (job, state, certificate) = ("j".to_owned(), value(length).into(), vec![2]);
         let change = StateChange::State {
             job,
             state,
@@ -129,7 +132,8 @@ async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
 async fn initial_state_is_kept_until_a_round_is_certified() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage { chunk_bytes: 4, ..Storage::open(dir.path()).await.unwrap() };
-    let start = |job: &str| StateChange::Start { job: job.into(), state: (0..9).collect() };
+    let start =
+        |job: &str| StateChange::Start { job: job.into(), state: Vec::from_iter(0..9).into() };
     let stored_initial_state = async || storage.open_jobs().await.unwrap().remove(0).start;
     let chunk_count = async || -> i64 {
         let count = sqlx::query("SELECT count(*) FROM piece WHERE what = 'start'");
@@ -139,7 +143,7 @@ async fn initial_state_is_kept_until_a_round_is_certified() {
     assert_eq!(stored_initial_state().await, None);
     storage.persist(&start("j")).await.unwrap();
     assert_eq!(stored_initial_state().await, Some((0..9).collect()));
-    let (state, certificate, client_state) = (vec![1], vec![2], None);
+    let (state, certificate, client_state) = (vec![1].into(), vec![2], None);
     let certified = StateChange::State { job: "j".into(), state, certificate, client_state };
     storage.persist(&certified).await.unwrap();
     assert_eq!((stored_initial_state().await, chunk_count().await), (None, 0));

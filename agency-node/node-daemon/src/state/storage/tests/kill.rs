@@ -1,6 +1,6 @@
 //! Crash test that repeatedly kills a real process with SIGKILL. The process charges privacy budget for a round and
 //! then prints the round's number, which simulates sending a contribution. After each kill, the budget ledger must
-//! contain a charge for every printed round.
+//! contain a charge for every printed round, and the stored model state must be whole and no older than that round's.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -10,10 +10,11 @@ use tributary_job::Operation;
 use tributary_ledger::Entry;
 use tributary_secagg::Identity;
 
-use super::{DurableStore, Storage};
+use super::state_files::{certified, state_files};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, ChargeEntry};
 use crate::engine::StateChange;
 use crate::fixtures::{charge, cost, wire};
+use crate::state::storage::{self, DurableStore, Storage};
 
 /// Environment variable that passes the directory to the child process.
 const DIR: &str = "TRIBUTARY_TEST_KILL_DIR";
@@ -41,7 +42,8 @@ async fn charge_until_killed(dir: &Path) {
     for round in wire::charges(&entries).len() as u32.. {
         let charge = ChargeEntry { payload: format!("{round:x}"), ..charge("j", round) };
         let entry = ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap();
-        storage.persist(&StateChange::Ledger(entry)).await.unwrap();
+        let changes = [certified(round), StateChange::Ledger(entry)];
+        storage.write(&changes.each_ref().map(storage::Write::Change)).await.unwrap();
         writeln!(out, "sent {round}").unwrap();
         out.flush().unwrap();
         let sent_entry = ledger.mark_sent("j", (round, 0), AT, &identity).unwrap().unwrap();
@@ -71,12 +73,14 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         let cost = cost(&[(Operation::Training, 1000.0, 50_000)]);
         let granted = ledger.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
         storage.append_ledger_entry(&granted).await.unwrap();
+        let (job, manifest) = ("j".to_owned(), "{}".to_owned());
+        storage.persist(&StateChange::Accepted { entry: None, job, manifest }).await.unwrap();
         storage.close().await;
     }
     let mut sent_rounds = Vec::new();
     for kill_after_rounds in 1..=6 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["state::storage::kill::child", "--exact", "--ignored", "--nocapture"])
+            .args(["state::storage::tests::kill::child", "--exact", "--ignored", "--nocapture"])
             .env(DIR, dir.path())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -103,6 +107,10 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
             "{sent_rounds:?} {charged:?}"
         );
         assert!(wire::sent_attempts(&entries).iter().all(|(round, _)| sent_rounds.contains(round)));
+        let (state, _) = storage.model("j").await.unwrap().unwrap().state.unwrap();
+        assert!(state.ends_with(&charged.last().unwrap().to_le_bytes()));
+        storage.sweep_state_files().await;
+        assert_eq!(state_files(dir.path()).len(), 1);
         storage.close().await;
     }
     let mut deduplicated = sent_rounds.clone();

@@ -1,0 +1,9 @@
+-- A job's model state (`what` is `state` or `start`) that is kept in a file beside the database. The state's own column is
+-- then empty. `checksum` is the file's CRC-32.
+CREATE TABLE state_file (
+    job      TEXT    NOT NULL,
+    what     TEXT    NOT NULL,
+    name     TEXT    NOT NULL,
+    checksum INTEGER NOT NULL,
+    PRIMARY KEY (job, what)
+) STRICT;
