@@ -63,7 +63,8 @@ pub fn run(
     if request.labels {
         let written =
             read_rows(host, (table, Rows::All), (&model.model, labelled), metadata, |source| {
-                let written = Destination::begin(out, Protection::Private).map_err(InferenceError::io(out))?;
+                let written = Destination::begin(out, Protection::Private)
+                    .map_err(InferenceError::io(out))?;
                 true_labels::write((table, source), labelled, (out, written.file()))
                     .map(|()| written)
             })?;

@@ -8,10 +8,11 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use rand_core::RngCore as _;
+use tributary_daemon::data_dir::disk;
 use tributary_dp::SecretRng;
 
 /// The space that must be free.
-const RESERVE_BYTES: usize = 64 << 20;
+const RESERVE_BYTES: usize = disk::RESERVED_BYTES as usize;
 
 /// The bytes that are written between two checks of the reported space.
 const BYTES_PER_CHECK: usize = 4 << 20;
@@ -43,10 +44,7 @@ impl Reserve {
 
     /// Fails if the reserve is not available.
     pub(super) fn check(&mut self) -> io::Result<()> {
-        let disk = rustix::fs::fstatvfs(&self.handle)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < RESERVE_BYTES as u64 {
-            return Err(io::Error::new(ErrorKind::StorageFull, "its disk is full"));
-        }
+        disk::require_room(&self.handle, 0)?;
         let is_claim_due = self.checks.is_multiple_of(CHECKS_PER_CLAIM);
         (self.checks, self.unchecked_bytes) = (self.checks + 1, 0);
         if !is_claim_due {

@@ -12,7 +12,7 @@ use tributary_process::shell::quoted;
 const PROBE_BYTES: usize = 1 << 20;
 
 /// The space that a node's large files leave free, because the budget ledger may be on the same disk.
-const RESERVED_BYTES: u64 = 64 << 20;
+pub const RESERVED_BYTES: u64 = 64 << 20;
 
 /// A problem that prevents this process from writing to a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod adaptation;
+mod commands;
+mod deletion;
 mod recall;
 
 use std::fs;

@@ -1,7 +1,6 @@
 //! A recall reaches every command that can use the model or an adaptation of it. The commands come from the command tree, so
 //! a new one fails these tests until it is listed here.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
@@ -10,6 +9,7 @@ use tributary_tests::call::{call, expect_words};
 use tributary_tests::table::table;
 use tributary_tests::{Federation, Outcome};
 
+use super::commands::{Group, expect_all_listed};
 use super::{await_states, text, train};
 use crate::training::same_draft::ABOUT;
 
@@ -61,75 +61,28 @@ const OFFLINE: [(&str, &str); 5] = [
     ("model tokenizer", "--model MODEL --out tokenizer.json"),
 ];
 
-/// The commands that apply no released model, each group with its subcommands.
-const OTHERS: &[(&str, &str)] = &[
+/// The commands that apply no released model, although they concern models or records.
+const OTHERS: &[Group] = &[
     // They describe, verify, delete or accept a model, which must remain possible after a recall.
     ("model", "list recall waive lineage verify pin"),
     ("model fairness", "show repair"),
     ("node model", "list fetch download try trust forget"),
     // `job continue` takes only an unfinished job, and submits as `job submit --from-job` does.
-    (
-        "job",
-        "list status cancel hold resume continue first retire archive unarchive prune export finish",
-    ),
+    ("job", "continue"),
     // Simulations train on the files that they are given.
     ("", "demo new run sweep check-config report privacy"),
-    ("privacy", "verify show audit secagg"),
-    // These only start or open a web interface.
+    ("privacy", "audit"),
+    // These web interfaces refuse the download of a recalled model, as `web::models` tests.
     ("", "portal"),
     ("node", "desk"),
     // The rest take no model.
-    ("", "connect query regress contrast survival rates table1 synthesize"),
-    ("", "convert get-libtorch completions"),
-    ("catalogue", "search show export tables"),
-    ("study", "request status close list"),
-    ("project", "create list show add remove close"),
-    ("notifications", "list address confirm off on"),
-    (
-        "node",
-        "setup enrol serve status doctor lineage fingerprint renew health check-config reference",
-    ),
-    ("node dataset", "add convert check map unit key period declare retire withdraw"),
+    ("", "query regress contrast survival rates table1 synthesize convert"),
+    ("catalogue", "tables"),
+    ("node", "setup serve status doctor lineage"),
+    ("node dataset", "add convert check map unit key period declare withdraw relocate"),
     ("node dataset", "share-budget separate-budget card list"),
-    ("node policy", "example check allow tighten"),
-    ("node budget", "show plan tighten absorb copy export verify audit recover"),
-    ("node study", "list show approve deny revoke"),
-    ("node steward", "add key list remove"),
-    ("node job", "show abandon checkpoints"),
-    ("node peers", "list roster pin fingerprint add import remove"),
-    ("node audit", "export verify recover"),
-    ("node follow", "list test"),
-    ("node backup", "create restore"),
-    ("node clock", "show accept"),
-    ("aggregator", "init serve status doctor invite codebook roster check-config reference"),
-    ("aggregator enrol", "token"),
-    ("aggregator node", "list revoke"),
-    ("aggregator role", "token link list describe revoke admit"),
-    ("aggregator certificate", "list revoke"),
-    ("aggregator ca", "status rotate retire"),
-    ("aggregator keys", "export"),
-    ("aggregator audit", "export verify"),
-    ("aggregator follow", "list test"),
-    ("aggregator backup", "create verify restore"),
-    ("aggregator store", "copy reopen check adopt"),
+    ("node study", "show approve"),
 ];
-
-/// Returns the commands below `parent` that can run. Hidden ones are other spellings, or print the help.
-fn list_commands(parent: &clap::Command, path: &str) -> BTreeSet<String> {
-    let mut commands = BTreeSet::new();
-    for command in parent.get_subcommands().filter(|command| !command.is_hide_set()) {
-        let path = join(path, command.get_name());
-        commands.extend(list_commands(command, &path));
-        if !command.is_subcommand_required_set() {
-            commands.insert(path);
-        }
-    }
-    commands
-}
-
-fn join(group: &str, name: &str) -> String {
-    format!("{group} {name}").trim_start().to_owned()
-}
 
 /// Runs a command in the federation's folder, with its aggregator and its first node.
 fn run(federation: &Federation, command: &str, arguments: &str) -> Outcome {
@@ -147,15 +100,7 @@ fn run(federation: &Federation, command: &str, arguments: &str) -> Outcome {
 fn every_command_is_tried_after_a_recall_or_applies_no_model() {
     let tried = AT_A_NODE.iter().map(|(command, _)| command);
     let tried = tried.chain(BY_NAME.iter().chain(&OFFLINE).map(|(command, _)| command));
-    let others =
-        OTHERS.iter().flat_map(|(group, names)| names.split(' ').map(|name| join(group, name)));
-    let listed: BTreeSet<String> = tried.map(ToString::to_string).chain(others).collect();
-    let commands = list_commands(&tributary_cli::command(), "");
-    let differences = Vec::from_iter(commands.symmetric_difference(&listed));
-    assert!(
-        differences.is_empty(),
-        "list these commands in this file, or remove them: {differences:?}"
-    );
+    expect_all_listed(tried.copied(), OTHERS);
 }
 
 #[test]

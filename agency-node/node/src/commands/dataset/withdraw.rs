@@ -73,7 +73,9 @@ async fn delete_derived_files(dir: &DataDir, storage: &Storage, name: &str) -> a
     for job in deleted.with_context(remedy)? {
         println!("the adaptation of the model of job {job:.12} is deleted");
     }
-    delete_leftovers(storage, &config, &dir.identity()?.verifying_key()).await.with_context(remedy)?;
+    delete_leftovers(storage, &config, &dir.identity()?.verifying_key())
+        .await
+        .with_context(remedy)?;
     Ok(())
 }
 

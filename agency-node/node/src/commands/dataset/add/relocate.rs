@@ -5,7 +5,6 @@ use std::path::Path;
 use anyhow::{Context as _, bail, ensure};
 use tributary_catalogue::DatasetCard;
 use tributary_data::records::Extent;
-use tributary_data::source::Table as _;
 use tributary_messages::warning;
 
 use super::{BudgetSource, would_share};
@@ -97,7 +96,7 @@ fn check_table(row: &DatasetRow, records: &Records, card: Option<&str>) -> anyho
         format_detection::check_statement(records)?;
         // The search for a mismatch below contacts no database.
         if let Some(card) = card.map(DatasetCard::from_canonical).transpose()? {
-            records.open_mapped()?.select(&Vec::from_iter(card.columns.into_keys()))?;
+            records.check_columns(&Vec::from_iter(card.columns.into_keys()))?;
         }
     }
     if let Some(log) = records.transaction_log() {
