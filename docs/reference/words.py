@@ -45,7 +45,7 @@ KNOWN_KEYS = {
     "missing_targets working_state held_out rounds training_rounds choice certificate",
     "model": "family hidden",
     "data": "label features unoffered_targets absent_targets person_column key_column refreshable max_records_per_person max_windows_per_text "
-    "row_account secret_split text_marks score_unlisted balance_exposures groups bounds_from",
+    "row_account secret_split canonical_split text_marks score_unlisted balance_exposures groups bounds_from",
     "target": "column positive negative classes codes titles class_weights separator flags",
     "words": "kind column buckets max_words norm terms",
     "numeric": "kind column min max transform scaling",

@@ -189,6 +189,10 @@ class Script(unittest.TestCase):
         self.assert_refuses("binary", to_csv(self.tidy).encode() + b"a,b\n", "line 22 has 2 cells")
         self.assert_refuses("binary", to_csv([self.tidy[0] | {"narrative": "Rücken"}]).encode("cp1252"), "UTF-8")
 
+    def test_the_split_of_a_keyed_dataset_changes_no_prediction(self):
+        model = edit_metadata("binary", "data", lambda value: value.update(key_column="stay", canonical_split=True))
+        self.assert_agrees(model, to_csv(self.tidy).encode())
+
     def test_an_unknown_rule_or_model_is_refused_by_name(self):
         table = to_csv(self.tidy).encode()
         for model, key, change, cause in [
