@@ -168,7 +168,9 @@ impl Release {
     pub fn find_changes(&self, earlier: &Self) -> Vec<Change> {
         match (&self.outputs, &earlier.outputs) {
             (Some(own), Some(other)) if !own.is_empty() && !other.is_empty() => {
-                own.find_changes(other)
+                let changes = own.find_changes(other);
+                let has_added_target = changes.is_empty() && self.has_other_target(earlier);
+                if has_added_target { vec![Change::AddedTarget] } else { changes }
             }
             _ => Vec::from_iter(self.has_other_target(earlier).then_some(Change::Meaning)),
         }

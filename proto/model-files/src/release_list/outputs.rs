@@ -25,7 +25,7 @@ pub struct Outputs {
 /// A column's name, and a text that identifies what it predicts. A column whose cells are all empty has no such text.
 pub type Column = (String, Option<String>);
 
-/// What a batch loses when one version replaces another. Added columns are no loss if they come last.
+/// What a batch loses when one version replaces another. Added classes and codes are no loss if they come last.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// These columns no longer exist.
@@ -36,6 +36,8 @@ pub enum Change {
     Emptied(Vec<String>),
     /// A target or a positive class differs, although the columns may have the same names.
     Meaning,
+    /// There are further targets. `predict --code` writes columns for each target before all probabilities.
+    AddedTarget,
     /// The columns differ, but their names are not at hand.
     Unlisted,
 }
@@ -109,6 +111,9 @@ impl Change {
             Self::Emptied(names) => (names, "become empty"),
             Self::Meaning => {
                 return "the target or the positive class differs, so the predictions change their meaning".to_owned();
+            }
+            Self::AddedTarget => {
+                return "targets are added, so the probabilities move in the output of `predict --code`".to_owned();
             }
             Self::Unlisted => return "the output columns differ".to_owned(),
         };

@@ -75,7 +75,10 @@ pub(super) fn describe_outputs(spec: &JobSpec) -> Outputs {
         LabelValues::NextToken if !spec.model.has_own_loss() => of_all("feature".to_owned()),
         _ => of_all(hash_target(spec)),
     };
-    Outputs::new(names.into_iter().zip(meanings).collect())
+    // At a node, the person's identifier precedes the predictions, and so decides their positions.
+    let person = data.person_column.clone().filter(|_| !names.is_empty());
+    let person = person.map(|column| (column, Some("person".to_owned())));
+    Outputs::new(person.into_iter().chain(names.into_iter().zip(meanings)).collect())
 }
 
 /// Returns a digest of each target's column, kind and positive class.
@@ -171,7 +174,7 @@ mod tests {
             (&ward, LabelSpec::classes("ward", ["a", "b", "c"]), "move: c"),
             (&ward, LabelSpec::classes("ward", ["c", "a"]), "move: a, c"),
             (&ward, LabelSpec::classes("wing", ["a", "c"]), MEANING),
-            (&both, several(&[("back", "yes"), ("died", "yes"), ("fell", "yes")]), KEPT),
+            (&both, several(&[("back", "yes"), ("died", "yes"), ("fell", "yes")]), "--code"),
             (&both, several(&[("back", "yes"), ("fell", "yes"), ("died", "yes")]), "move: died"),
             (&both, several(&[("died", "yes"), ("back", "yes")]), "move: back, died"),
             (&both, several(&[("back", "yes"), ("died", "no")]), MEANING),
@@ -188,6 +191,16 @@ mod tests {
         unoffered.data.unoffered_targets = vec!["died".to_owned()];
         assert!(tell(&offered, &unoffered).contains("become empty: died"));
         assert!(tell(&unoffered, &offered).contains(KEPT));
+    }
+
+    #[test]
+    fn a_person_column_moves_the_predictions() {
+        let records = job(LabelSpec::binary("back", "yes", "no"));
+        let mut persons = records.clone();
+        persons.data.person_column = Some("patient".to_owned());
+        assert!(tell(&records, &persons).contains("move: probability"));
+        assert!(tell(&persons, &records).contains("disappear: patient"));
+        assert!(tell(&persons, &persons).contains("will replace"));
     }
 
     #[test]
