@@ -91,8 +91,9 @@ impl<'a> NodeHost<'a> {
         if path != Path::new(&dataset.path) {
             return rows.select(&other_table::open(dataset, path, spec)?);
         }
-        if let Some(filter) = &self.filter {
-            let records = self.context.records_in(&dataset.name, Some(filter));
+        // Unlike an extract, the dataset itself must have its key, or its deleted records would be read.
+        if rows == Rows::Records || self.filter.is_some() {
+            let records = self.context.records_in(&dataset.name, self.filter.as_ref());
             return records.map_err(InferenceError::Data);
         }
         rows.select(&self.context.records(&dataset.name).map_err(InferenceError::Data)?)
@@ -134,5 +135,39 @@ impl Host for NodeHost<'_> {
     ) -> Result<(), InferenceError> {
         let no_dataset = || InferenceError::Settings("this command reads no dataset".to_owned());
         read(&self.records(self.dataset.ok_or_else(no_dataset)?, table, spec)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::commands::Cli;
+    use crate::fixtures::{enrolled_data_dir, steward};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_export_that_has_lost_its_key_can_only_be_predicted() {
+        let (root, dir) = enrolled_data_dir();
+        std::fs::write(dir.path().join("policy.toml"), steward::POLICY).unwrap();
+        let (table, mapping) = (root.path().join("d.csv"), root.path().join("mapping.toml"));
+        std::fs::write(&table, "id,x\na,1\na,2\nb,3\n").unwrap();
+        std::fs::write(&mapping, "key = { column = 'id', repeats = 'versions' }").unwrap();
+        let line = format!(
+            "agency-node dataset add d --path {} --mapping {} --data-dir {}",
+            table.display(),
+            mapping.display(),
+            dir.path().display()
+        );
+        Box::pin(Cli::parse_from(line.split(' ')).run()).await.unwrap();
+        let context = CommandContext::from_dir(dir.clone()).await.unwrap();
+        let dataset = context.storage.datasets().await.unwrap().remove(0);
+        let host = NodeHost::new(&dir, &context, Some(&dataset), DeviceOption::default());
+        let read =
+            |rows| host.records(&dataset, (Path::new(&dataset.path), rows), &DataSpec::default());
+        read(Rows::Records).unwrap();
+        std::fs::write(&table, "renamed,x\na,1\na,2\nb,3\n").unwrap();
+        assert!(read(Rows::Records).unwrap_err().to_string().contains("\"id\""));
+        read(Rows::All).unwrap();
     }
 }
