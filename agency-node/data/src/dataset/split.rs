@@ -382,6 +382,10 @@ mod tests {
         for (new, old) in persons_and_keys(Some(true)).iter().zip(persons_and_keys(None)) {
             assert_eq!(sides(&plain, new, b"one"), sides(&grouped, new, b"one"));
             assert_ne!(sides(&plain, &old, b"one"), sides(&grouped, &old, b"one"));
+            for decimals in [".00", ",0"] {
+                let rows = rows_of(|i| format!("1{i}{decimals}"));
+                assert_eq!(sides(&plain, new, b"one"), sides(&rows, new, b"one"));
+            }
         }
     }
 

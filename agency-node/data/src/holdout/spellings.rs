@@ -12,7 +12,8 @@ use crate::source::Row;
 /// together. A model keeps the hash that it was trained with, so none may change.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) enum IdentityHash {
-    /// With `data.canonical_split`. It is the same for exact identifiers, so an agency's statement moves no unit.
+    /// With `data.canonical_split`. It is the same for exact identifiers, so an agency's statement moves no unit. Like the
+    /// older hash of keys, it also ignores zeros after a decimal mark, so an export that begins to write `17,00` moves none either.
     Canonical,
     /// Otherwise with `data.key_column`: it ignores case, leading zeros, and zeros after a decimal mark.
     OfKeySpelling,
@@ -34,7 +35,14 @@ impl IdentityHash {
 
     pub(crate) fn digest(self, spelling: &[u8]) -> u32 {
         match self {
-            Self::Canonical => ContentHash::digest(&IdentifierRule::Canonical.identify(spelling)),
+            Self::Canonical => {
+                let identifier = IdentifierRule::Canonical.identify(spelling);
+                let zeros = identifier.iter().rev().take_while(|byte| **byte == b'0').count();
+                match &identifier[..identifier.len() - zeros] {
+                    [whole @ .., b'.' | b','] => ContentHash::digest(whole),
+                    _ => ContentHash::digest(&identifier),
+                }
+            }
             Self::OfKeySpelling => {
                 let text = String::from_utf8_lossy(spelling).to_lowercase();
                 let text = text.trim();
