@@ -55,7 +55,10 @@ impl Basis {
     fn with_limit(inputs: &Inputs, row: &DatasetRow, max_files: usize) -> Self {
         let (name, ledger, path) = (row.name.as_str(), &inputs.ledger, Path::new(&row.path));
         let budgets = inputs.datasets.iter().map(|other| {
-            (ledger.account_name(&other.name), ledger.is_stated_separate(&other.name))
+            let name = &other.name;
+            // The remaining datasets report the identifiers that they share with a withdrawn one.
+            let is_withdrawn = inputs.withdrawn.contains(name);
+            (ledger.account_name(name), ledger.is_stated_separate(name), is_withdrawn)
         });
         // Records that are stated to be new are compared with those of the other budgets.
         let compared = inputs.with_other_budget(name).filter(|_| ledger.is_stated_separate(name));
@@ -119,5 +122,9 @@ mod tests {
         assert!(has_changed(&inputs), "the other dataset's withdrawal");
         std::fs::create_dir(root.path().join("table/_delta_log")).unwrap();
         assert!(has_changed(&inputs), "a transaction log");
+
+        let before = Basis::new(&inputs, &inputs.datasets[0]);
+        inputs.withdrawn.insert("new".into());
+        assert!(before != Basis::new(&inputs, &inputs.datasets[0]), "the new one's withdrawal");
     }
 }
