@@ -7,3 +7,9 @@ CREATE TABLE state_file (
     checksum INTEGER NOT NULL,
     PRIMARY KEY (job, what)
 ) STRICT;
+
+-- The random tag in the names of this database's state files. A restored backup gets another one, and so deletes none of them.
+CREATE TABLE state_file_tag (
+    one INTEGER NOT NULL PRIMARY KEY CHECK (one = 1),
+    tag TEXT    NOT NULL
+) STRICT;

@@ -2,6 +2,7 @@
 //!
 //! A backup, and a database of an earlier release, hold large states in the database too. [`files`] explains the order
 //! of syncs, commits and deletions. The files' names begin with the database's, so that `node.db*` moves them with it.
+//! They continue with the database's own tag, so that a restored database never deletes the files of one that was set aside.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -50,10 +51,11 @@ impl Storage {
         if bytes < self.min_file_bytes {
             return Ok(None);
         }
+        let prefix = self.claim_file_prefix().await?;
         let (folder, state) = (self.data_dir.clone(), state.clone());
-        run_blocking(move || StateFile::create(&folder, &state)).await.map(Some).map_err(|error| {
-            StorageError::StateNotWritten { folder: self.data_dir.clone(), bytes, error }
-        })
+        run_blocking(move || StateFile::create(&folder, &prefix, &state)).await.map(Some).map_err(
+            |error| StorageError::StateNotWritten { folder: self.data_dir.clone(), bytes, error },
+        )
     }
 
     /// Reads a state, given the content of its column. The caller must have taken a pin before its transaction.
@@ -96,14 +98,32 @@ impl Storage {
                 Err(error) => return Err(error),
             }
         }
+        sqlx::query("DELETE FROM state_file_tag").execute(copy).await?;
         Ok(lost)
     }
 
+    /// Returns the start of the names of this database's state files, or `None` if it has never had one.
+    async fn file_prefix(&self) -> Result<Option<String>, sqlx::Error> {
+        let select = sqlx::query_scalar::<_, String>("SELECT tag FROM state_file_tag");
+        Ok(select.fetch_optional(&self.pool).await?.map(|tag| format!("{PREFIX}{tag}-")))
+    }
+
+    /// As [`Storage::file_prefix`], choosing a tag if necessary.
+    async fn claim_file_prefix(&self) -> Result<String, sqlx::Error> {
+        if let Some(prefix) = self.file_prefix().await? {
+            return Ok(prefix);
+        }
+        let insert = "INSERT OR IGNORE INTO state_file_tag VALUES (1, lower(hex(randomblob(4))))";
+        sqlx::query(insert).execute(&self.pool).await?;
+        self.file_prefix().await?.ok_or(sqlx::Error::RowNotFound)
+    }
+
     async fn delete_unreferenced_files(&self) -> Result<(), sqlx::Error> {
+        let Some(prefix) = self.file_prefix().await? else { return Ok(()) };
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.data_dir)? {
             let name = entry?.file_name().into_string().ok();
-            names.extend(name.filter(|name| StateFile::is_name(name)));
+            names.extend(name.filter(|name| StateFile::is_name(name, &prefix)));
         }
         if names.is_empty() || !files::is_unpinned(&self.data_dir)? {
             return Ok(());
@@ -171,12 +191,12 @@ async fn forget_file(
 }
 
 impl StateFile {
-    fn create(folder: &Path, state: &EncodedState) -> io::Result<Self> {
+    fn create(folder: &Path, prefix: &str, state: &EncodedState) -> io::Result<Self> {
         disk::require_room(&File::open(folder)?, state.size() as u64)?;
         let mut random = [0; 16];
         aws_lc_rs::rand::fill(&mut random)
             .map_err(|_| io::Error::other("the random number generator failed"))?;
-        let name = format!("{PREFIX}{}", hex::encode(random));
+        let name = format!("{prefix}{}", hex::encode(random));
         let mut checksum = crc32fast::Hasher::new();
         files::create(&folder.join(&name), |file| {
             let mut result = Ok(());
@@ -203,8 +223,8 @@ impl StateFile {
     }
 
     /// Whether [`StateFile::create`] can have given a file this name. An administrator's copy with a suffix is kept.
-    fn is_name(name: &str) -> bool {
-        name.strip_prefix(PREFIX).is_some_and(|random| hex::decode(random).is_ok())
+    fn is_name(name: &str, prefix: &str) -> bool {
+        name.strip_prefix(prefix).is_some_and(|random| hex::decode(random).is_ok())
     }
 }
 

@@ -119,6 +119,27 @@ async fn a_backup_during_rounds_holds_the_state_of_its_certificate() {
 }
 
 #[tokio::test]
+async fn a_restored_backup_keeps_the_files_of_the_database_that_was_set_aside() {
+    let (dir, aside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let storage = with_job(dir.path()).await;
+    storage.persist(&certified(0)).await.unwrap();
+    storage.snapshot(&aside.path().join("backup")).await.unwrap();
+    storage.persist(&certified(1)).await.unwrap();
+    storage.close().await;
+    fs::rename(dir.path().join(FILE), aside.path().join(FILE)).unwrap();
+    fs::rename(aside.path().join("backup"), dir.path().join(FILE)).unwrap();
+    let restored = Storage::open(dir.path()).await.unwrap();
+    restored.sweep_state_files().await;
+    for round in 2..4 {
+        restored.persist(&certified(round)).await.unwrap();
+    }
+    restored.close().await;
+    assert_eq!(state_files(dir.path()).len(), 2);
+    fs::rename(aside.path().join(FILE), dir.path().join(FILE)).unwrap();
+    assert!(stored_state(&Storage::open(dir.path()).await.unwrap()).await == state(1));
+}
+
+#[tokio::test]
 async fn a_damaged_or_missing_file_is_named_and_stops_neither_listing_nor_backups() {
     let dir = tempfile::tempdir().unwrap();
     let storage = with_job(dir.path()).await;
