@@ -14,6 +14,10 @@ use crate::metrics::Metrics;
 /// Interval between sweeps of all objects.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3 * 3600);
 
+/// How long the service runs before it searches for unreferenced local objects. An operator who has started
+/// it with an outdated copy of the database file can return to the newest one until then, as with an object store.
+const LOCAL_SWEEP_DELAY: Duration = Duration::from_secs(24 * 3600);
+
 /// Interval between checks of whether lost objects have been restored.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -51,8 +55,14 @@ pub async fn start(store: Store, object_store_responded: bool, metrics: Arc<Metr
         let _ = timeout(BIND_TIMEOUT, store.bind_objects()).await;
     }
     tokio::spawn(async move {
+        let started_at = Instant::now();
         loop {
-            if let Err(error) = store.sweep_local_objects().await {
+            if let Err(error) = store.find_lost_local_objects().await {
+                tracing::warn!("cannot look for lost local objects: {error}");
+            }
+            if started_at.elapsed() >= LOCAL_SWEEP_DELAY
+                && let Err(error) = store.sweep_local_objects().await
+            {
                 tracing::warn!("cannot delete unreferenced local objects yet: {error}");
             }
             match store.sweep_objects().await {

@@ -120,7 +120,7 @@ pub struct CapacityConfig {
     /// Number of threads for unmasking sums and for hashing. Default: the number of cores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<NonZeroUsize>,
-    /// Number of nodes that may upload their vectors concurrently. Default: 4. Each unfinished upload is kept in a
+    /// Number of nodes that may upload their vectors concurrently. Default: 4. Each large unfinished upload is kept in a
     /// scratch file. If an upload stalls for a quarter of `timeouts.step_seconds`, an additional upload may start, so
     /// on unreliable links plan disk space for `3 * uploads` scratch files. More than `uploads` nodes may also upload
     /// at once if their vectors total at most 4 MiB.

@@ -7,7 +7,7 @@ use tributary_files::ScratchFolder;
 use tributary_secagg::{Blob, Scratch};
 use tributary_store::{PiecewiseValue, Store};
 
-/// Values below this size in bytes stay in memory, which costs a job about eight times this size at most. Writing
+/// Values below this size in bytes stay in memory, which costs a job about eight times this size by default. Writing
 /// every upload to a scratch file, with its checksum, takes longer than adding it to the sum.
 const MIN_SPILL_BYTES: usize = 4 << 20;
 

@@ -2,7 +2,6 @@
 //!
 //! On PostgreSQL, a commit waits only for other writers of the same job.
 
-use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use crate::Store;
@@ -33,8 +32,8 @@ impl Store {
         match result.as_ref().map_err(StoreError::failure_cause) {
             Ok(()) => self.delete_superseded(superseded).await,
             // A commit whose sync has failed may still be recovered after a crash, so its objects stay for now.
-            Err(FailureCause::Io) => self.needs_sweep.store(true, Ordering::Relaxed),
-            Err(_) => self.delete_local(&created).await,
+            Err(FailureCause::Io) => self.postpone_deletion(created),
+            Err(_) => self.delete_local(created).await,
         }
         if commit.state.is_some() {
             self.state_changes.notify_waiters();

@@ -14,7 +14,7 @@ pub(crate) const IS_PRUNED_SQL: &str = "length(lanes) = 0 AND NOT EXISTS (SELECT
      WHERE object.job = published_sum.job AND what = 'sum ' || published_sum.round)";
 
 /// How often, and after which pause, a command tries to delete local objects while the service or a backup uses them.
-/// The service deletes the rest within hours.
+/// The service deletes the rest within about a day.
 const SWEEP_ATTEMPTS: usize = 100;
 const SWEEP_PAUSE: Duration = Duration::from_millis(100);
 
@@ -49,8 +49,9 @@ impl Store {
     pub async fn compact(&self) -> Result<u64, StoreError> {
         self.clear_all_archived().await?;
         let Pool::Sqlite(pool) = &self.pool else { return Ok(0) };
+        self.sweep_local_objects().await?;
         for _ in 0..SWEEP_ATTEMPTS {
-            if self.sweep_local_objects().await? {
+            if self.resume_local_sweep().await? {
                 break;
             }
             tokio::time::sleep(SWEEP_PAUSE).await;

@@ -10,8 +10,7 @@ mod file_tests;
 mod server_tests;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 use tributary_daemon::data_dir::disk::{self, DiskCause};
@@ -19,7 +18,7 @@ use tributary_daemon::data_dir::disk::{self, DiskCause};
 use self::admission::ExpectedFederation;
 use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
-use crate::objects::Objects;
+use crate::objects::{ObjectHash, Objects};
 use crate::sql::postgres::{Connections, Server};
 use crate::sql::{Pool, query, query_scalar, sqlite};
 
@@ -36,8 +35,8 @@ pub struct Store {
     pub(crate) piece_size: usize,
     /// The object store for large values. Without one, they are stored beside an SQLite file, or in PostgreSQL.
     pub(crate) objects: Option<Objects>,
-    /// Whether this store or a clone has postponed the deletion of a local object.
-    pub(crate) needs_sweep: Arc<AtomicBool>,
+    /// The local objects that this store or a clone has yet to delete.
+    pub(crate) postponed_deletions: Arc<Mutex<Vec<ObjectHash>>>,
     /// Notified when this store or a clone has committed a job's new state.
     pub(crate) state_changes: Arc<Notify>,
 }
@@ -230,7 +229,7 @@ impl Store {
             folder,
             piece_size: MAX_PIECE_BYTES,
             objects: None,
-            needs_sweep: Arc::default(),
+            postponed_deletions: Arc::default(),
             state_changes: Arc::default(),
         })
     }
@@ -243,7 +242,7 @@ impl Store {
             folder: folder.to_owned(),
             piece_size: MAX_PIECE_BYTES,
             objects: None,
-            needs_sweep: Arc::default(),
+            postponed_deletions: Arc::default(),
             state_changes: Arc::default(),
         })
     }

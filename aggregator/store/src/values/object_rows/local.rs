@@ -5,16 +5,17 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::{MutexGuard, PoisonError};
 
 use tributary_daemon::database::files;
 use tributary_files::sync_folder;
 
 use super::Object;
+use super::lost::NOT_LOST;
 use crate::Store;
 use crate::model::StoreError;
 use crate::objects::{MISSING, ObjectHash, Objects, local};
-use crate::sql::query;
+use crate::sql::{query, query_scalar};
 use crate::values::piecewise::PiecewiseValue;
 
 /// The folder beside the database that holds the databases' own folders.
@@ -27,27 +28,49 @@ impl Store {
         Ok(location.filter(|location| PathBuf::from(location).exists()))
     }
 
-    /// Deletes the local objects that no row refers to, and records the missing ones as lost. While a reader or writer is
-    /// at work, the deletion is left to [`Store::resume_local_sweep`]. Returns whether it is complete.
+    /// Records the missing local objects as lost.
+    ///
+    /// # Errors
+    /// Returns any error of the database or the disk.
+    pub async fn find_lost_local_objects(&self) -> Result<(), StoreError> {
+        let Some(objects) = self.local_objects().await? else { return Ok(()) };
+        let _pin = self.pin_local_objects()?;
+        let select = query(format!("{} WHERE {NOT_LOST}", Object::SELECT));
+        let mut missing = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
+        let listed = objects.list().await?;
+        missing.retain(|object| {
+            local::is_local(&object.name) && listed.binary_search(&object.name).is_err()
+        });
+        self.verify(&missing).await
+    }
+
+    /// Deletes all local objects that no row refers to. If the database file is an outdated copy, these include the newer
+    /// objects of the original. Returns as [`Store::resume_local_sweep`].
     ///
     /// # Errors
     /// Returns any error of the database or the disk.
     pub async fn sweep_local_objects(&self) -> Result<bool, StoreError> {
         let Some(objects) = self.local_objects().await? else { return Ok(true) };
-        let is_complete = self.delete_unreferenced_local(&objects).await;
-        self.needs_sweep.store(!matches!(is_complete, Ok(true)), Ordering::Relaxed);
-        is_complete
+        let mut names = objects.list().await?;
+        let select = query_scalar::<Vec<u8>>("SELECT sha256 FROM object ORDER BY 1");
+        let referenced = select.fetch_all(&self.pool).await?;
+        names.retain(|name| referenced.binary_search_by(|known| known[..].cmp(name)).is_err());
+        self.postpone_deletion(names);
+        self.resume_local_sweep().await
     }
 
-    /// Sweeps the local objects if this process has had to postpone a deletion.
+    /// Deletes the local objects whose deletion this process has postponed. Returns false if a reader or writer is at
+    /// work, so that they must wait for another call.
     ///
     /// # Errors
     /// As [`Store::sweep_local_objects`].
-    pub async fn resume_local_sweep(&self) -> Result<(), StoreError> {
-        if self.needs_sweep.load(Ordering::Relaxed) {
-            self.sweep_local_objects().await?;
+    pub async fn resume_local_sweep(&self) -> Result<bool, StoreError> {
+        let names = std::mem::take(&mut *self.postponed());
+        let is_complete = self.delete_unreferenced_local(&names).await;
+        if !matches!(is_complete, Ok(true)) {
+            self.postpone_deletion(names);
         }
-        Ok(())
+        is_complete
     }
 
     /// Keeps all local objects from being deleted. Take the pin before reading rows, or before writing objects.
@@ -91,52 +114,57 @@ impl Store {
     }
 
     /// Deletes the local objects that a commit has superseded, unless a reader may still need them.
-    pub(crate) async fn delete_superseded(&self, mut names: Vec<ObjectHash>) {
-        names.retain(local::is_local);
+    pub(crate) async fn delete_superseded(&self, names: Vec<ObjectHash>) {
+        if names.iter().any(local::is_local) {
+            self.postpone_deletion(names);
+            // The commit has succeeded, and a failed deletion is repeated.
+            let _ = self.resume_local_sweep().await;
+        }
+    }
+
+    /// Deletes local objects that no row has ever referred to. After a failure, the deletion is postponed.
+    pub(crate) async fn delete_local(&self, names: Vec<ObjectHash>) {
+        if !names.is_empty() && self.delete_all(&names).await.is_err() {
+            self.postpone_deletion(names);
+        }
+    }
+
+    /// Leaves local objects to [`Store::resume_local_sweep`], which keeps those that a row then refers to.
+    pub(crate) fn postpone_deletion(&self, names: Vec<ObjectHash>) {
+        self.postponed().extend(names.into_iter().filter(local::is_local));
+    }
+
+    fn postponed(&self) -> MutexGuard<'_, Vec<ObjectHash>> {
+        self.postponed_deletions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes steps 2 to 5 of [`files`], and returns whether it has completed them.
+    async fn delete_unreferenced_local(&self, names: &[ObjectHash]) -> Result<bool, StoreError> {
         if names.is_empty() {
-            return;
+            return Ok(true);
         }
-        if !self.is_unpinned().unwrap_or(false) {
-            return self.needs_sweep.store(true, Ordering::Relaxed);
+        if !self.is_unpinned()? {
+            return Ok(false);
         }
-        self.delete_local(&names).await;
-        // The commit has succeeded, and a failed sweep is repeated.
-        let _ = self.resume_local_sweep().await;
-    }
-
-    /// Deletes local objects that nobody can need. After a failure, they are left to a sweep.
-    pub(crate) async fn delete_local(&self, names: &[ObjectHash]) {
-        let delete = async {
-            match self.local_objects().await? {
-                Some(objects) => delete_all(&objects, names).await,
-                None => Ok(()),
+        let mut unreferenced = Vec::new();
+        for name in names {
+            let select = query("SELECT 1 FROM object WHERE sha256 = $1").bind(name);
+            if select.fetch_optional(&self.pool).await?.is_none() {
+                unreferenced.push(*name);
             }
-        };
-        if !names.is_empty() && delete.await.is_err() {
-            self.needs_sweep.store(true, Ordering::Relaxed);
         }
+        if !self.is_unpinned()? {
+            return Ok(false);
+        }
+        self.delete_all(&unreferenced).await.map(|()| true)
     }
 
-    async fn delete_unreferenced_local(&self, objects: &Objects) -> Result<bool, StoreError> {
-        let listed = objects.list().await?;
-        if !self.is_unpinned()? {
-            return Ok(false);
+    async fn delete_all(&self, names: &[ObjectHash]) -> Result<(), StoreError> {
+        let Some(objects) = self.local_objects().await? else { return Ok(()) };
+        for name in names {
+            objects.delete(name).await?;
         }
-        let select = query(format!("{} ORDER BY 1", Object::SELECT));
-        let mut referenced = Object::from_rows(&select.fetch_all(&self.pool).await?)?;
-        referenced.retain(|object| local::is_local(&object.name));
-        let is_unreferenced = |name: &ObjectHash| {
-            local::is_local(name)
-                && referenced.binary_search_by_key(name, |object| object.name).is_err()
-        };
-        let unreferenced: Vec<_> = listed.iter().copied().filter(is_unreferenced).collect();
-        if !self.is_unpinned()? {
-            return Ok(false);
-        }
-        delete_all(objects, &unreferenced).await?;
-        // An object that is newer than the listing is read and found intact.
-        referenced.retain(|object| !object.is_lost && listed.binary_search(&object.name).is_err());
-        self.verify(&referenced).await.map(|()| true)
+        Ok(())
     }
 
     /// Returns `None` if the database has never had a local object.
@@ -164,11 +192,4 @@ impl Store {
     fn disk_error(&self, error: io::Error) -> StoreError {
         StoreError::Folder { folder: self.folder.clone(), error: sqlx::Error::Io(error) }
     }
-}
-
-async fn delete_all(objects: &Objects, names: &[ObjectHash]) -> Result<(), StoreError> {
-    for name in names {
-        objects.delete(name).await?;
-    }
-    Ok(())
 }

@@ -124,8 +124,30 @@ async fn a_damaged_or_missing_file_is_named_and_recorded_as_lost() {
         assert_eq!(store.lost_objects().await.unwrap(), []);
     }
     fs::remove_file(&file).unwrap();
-    store.sweep_local_objects().await.unwrap();
+    store.find_lost_local_objects().await.unwrap();
     assert_eq!(store.lost_objects().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn an_outdated_copy_of_the_database_file_keeps_the_newer_objects_of_the_original() {
+    let dir = tempfile::tempdir().unwrap();
+    let [original, outdated] = ["a.db", "outdated.db"].map(|name| dir.path().join(name));
+    let store = with_job(dir.path()).await;
+    store.commit("j", &sum(0)).await.unwrap();
+    query("PRAGMA wal_checkpoint(TRUNCATE)").execute(&store.pool).await.unwrap();
+    store.close().await;
+    fs::copy(&original, &outdated).unwrap();
+    let store = Store::open(&original).await.unwrap();
+    store.commit("j", &sum(1)).await.unwrap();
+    // These are the steps of a service in its first day, with a round during a backup.
+    let copy = Store::open(&outdated).await.unwrap();
+    copy.find_lost_local_objects().await.unwrap();
+    copy.commit("j", &step(0)).await.unwrap();
+    let pin = copy.pin_local_objects().unwrap();
+    copy.commit("j", &step(1)).await.unwrap();
+    drop(pin);
+    assert!(copy.resume_local_sweep().await.unwrap() && files(&copy).await.len() == 3);
+    assert!(store.sum("j", 1).await.unwrap() == Some(value(1)));
 }
 
 #[tokio::test]
