@@ -333,7 +333,19 @@ mod tests {
             let (spec, plan) = small_job(&text.replace("[data]", &data));
             plan.main().padded_rows(&spec, 600, 600)
         };
-        assert_eq!([1, 2, 16, 256].map(padded), [108, 136, 256, 600]);
+        assert_eq!([1, 2, 16, 256].map(padded), [108, 136, 256, 601]);
+    }
+
+    /// One round in eight samples all 20 records. Without padding, it would be faster by one call of the trainer.
+    #[test]
+    fn a_sample_of_the_whole_declared_table_is_still_padded() {
+        let text = JOB.replace("sampling_rate = 0.5", "sampling_rate = 0.9");
+        let spec = tributary_job::WrittenJob::from_toml(&text).unwrap().resolve(&[600; 5]);
+        let plan = Plan::expected(&spec, &[600; 5], false).unwrap();
+        let table = format!("x,y\n{}", "1,1\n".repeat(20));
+        let data = Dataset::read_csv(table.as_bytes(), &spec.data).unwrap();
+        let sample = ComputedRows { cached: 20, uncached: 0 };
+        assert_eq!(missing_rows((&spec, plan.main()), 20, (&data, 20), sample)[0].1, 1);
     }
 
     #[test]

@@ -72,7 +72,9 @@ impl OperationPlan {
             return usize::MAX;
         }
         let rate = self.gradient_rate(spec, declared);
-        let limit = bound_sample(declared_rows, self.rows_per_unit(spec), rate);
+        let bound = bound_sample(declared_rows, self.rows_per_unit(spec), rate);
+        // A sample of the whole table must leave a row of padding, or the omitted call of the trainer would show that sample.
+        let limit = if bound == declared_rows { bound.saturating_add(1) } else { bound };
         usize::try_from(limit).unwrap_or(usize::MAX)
     }
 
