@@ -4,8 +4,8 @@
 //! unit's rows are spread over several microbatches. The factors of each row's gradient, such as a layer's input and output
 //! gradient, are kept until all of them are known. A unit's gradient is then formed from its own rows, in their order.
 //!
-//! No tensor's shape depends on a unit's length, and the passes do not depend on how the rows are grouped into units. This
-//! module knows nothing of clipping.
+//! No tensor's shape depends on a unit's length. The lengths can change the number of passes only if the rows exceed the
+//! room, because they are then divided between whole units. This module knows nothing of clipping.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
